@@ -8,8 +8,12 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render
+from foretell.kubernetes.gitops.render import render_source
+from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.system.isolation import process
 from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
 from tests.support.kubernetes.findings import join
 from tests.support.kubernetes.gitops import manifest
@@ -76,6 +80,12 @@ def make_cluster_with_chart(template: str, **values: str) -> dict[str, str]:
     }
 
 
+def make_kyverno_release(**exceptions: object) -> str:
+    return make_unreachable_release(
+        "kyverno", values={"features": {"policyExceptions": exceptions}}
+    )
+
+
 def summarize(run: Run) -> list[str]:
     findings = (item for item in run.findings if item["check"] not in ("restart", "not-checked"))
     return [run.risk, *(f"{item['severity']} {item['check']}" for item in findings)]
@@ -85,6 +95,8 @@ BLOCKED = ["blocked", "fails refused"]
 NOT_EVALUATED = ["review", "note policy-not-evaluated"]
 IN_PRODUCTION = policy(rule(match=select(namespaceSelector={"matchLabels": {"env": "prod"}})))
 RETAGGING = {"patchStrategicMerge": {"spec": {"containers": [{"name": "app", "image": "web:2"}]}}}
+AUDIT = {"validationFailureAction": "Audit"}
+IGNORE_ALL = settings(resourceFilters="[*,*,*]")
 CASES: dict[str, tuple[Sequence[KubeObject | str], list[str], int]] = {
     "no policy": ([], ["routine"], 0),
     "audited": ([policy(validationFailureAction="Audit")], ["routine"], 0),
@@ -125,6 +137,63 @@ CASES: dict[str, tuple[Sequence[KubeObject | str], list[str], int]] = {
         ],
         ["routine"],
         0,
+    ),
+    "chart with another name": (
+        [make_unreachable_release("guard", values={"failureAction": "Enforce"})],
+        NOT_EVALUATED,
+        0,
+    ),
+    "audited CEL chart": (
+        [
+            make_unreachable_release(
+                "kyverno-policies", values=AUDIT | {"policyType": "ValidatingPolicy"}
+            )
+        ],
+        ["routine"],
+        0,
+    ),
+    "enforce in a key": (
+        [
+            make_unreachable_release(
+                "kyverno-policies", values={"pod-security.kubernetes.io/enforce": "baseline"}
+            )
+        ],
+        ["routine"],
+        0,
+    ),
+    "one enforced policy": (
+        [
+            make_unreachable_release(
+                "kyverno-policies",
+                values=AUDIT | {"validationFailureActionByPolicy": {"tags": "Enforce"}},
+            )
+        ],
+        NOT_EVALUATED,
+        0,
+    ),
+    "unrelated ConfigMap": (
+        [policy(), IGNORE_ALL | {"metadata": {"name": "kyverno-notes"}}],
+        BLOCKED,
+        2,
+    ),
+    "release's ConfigMap": (
+        [policy(), IGNORE_ALL | {"metadata": {"name": "prod-kyverno"}}],
+        ["routine"],
+        0,
+    ),
+    "labeled ConfigMap": (
+        [
+            policy(),
+            IGNORE_ALL | {"metadata": {"name": "a", "labels": {"helm.sh/chart": "kyverno-3.7.1"}}},
+        ],
+        ["routine"],
+        0,
+    ),
+    "exceptions off": ([policy(), exception(), make_kyverno_release(enabled=False)], BLOCKED, 2),
+    "exceptions elsewhere": (
+        [policy(), exception(), make_kyverno_release(enabled=True, namespace="other")],
+        BLOCKED,
+        2,
     ),
 }
 
@@ -192,3 +261,154 @@ async def test_the_values_of_an_unchanged_chart_are_masked(shop: Shop) -> None:
 
     assert summarize(run) == BLOCKED
     assert "kiwi" not in run.text + str(run.findings)
+
+
+def make_cluster_with_variable(action: str, **post_build: object) -> dict[str, str]:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    deployer = manifest(
+        "Kustomization", "guard", path="guard", sourceRef=source, postBuild=post_build
+    )
+    return make_cluster(deployer) | {
+        "guard/all.yaml": join([policy(validationFailureAction=action)])
+    }
+
+
+def make_application_spec(path: str, cluster: str) -> dict[str, Any]:
+    destination = {"server" if "://" in cluster else "name": cluster, "namespace": "shop"}
+    return {
+        "project": "default",
+        "source": {"repoURL": URL, "path": path},
+        "destination": destination,
+    }
+
+
+def make_application(path: str, cluster: str, **spec: Any) -> str:
+    return manifest("Application", path, **make_application_spec(path, cluster) | spec)
+
+
+def make_application_set(cluster: str) -> str:
+    template = {
+        "metadata": {"name": "guard-{{name}}"},
+        "spec": make_application_spec("guard", cluster),
+    }
+    return manifest("ApplicationSet", "guard", generators=[{"clusters": {}}], template=template)
+
+
+def make_argo_repository(*manifests: str) -> dict[str, str]:
+    """Return a repository that deploys `web` to `prod`, and has a policy in `guard/`."""
+    files = {f"argocd/{index}.yaml": text for index, text in enumerate(manifests)}
+    files["argocd/web.yaml"] = make_application("web", "prod")
+    return files | {"web/all.yaml": join([web()]), "guard/all.yaml": join([policy()])}
+
+
+PROD_SECRET = """
+apiVersion: v1
+kind: Secret
+metadata: {name: prod, labels: {argocd.argoproj.io/secret-type: cluster}}
+stringData: {name: prod, server: "https://prod"}
+"""
+KYVERNO_SOURCE = {
+    "repoURL": "https://charts.invalid",
+    "chart": "kyverno",
+    "targetRevision": "3.7.1",
+    "helm": {"values": "config: {resourceFiltersIncludeNamespaces: [shop]}"},
+}
+UNREADABLE = [{"kind": "Secret", "name": "values"}]
+IF_INSTALLED = '{{ if .Capabilities.APIVersions.Has "kyverno.io/v1" }}\n'
+REPOSITORIES = {
+    "other name": (make_argo_repository(make_application("guard", "dev")), ["routine"]),
+    "hub": (make_argo_repository(make_application("guard", "in-cluster")), ["routine"]),
+    "unknown URL": (make_argo_repository(make_application("guard", "https://a")), NOT_EVALUATED),
+    "same URL": (
+        make_argo_repository(make_application("guard", "https://prod"), PROD_SECRET),
+        NOT_EVALUATED,
+    ),
+    "other URL": (
+        make_argo_repository(make_application("guard", "https://a"), PROD_SECRET),
+        ["routine"],
+    ),
+    "unknown clusters": (make_argo_repository(make_application_set("{{name}}")), NOT_EVALUATED),
+    "set for another cluster": (make_argo_repository(make_application_set("dev")), ["routine"]),
+    "values as text": (
+        make_argo_repository(
+            make_application("guard", "prod"),
+            make_application(
+                "kyverno",
+                "prod",
+                source=KYVERNO_SOURCE,
+                destination={"name": "prod", "namespace": "kyverno"},
+            ),
+        ),
+        ["routine"],
+    ),
+    "Capabilities": (
+        make_cluster_with_chart(IF_INSTALLED + join([policy()]) + "\n{{ end }}"),
+        NOT_EVALUATED,
+    ),
+    "computed API": (
+        make_cluster_with_chart(
+            join([cel_policy() | {"apiVersion": "{{.Values.api}}"}]), api="policies.kyverno.io/v1"
+        ),
+        BLOCKED,
+    ),
+    "computed action": (
+        make_cluster_with_chart(
+            join([policy(validationFailureAction="{{if true}}Enforce{{end}}")])
+        ),
+        BLOCKED,
+    ),
+    "unknown action": (
+        make_cluster_with_variable("${ACTION}", substituteFrom=UNREADABLE),
+        NOT_EVALUATED,
+    ),
+    "invalid deployer": (
+        make_cluster_with_variable("Enforce", substitute={"A": True}),
+        NOT_EVALUATED,
+    ),
+    "unknown values": (
+        make_cluster(make_unreachable_release("kyverno-policies", valuesFrom=UNREADABLE)),
+        NOT_EVALUATED,
+    ),
+    "overridden values": (
+        make_cluster(
+            make_unreachable_release("kyverno-policies", valuesFrom=UNREADABLE, values=AUDIT)
+        ),
+        ["routine"],
+    ),
+}
+
+
+@pytest.mark.parametrize("case", REPOSITORIES)
+async def test_policies_that_are_hard_to_find(shop: Shop, case: str) -> None:
+    files, expected = REPOSITORIES[case]
+
+    assert summarize(await shop.plan(files, BUMP)) == expected
+
+
+@pytest.mark.parametrize(("name", "run_count"), [("kyverno:reports", 0), ("reports", 1)])
+async def test_kyverno_ignores_its_own_roles(
+    shop: Shop, runs: list[object], name: str, run_count: int
+) -> None:
+    files = make_cluster(policy(rule(match=select("ClusterRole"))))
+    role = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole"}
+
+    await shop.plan(files, {"web/role.yaml": join([role | {"metadata": {"name": name}}])})
+
+    assert len(runs) == run_count
+
+
+@pytest.mark.parametrize(("values", "is_rendered"), [(AUDIT, False), ({}, True)])
+async def test_an_audited_chart_is_skipped(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, values: KubeObject, is_rendered: bool
+) -> None:
+    files = make_cluster(make_unreachable_release("kyverno-policies", values=values))
+    releases = []
+
+    async def record(context: RenderContext, source: ObjectSource) -> Render:
+        releases.append(source.helm_release)
+        return await render_source(context, source)
+
+    monkeypatch.setattr("foretell.kubernetes.gitops.walk.loop.render_source", record)
+    await shop.plan(files, BUMP)
+
+    assert any(releases) == is_rendered

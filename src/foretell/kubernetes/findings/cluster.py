@@ -109,17 +109,23 @@ NO_MANAGED_NAMESPACES = ManagedNamespaces({}, {})
 
 
 class KyvernoChart(Frozen):
-    """A release of Kyverno's own chart. `config` is that section of its values."""
+    """A release of Kyverno's own chart.
+
+    Attributes:
+        config: That section of its inline values.
+        exceptions: The section `features.policyExceptions`.
+    """
 
     namespace: str
     config: NoRepr[KubeObject]
+    exceptions: NoRepr[KubeObject]
 
 
 class UnrenderedPolicies(Frozen):
-    """The effect on admission of a cluster's sources that can't be rendered.
+    """The effect on admission of sources that are missing from a cluster's rendered objects.
 
     Attributes:
-        sources: The titles of those that may have an enforced policy.
+        sources: The titles of those that seem to enforce policies, and may reach the cluster.
         may_exempt: One may have an exception, a mutation, or settings that aren't in `chart`.
         chart: Set if Kyverno's own chart is among them.
     """

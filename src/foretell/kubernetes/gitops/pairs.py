@@ -212,7 +212,7 @@ class SourcePairs:
         tracks_files: The changed files are known, so `SourcePair.changed_files` is meaningful.
         skips_admission_policies: Validation is off, and a source seems to have Kyverno or
             Gatekeeper policies.
-        unrendered_policies: By cluster, the policies and exemptions that failed renders may have.
+        unrendered_policies: By cluster, the policies and exemptions that its objects may lack.
         skipped_related_sources: By cluster, the number of remote charts that the checks could have
             used, but that exceeded the limit.
         assumed_repositories: The GitRepositories that no file defines, and that the walk has

@@ -71,7 +71,7 @@ class ClusterPolicies:
         # Mutations run in this order, which must not depend on the policies that a change edits.
         self.rules = sorted(read_rules(state), key=attrgetter("policy.identity"))
         self.settings = read_kyverno_settings(state, chart)
-        self.exceptions = list_exceptions(state)
+        self.exceptions = list_exceptions(state, chart)
 
     def match(self, manifest: ClusterObject | None, operation: AdmissionOperation) -> Matches:
         """Return the object's requests with their rules, or nothing if no rule can refuse any."""

@@ -1,7 +1,8 @@
 """Read how Kyverno is installed: the requests that it ignores, and the exceptions that it accepts.
 
 The CLI applies neither setting. They come from the ConfigMap and the Deployment of Kyverno's chart.
-If the manifests lack those, the chart's values or defaults apply, and all exceptions count.
+If the manifests lack those, the chart's values or defaults apply. All exceptions count, unless
+those values restrict them.
 
 Source: Kyverno's docs, "Configuring Kyverno".
 """
@@ -17,6 +18,7 @@ from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, Ky
 from foretell.kubernetes.findings.pods import (
     DEPLOYMENT,
     NAMESPACE_NAME_LABEL,
+    is_unresolved,
     list_settings,
     matches_selector,
 )
@@ -31,6 +33,8 @@ _FILTER = re.compile(r"\[([^\[\],]*+),([^\[\],]*+),([^\[\],]*+)\]")
 _DEFAULT_FILTERS = (
     *(f"[{kind},*,*]" for kind in ("Event", "Node", "APIService", "Binding", "ReplicaSet")),
     *(f"[*/*,{namespace},*]" for namespace in ("kube-system", "kube-public", "kube-node-lease")),
+    "[ClusterRole,*,kyverno:*]",
+    "[ClusterRoleBinding,*,kyverno:*]",
 )
 _DEFAULT_WEBHOOK = {
     "namespaceSelector": {
@@ -45,6 +49,7 @@ _EXCLUDES_BY_TYPE = re.compile(
     r"!\((?>request\.(?:resource\.\w++|kind\.\w++|userInfo\.groups)|==|in|[\s\[\],&|])*+\)"
 )
 """Matches a condition such as `!(request.resource.resource == "leases")`, without its strings."""
+_CHART_LABEL = re.compile(r"kyverno-v?\d")
 _USER_KEYS = ("excludeUsernames", "excludeRoles", "excludeClusterRoles")
 
 
@@ -84,7 +89,15 @@ class KyvernoSettings(Frozen):
 
 
 def _may_exclude(condition: str, request: AdmissionRequest) -> bool:
-    """Return False only for the usual conditions, which exclude nodes, or some other kinds."""
+    """Return whether a webhook's match condition may exclude the request.
+
+    Only the usual forms are recognized. For a Pod:
+
+        !("system:nodes" in request.userInfo.groups)    False: a deployer is no node
+        !(request.resource.resource == "leases")        False
+        !(request.resource.resource == "pods")          True
+        object.metadata.name != "web"                   True: the form is unknown
+    """
     if not _EXCLUDES_BY_TYPE.fullmatch(_QUOTED.sub("", condition).strip()):
         return True
     names = set(_QUOTED.findall(condition))
@@ -123,9 +136,17 @@ def _parse_maps(setting: object) -> Iterator[KubeObject]:
 
 
 def _is_config(config_map: ClusterObject) -> bool:
-    keys = get_map(config_map.value, "data").keys()
-    has_settings = not keys.isdisjoint(("resourceFilters", "webhooks"))
-    return has_settings and "kyverno" in str(config_map.value["metadata"])
+    if get_map(config_map.value, "data").keys().isdisjoint(("resourceFilters", "webhooks")):
+        return False
+    name = config_map.identity.name
+    if name == "kyverno" or name.endswith("-kyverno"):  # the prefix is the release's name
+        return True
+
+    labels = get_map(config_map.value, "metadata", "labels")
+    if _CHART_LABEL.match(str(labels.get("helm.sh/chart"))):
+        return True
+    is_part_of_kyverno = "kyverno" in str(labels.get("app.kubernetes.io/part-of"))
+    return is_part_of_kyverno and labels.get("app.kubernetes.io/component") == "config"
 
 
 def _predict_config(chart: KyvernoChart | None) -> KubeObject:
@@ -133,23 +154,39 @@ def _predict_config(chart: KyvernoChart | None) -> KubeObject:
     config: KubeObject = {"resourceFilters": _DEFAULT_FILTERS, "webhooks": _DEFAULT_WEBHOOK}
     config |= chart.config if chart else {}
 
-    def read(suffix: str) -> list[str]:
-        return list(find_strings(config.get(f"resourceFilters{suffix}")))
+    def read(key: str) -> list[str]:
+        return list(find_strings(config.get(key)))
 
-    removed = [*read("Exclude"), *(f",{namespace}," for namespace in read("ExcludeNamespaces"))]
-    filters = [entry for entry in read("") if not any(text in entry for text in removed)]
-    namespaces = read("IncludeNamespaces")
+    removed = read("resourceFiltersExclude")
+    removed += (f",{namespace}," for namespace in read("resourceFiltersExcludeNamespaces"))
+    filters = [
+        entry for entry in read("resourceFilters") if not any(text in entry for text in removed)
+    ]
+    filters += read("resourceFiltersInclude")
+
+    namespaces = read("resourceFiltersIncludeNamespaces")
     if config.get("excludeKyvernoNamespace") is not False:
         namespaces.append(chart.namespace if chart else "kyverno")
-    filters += [*read("Include"), *(f"[*/*,{namespace},*]" for namespace in namespaces)]
+    filters += (f"[*/*,{namespace},*]" for namespace in namespaces)
     return config | {"resourceFilters": filters}
 
 
-def list_exceptions(state: ClusterState) -> list[ClusterObject]:
+def _predict_options(chart: KyvernoChart) -> Iterator[str]:
+    """Yield the options for the chart's explicit values under `features.policyExceptions`."""
+    if chart.exceptions.get("enabled") is False:
+        yield "--enablePolicyException=false"
+    namespace = chart.exceptions.get("namespace")
+    if namespace and not is_unresolved(namespace):
+        yield f"--exceptionNamespace={namespace}"
+
+
+def list_exceptions(state: ClusterState, chart: KyvernoChart | None) -> list[ClusterObject]:
     """Return the PolicyExceptions, except for those that Kyverno's options make it ignore."""
     exceptions = state.list_kind(*((group, "PolicyException") for group in KYVERNO_GROUPS))
     deployments = state.list_kind(DEPLOYMENT)
     options = {text for deployment in deployments for text in list_settings(deployment.pod)}
+    if chart:
+        options.update(_predict_options(chart))
     if "--enablePolicyException=false" in options and "--enablePolicyException=true" not in options:
         return []
 

@@ -96,7 +96,7 @@ class _OutcomeReader:
             for reason, policies in sorted(by_reason.items())
         ]
         if self._cluster.changes and (sources := self._cluster.input.unrendered_policies.sources):
-            parts.append(f"{join_names(sources)} may have enforced policies, but can't be rendered")
+            parts.append(f"{join_names(sources)} may enforce policies that this plan can't see")
         if parts:
             message = ". ".join(parts)
             yield RawFinding(

@@ -25,7 +25,7 @@ from foretell.kubernetes.gitops.managed_namespaces import (
     find_managed_namespaces,
 )
 from foretell.kubernetes.gitops.pairs import Render, list_objects
-from foretell.kubernetes.gitops.walk.policies import may_enforce_policies, may_set_up_kyverno
+from foretell.kubernetes.gitops.walk.policies import may_set_up_kyverno, needs_render_for_policies
 from foretell.kubernetes.gitops.walk.state import (
     Reasons,
     RenderReason,
@@ -55,7 +55,7 @@ async def select_policies(state: WalkState) -> Reasons:
 
     nodes = []
     for cluster in _list_changed_clusters(state):
-        nodes += await state.search(may_enforce_policies, cluster)
+        nodes += await state.search(needs_render_for_policies, cluster)
         if not any(manifest.group in KYVERNO_GROUPS for manifest in list_objects(state.pairs.head)):
             continue
         setup = await state.search(may_set_up_kyverno, cluster)

@@ -13,13 +13,11 @@ from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs
 from foretell.kubernetes.gitops.walk.own_repositories import list_unconfirmed_repositories
 from foretell.kubernetes.gitops.walk.pairing import make_pairs
-from foretell.kubernetes.gitops.walk.policies import (
-    find_unrendered_policies,
-    has_admission_policies,
-)
+from foretell.kubernetes.gitops.walk.policies import has_admission_policies
 from foretell.kubernetes.gitops.walk.related import count_over_budget
 from foretell.kubernetes.gitops.walk.state import WalkState
 from foretell.kubernetes.gitops.walk.tree import Node, Tree
+from foretell.kubernetes.gitops.walk.unrendered_policies import find_unrendered_policies
 from foretell.kubernetes.gitops.walk.values import ValueFiles, list_values, read_possible_secrets
 from foretell.kubernetes.gitops.walk.word_search import may_generate_secrets
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
