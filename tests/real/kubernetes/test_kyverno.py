@@ -355,6 +355,19 @@ def test_many_cel_policies_make_the_batches_smaller(cel_count: int, sizes: list[
     assert [len(batch.objects) for batch in batches] == sizes
 
 
+async def test_an_update_keeps_what_a_mutation_added_at_the_creation() -> None:
+    cluster = [require(TEAM), mutation(TEAM, match=select(operations=["CREATE"]))]
+    await expect([*cluster, web()], [*cluster, web("1.0.2")])
+
+
+async def test_a_conditional_mutation_is_not_assumed_to_run() -> None:
+    conditional = mutation(TEAM)
+    conditions = [{"name": "never", "expression": "false"}]
+    conditional["spec"]["webhookConfiguration"] = {"matchConditions": conditions}
+    cluster = [require(TEAM), conditional]
+    await expect([*cluster, web()], [*cluster, web("1.0.2")], "note may change the object first")
+
+
 async def test_an_unconditional_denial_includes_deletions() -> None:
     frozen = policy(rule(match=select("Widget"), validate={"deny": {}}))
     await expect([frozen, WIDGET], [frozen], "fails deleting Widget/blue")

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import takewhile
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import CRD, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterObject
 from foretell.kubernetes.findings.pods import CONTROLLER_LABELS
@@ -181,13 +182,17 @@ class RuleCaveats:
         )
 
     def _list_skipped_mutations(self) -> Iterator[AdmissionRule]:
-        own_rules = self.matches[self.request]
-        for rule in own_rules:
+        if self.request.operation is AdmissionOperation.UPDATE:
+            # The live object keeps the fields that were added when it was created.
+            creation = replace(self.request, operation=AdmissionOperation.CREATE)
+            for rule in self.policies.rules:
+                if rule.mutates and rule.distinguishes_updates and rule.may_apply(creation):
+                    yield rule
+
+        is_classic = self.rule.dialect is PolicyDialect.CLASSIC
+        for rule in self.matches[self.request]:
             # The CLI validates with a ClusterPolicy before it applies any MutatingPolicy.
-            is_late = (rule.dialect, self.rule.dialect) == (
-                PolicyDialect.CEL,
-                PolicyDialect.CLASSIC,
-            )
+            is_late = is_classic and rule.dialect is PolicyDialect.CEL
             has_run = self.outcomes[self.request, rule].status is not RuleStatus.NOT_EVALUATED
             is_skipped = is_late or not has_run or self._needs_namespace(rule)
             if is_skipped and (rule.mutates or rule.verifies_images):

@@ -222,6 +222,8 @@ class AdmissionRule:
             return "Foretell doesn't run Gatekeeper" if is_gatekeeper else _NEEDS_USER
         if self.verifies_images or get_field(self.body, "validate", "manifests"):
             return _NEEDS_REGISTRY
+        if self.mutates and self.has_webhook_conditions:
+            return _NEEDS_CLUSTER
         cel = get_map(self.body, "validate", "cel")
         if cel and ("paramKind" in cel or "namespaceObject" in self.text):
             return _NEEDS_CLUSTER

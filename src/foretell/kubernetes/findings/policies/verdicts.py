@@ -18,6 +18,7 @@ from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, join
 from foretell.kubernetes.findings.policies.batches import KyvernoRun
 from foretell.kubernetes.findings.policies.caveats import RuleCaveats
 from foretell.kubernetes.findings.policies.evaluation import (
+    AdmissionOutcome,
     Matches,
     PolicyEvaluation,
     PolicySubject,
@@ -42,7 +43,6 @@ class _Violation(NamedTuple):
     request: AdmissionRequest
     rule: AdmissionRule
     caveat: str | None
-    may_be_repaired: bool
 
 
 def list_policy_verdicts(cluster: Transition, run: KyvernoRun) -> Iterator[RawFinding]:
@@ -121,19 +121,27 @@ class _OutcomeReader:
         return self._find_caveats(subject.new, request, rule).find_compliance_caveat(old)
 
     def _list_violations(self, matches: Matches) -> Iterator[_Violation]:
-        passed_templates = set()
         for request, rule in _list_validations(matches):
-            status = self._outcomes[request, rule].status
-            if status is RuleStatus.PASSED and not rule.may_apply_directly(request):
-                passed_templates.add(rule)
-            if status is not RuleStatus.VIOLATED:
+            if self._outcomes[request, rule].status is not RuleStatus.VIOLATED:
                 continue
-
             caveats = self._find_caveats(matches, request, rule)
-            may_be_repaired = caveats.find_skipped_mutation() is not None
-            # The real pods come from the mutated template, which has passed.
-            if not (may_be_repaired and rule in passed_templates):
-                yield _Violation(request, rule, caveats.find_violation_caveat(), may_be_repaired)
+            if not (caveats.find_skipped_mutation() and self._is_repaired(matches, request, rule)):
+                yield _Violation(request, rule, caveats.find_violation_caveat())
+
+    def _is_repaired(
+        self, matches: Matches, request: AdmissionRequest, rule: AdmissionRule
+    ) -> bool:
+        """Return whether a rule for pods has passed in the request that did get the mutations.
+
+        Real pods come from the mutated template. And a live template was mutated at its creation,
+        just as the new pods are.
+        """
+        workload_request = next(iter(matches))
+        is_new = request is workload_request and request.operation is AdmissionOperation.CREATE
+        if is_new or rule.may_apply_directly(workload_request):
+            return False
+        passed = AdmissionOutcome(RuleStatus.PASSED)
+        return any(self._outcomes.get((other, rule)) == passed for other in matches)
 
     def _assess(self, violation: _Violation, subject: PolicySubject) -> RawFinding | None:
         """Return the finding for a violation, or None if the change has nothing to do with it."""
@@ -146,12 +154,11 @@ class _OutcomeReader:
         if not is_preexisting:  # the change tightens the policy
             return self._report(violation, Severity.FAILS if is_refused else Severity.BREAKS)
 
-        # The current version is deployed, so a mutation that may repair it most likely does.
-        if not is_refused or violation.may_be_repaired:
+        if not is_refused:
             return None
         successor = "pods" if violation.request.manifest.pod else "version"
         caveat = f"The current version violates it too, but the new {successor} may be rejected"
-        return self._report(violation._replace(caveat=caveat), Severity.NOTE)
+        return self._report(violation._replace(caveat=violation.caveat or caveat), Severity.NOTE)
 
     def _has_violation(self, matches: Matches, violation: _Violation) -> bool:
         """Return whether another evaluation of the object has found the same violation."""
@@ -174,7 +181,7 @@ class _OutcomeReader:
         return not (is_update and violation.rule.allows_existing_violations)
 
     def _report(self, violation: _Violation, severity: Severity) -> RawFinding:
-        request, rule, caveat, _ = violation
+        request, rule, caveat = violation
         manifest = request.manifest
         is_tightened = severity is Severity.BREAKS
         if is_tightened:
@@ -203,7 +210,7 @@ class _OutcomeReader:
 
     def _quote(self, violation: _Violation) -> str:
         """Return the policy's message, without secrets."""
-        request, rule, _, _ = violation
+        request, rule, _ = violation
         text = _LOCATION.sub("", _PREFIX.sub("", self._outcomes[request, rule].text))
         text = _tidy(text)
 
