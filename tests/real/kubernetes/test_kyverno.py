@@ -368,6 +368,10 @@ async def test_a_conditional_mutation_is_not_assumed_to_run() -> None:
     await expect([*cluster, web()], [*cluster, web("1.0.2")], "note may change the object first")
 
 
+async def test_a_renamed_policy_has_no_new_violations() -> None:
+    await expect([policy(), web("1.0.1")], [policy(rule("b"), name="b"), web("1.0.1")])
+
+
 async def test_an_unconditional_denial_includes_deletions() -> None:
     frozen = policy(rule(match=select("Widget"), validate={"deny": {}}))
     await expect([frozen, WIDGET], [frozen], "fails deleting Widget/blue")

@@ -236,7 +236,6 @@ class PolicyEvaluation:
             base = self.base.match(resource, AdmissionOperation.CREATE)
             if not is_relabeled:
                 head = self._keep_changed_rules(head)
-                base = self._keep_changed_rules(base)
             yield PolicySubject(head, head, base, is_changed=False)
 
     def _keep_changed_rules(self, matches: Matches) -> Matches:

@@ -165,7 +165,7 @@ class _OutcomeReader:
         outcomes = (
             self._outcomes.get((request, rule))
             for request, rule in _list_validations(matches)
-            if (rule.policy, rule.name) == (violation.rule.policy, violation.rule.name)
+            if rule.is_version_of(violation.rule)
             and request.resource.identity.kind == violation.request.resource.identity.kind
         )
         return any(outcome and outcome.status is RuleStatus.VIOLATED for outcome in outcomes)
