@@ -180,6 +180,17 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
         [policy(rule(match=select("Deployment", operations=["UPDATE"]), validate={"deny": {}}))],
         ["fails violates"],
     ),
+    "generating sibling": (
+        [policy(rule(), {"name": "b", "match": select(), "generate": {"kind": "Secret"}})],
+        ["fails the pods of"],
+    ),
+    "controllers exempt": (
+        [
+            policy(metadata=NO_AUTOGEN),
+            settings(resourceFilters="", excludeGroups="system:serviceaccounts:kube-system"),
+        ],
+        [],
+    ),
     "API call": ([policy(rule(context=API_CALL))], ["note needs the cluster"]),
     "one rule of two": ([policy(rule("a", context=API_CALL), rule())], [REFUSED, "note cluster"]),
     "user": ([policy(rule(exclude=FOR_ADMINS))], ["note needs the requesting user"]),
@@ -274,6 +285,11 @@ CREATIONS: dict[str, tuple[Objects, KubeObject, list[str]]] = {
         [],
     ),
     "token": ([require({"spec": {"X(volumes)": "null"}})], web(), ["fails the pods of"]),
+    "own toleration": (
+        [require({"spec": {"tolerations": [{"X(tolerationSeconds)": "null"}]}})],
+        web(pod={"tolerations": [{"operator": "Exists"}]}),
+        [],
+    ),
     "variable": ([require(TEAM)], web(labels={"team": "${TEAM}"}), ["note an unresolved value"]),
     "unrelated variable": ([require(TEAM)], web("${TAG}"), ["fails violates"]),
     "variable that may violate": ([policy()], web("${TAG}"), ["note reads an unresolved value"]),
@@ -446,7 +462,7 @@ DEFAULTED = {
     "batch/v1/Job": JOB,
     "batch/v1/CronJob": {"schedule": "@daily", "jobTemplate": {"spec": JOB}},
     "v1/Pod": SPEC["template"]["spec"] | {"serviceAccount": "defaults"},
-    "v1/Service": {"ports": [{"port": 80}]},
+    "v1/Service": {"ports": [{"port": 80}], "externalIPs": [], "type": ""},
     "v1/PersistentVolumeClaim": {
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": "1"}},

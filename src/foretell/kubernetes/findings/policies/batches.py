@@ -18,7 +18,7 @@ from foretell.kubernetes.findings.policies.requests import (
 )
 from foretell.kubernetes.findings.policies.rules import AdmissionRule, PolicyDialect
 from foretell.kubernetes.findings.validation.dry_run import make_object
-from foretell.text.nested import get_map, get_maps
+from foretell.text.nested import find_maps, get_map, get_maps
 
 AUTOGEN_ANNOTATION = "pod-policies.kyverno.io/autogen-controllers"
 _CATEGORY_ANNOTATION = "policies.kyverno.io/category"
@@ -126,6 +126,8 @@ def _write_policy(rules: Sequence[AdmissionRule], index: int) -> KubeObject:
     annotations = {_CATEGORY_ANNOTATION: str(index)}
     if AUTOGEN_ANNOTATION in policy.annotations:
         annotations[AUTOGEN_ANNOTATION] = policy.annotations[AUTOGEN_ANNOTATION]
+    if _prevents_autogen(policy):  # even if that rule becomes inert
+        annotations[AUTOGEN_ANNOTATION] = "none"
     metadata: KubeObject = {"annotations": annotations}
     if rules[0].namespace:
         metadata["namespace"] = rules[0].namespace
@@ -143,6 +145,14 @@ def _write_policy(rules: Sequence[AdmissionRule], index: int) -> KubeObject:
     spec.pop("mutateExistingOnPolicyUpdate", None)  # invalid without a rule that has `targets`
     spec.pop("webhookConfiguration", None)  # its `matchConditions` crash the CLI
     return _rewrite(policy, metadata=metadata, spec=spec)
+
+
+def _prevents_autogen(policy: ClusterObject) -> bool:
+    """Mirrors a part of `CanAutoGen` in pkg/autogen/v1/autogen.go (Kyverno 1.17.1)."""
+    bodies = get_maps(policy.value, "spec", "rules")
+    mutations = find_maps([body.get("mutate") for body in bodies])
+    has_json_patch = any(section.get("patchesJson6902") for section in mutations)
+    return has_json_patch or any(body.get("generate") for body in bodies)
 
 
 def _write_rule(body: KubeObject) -> KubeObject:

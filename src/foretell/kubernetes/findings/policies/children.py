@@ -45,14 +45,17 @@ def list_children(
     elif kind == "CronJob":
         owner = _make_child("batch/v1/Job", f"{name}-29000000", owner, get_map(spec, "jobTemplate"))
         yield ClusterObject.read(owner)
-    elif is_new:
-        for template in get_maps(spec, "volumeClaimTemplates"):
-            metadata = get_map(template, "metadata")
-            labels = get_map(metadata, "labels") | get_map(spec, "selector", "matchLabels")
-            claim_name = f"{metadata.get('name')}-{name}-0"
+    else:
+        # `make_pod` has put a new volume for each template at the start of the list.
+        templates = get_maps(spec, "volumeClaimTemplates")
+        for template, volume in zip(templates, pod["spec"]["volumes"], strict=False):
+            claim_name = f"{volume['name']}-{name}-0"
+            volume["persistentVolumeClaim"] = {"claimName": claim_name}
             claim = _make_child("v1/PersistentVolumeClaim", claim_name, owner, template)
-            claim["metadata"]["labels"] = labels
-            yield ClusterObject.read(claim)
+            labels = get_map(template, "metadata", "labels")
+            claim["metadata"]["labels"] = labels | get_map(spec, "selector", "matchLabels")
+            if is_new:
+                yield ClusterObject.read(claim)
 
     prefix = f"{owner['metadata']['name']}-"
     pod["metadata"]["generateName"] = prefix
@@ -79,7 +82,13 @@ def _make_child(type_: str, name: str, owner: KubeObject, template: KubeObject) 
 
 def _apply_admission_plugins(spec: KubeObject, account: ClusterObject | None) -> KubeObject:
     """Return a pod's spec after the plugins DefaultTolerationSeconds and ServiceAccount."""
-    spec = spec | {"tolerations": get_maps(spec, "tolerations") + _TOLERATIONS}
+    tolerations = get_maps(spec, "tolerations")
+    evicting = (entry for entry in tolerations if entry.get("effect") in ("NoExecute", None))
+    keys = [entry.get("key") for entry in evicting]
+    if all(keys):  # a toleration without a key covers all taints
+        tolerations += (entry for entry in _TOLERATIONS if entry["key"] not in keys)
+    spec = spec | {"tolerations": tolerations}
+
     settings = (account.value if account else {}) | spec
     if settings.get("automountServiceAccountToken") is False:
         return spec

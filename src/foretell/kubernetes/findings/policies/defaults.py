@@ -8,7 +8,7 @@ the policies do. A test compares these tables with one.
 from collections.abc import Mapping
 from typing import Any
 
-from foretell.kubernetes.diff.identity import GroupKind, KubeObject, read_group_kind
+from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, read_group_kind
 from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.findings.pods import POD_PATHS, list_containers
 from foretell.text.nested import find_by_pointer, find_maps, get_at, get_field, get_map, get_maps
@@ -100,6 +100,9 @@ def add_defaults(manifest: KubeObject) -> KubeObject:
     """Return a copy of a manifest with the defaults of its kind, and without nulls."""
     value: KubeObject = _copy_without_nulls(manifest)
     kind = read_group_kind(value)
+    if is_built_in_group(kind[0]) and kind != CRD:
+        _drop_zero_values(get_map(value, "spec"))
+    _drop_zero_values(get_map(value, "metadata"))
     _fill(value, _BY_KIND.get(kind, {}))
     if kind == ("", "Secret"):
         value.setdefault("type", "Opaque")
@@ -107,16 +110,16 @@ def add_defaults(manifest: KubeObject) -> KubeObject:
         value.setdefault("rules", None)
     pod = get_at(value, POD_PATHS[kind]) if kind in POD_PATHS else None
     if isinstance(pod, dict) and is_built_in_group(kind[0]):
-        _drop_zero_values(pod)
         _fill_pod(pod, is_template=kind != POD)
     return value
 
 
-def _drop_zero_values(pod: KubeObject) -> None:
+def _drop_zero_values(parent: KubeObject) -> None:
     """Remove fields such as `nodeSelector: {}`, which charts write and an API server omits."""
-    for section in list(find_maps(pod, skipped_keys=_FREE_MAPS)):
+    for section in list(find_maps(parent, skipped_keys=_FREE_MAPS)):
         for key, value in list(section.items()):
-            if value in ("", []) or (not value and key in _FREE_MAPS + _PLAIN_FIELDS):
+            is_empty = value in ("", []) and key != "storageClassName"  # there, "" means no class
+            if is_empty or (not value and key in _FREE_MAPS + _PLAIN_FIELDS):
                 del section[key]
 
 

@@ -43,7 +43,8 @@ _DEFAULT_WEBHOOK = {
         ]
     }
 }
-_DEFAULT_GROUPS = {"", "system:nodes", "system:serviceaccounts:kube-system"}
+_CONTROLLERS = "system:serviceaccounts:kube-system"
+_DEFAULT_GROUPS = {"", "system:nodes", _CONTROLLERS}
 _QUOTED = re.compile(r"""["']([^"']*+)["']""")
 _EXCLUDES_BY_TYPE = re.compile(
     r"!\((?>request\.(?:resource\.\w++|kind\.\w++|userInfo\.groups)|==|in|[\s\[\],&|])*+\)"
@@ -65,10 +66,14 @@ class KyvernoSettings(Frozen):
     filters: Sequence[tuple[KindPattern, str, str]]
     webhook: KubeObject
     conditions: Sequence[str]
+    exempts_controllers: bool
     exempts_users: bool
 
     def ignores(self, request: AdmissionRequest) -> bool | None:
         """Return whether Kyverno admits a request without any policy, or None if that's unknown."""
+        if request.is_from_controller and self.exempts_controllers:
+            return True
+
         identity = request.resource.identity
         namespace = request.namespace
         for kind, namespace_glob, name_glob in self.filters:
@@ -123,6 +128,7 @@ def read_kyverno_settings(state: ClusterState, chart: KyvernoChart | None) -> Ky
         conditions=[
             str(entry.get("expression")) for entry in _parse_maps(data.get("matchConditions"))
         ],
+        exempts_controllers=_CONTROLLERS in groups,
         exempts_users=any(map(data.get, _USER_KEYS)) or not groups <= _DEFAULT_GROUPS,
     )
 

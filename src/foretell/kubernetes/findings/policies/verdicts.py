@@ -1,10 +1,12 @@
 """Turn the Kyverno CLI's reports into findings.
 
-the change makes an object violate a rule          `refused`, fails
-the change tightens a rule for existing objects    `refused`, breaks
-either of these, with a caveat                     `refused`, note
-an old violation stands in the change's way        `refused`, note
-a rule that may apply wasn't evaluated             `policy-not-evaluated`, note
+The severity depends on the cause of a violation:
+
+    the change makes an object violate a rule          `refused`, fails
+    the change tightens a rule for existing objects    `refused`, breaks
+    either of these, with a caveat                     `refused`, note
+    Kyverno checks an old violation again              `refused`, note
+    a rule that may apply wasn't evaluated             `policy-not-evaluated`, note
 """
 
 import re
@@ -198,7 +200,7 @@ class _OutcomeReader:
         message = ": ".join(filter(None, (statement, self._quote(violation))))
         if caveat:
             message += f". {caveat}"
-        elif is_tightened and manifest.pod:
+        elif is_tightened and request.resource.pod:
             message += ". Running pods stay, but can't be replaced"
         return manifest.report(
             Severity.NOTE if caveat else severity,
