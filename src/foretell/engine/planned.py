@@ -68,6 +68,8 @@ class PlanInputs:
         assumptions: The guess under which a resource is rendered, such as a chart's default values,
             by resource identifier.
         amendments: Corrections of findings from the target branch's history, by `Target.key`.
+        searches_policies: Only search for admission policies: see `planning/peer_policies.py`.
+        policy_peers: The deployments in which that search has found some, by `Target.key`.
     """
 
     deployment: Deployment
@@ -83,6 +85,8 @@ class PlanInputs:
     target_branch: TargetBranch | None = None
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     amendments: Mapping[tuple[str, str], tuple[Amendment, ...]] = field(default_factory=dict)
+    searches_policies: bool = False
+    policy_peers: Mapping[tuple[str, str], tuple[str, ...]] = field(default_factory=dict)
 
     @property
     def is_trusted(self) -> bool:

@@ -283,6 +283,10 @@ class DispatchContext:
     """Reasons why `current` may differ from the deployment. The engine adds them to the result."""
     amendments: tuple[Amendment, ...] = ()
     """Replacements that the engine applies to the agent's findings."""
+    searches_policies: bool = False
+    """Only `Evidence.enforces_policies` is needed. Just the built-in agents get such a context."""
+    policy_peers: tuple[str, ...] = ()
+    """The slugs of other deployments that may enforce admission policies in the same cluster."""
 
     # Set by `apply_policies`, and only if two revisions of a repository are compared.
     needs_all_objects: bool = False

@@ -143,6 +143,8 @@ class Evidence:
     """Added by the engine for an auto-discovered target and its applications."""
     apply_command: str = ""
     """The command that applies the target without a pull request, if there is one."""
+    enforces_policies: bool = False
+    """For `planning/peer_policies.py`: a source seems to have an enforced admission policy."""
 
 
 NO_EVIDENCE = Evidence()

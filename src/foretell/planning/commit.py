@@ -26,6 +26,7 @@ from foretell.planning.options import (
     LocalPlanOptions,
     PlanObserver,
 )
+from foretell.planning.peer_policies import note_peer_policies
 from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets
 from foretell.planning.reverts import exempt_reverts
@@ -86,6 +87,7 @@ async def conclude_commit(
         return replace(report, risk=risk, lists_files=True)
 
     reports = [await exempt_reverts(change, planner, report) for report in first_round]
+    reports = await note_peer_policies(change, planner, reports)
 
     # Remove wrongly guessed targets before `compute_coverage`, or their files would count as read.
     reports = remove_unused_defaults(change, reports)

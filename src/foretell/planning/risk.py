@@ -59,6 +59,12 @@ def assess_risk(report: CommitReport) -> Risk:
     return next((risk for risk in Risk if risk in risks), Risk.NONE)
 
 
+def is_routine_update(targets: Sequence[TargetRollup]) -> bool:
+    """Return whether the affected targets alone would give a commit the rating `routine`."""
+    risks = set(map(_assess_target, targets)) - {Risk.NONE}
+    return risks == {Risk.ROUTINE} and _has_only_minor_updates(targets)
+
+
 def _assess_file(file: ChangedFile) -> Risk:
     if file.coverage in (Coverage.NOT_COVERED, Coverage.OTHER_DEPLOYMENT):
         return Risk.UNKNOWN

@@ -412,3 +412,47 @@ async def test_an_audited_chart_is_skipped(
     await shop.plan(files, BUMP)
 
     assert any(releases) == is_rendered
+
+
+def make_overlays(environment: str, value: KubeObject) -> dict[str, str]:
+    """Return two standalone kustomizations: `web` for prod, and one with a policy."""
+    files = {}
+    for path, content in {
+        "web/overlays/prod": web(),
+        f"guard/overlays/{environment}": value,
+    }.items():
+        files[f"{path}/kustomization.yaml"] = "resources: [all.yaml]"
+        files[f"{path}/all.yaml"] = join([content])
+    return files
+
+
+OVERLAY_BUMP = {"web/overlays/prod/all.yaml": join([web("1.0.1")])}
+PEERS = {
+    "Gatekeeper": (make_overlays("prod", constraint()), NOT_EVALUATED),
+    "another environment": (make_overlays("staging", policy()), ["routine"]),
+    "audited": (make_overlays("prod", policy(validationFailureAction="Audit")), ["routine"]),
+    "turned off": (make_overlays("prod", policy()) | TURNED_OFF, ["routine"]),
+    "made blocking": (
+        make_overlays("prod", policy())
+        | {"foretell.yaml": "checks: {policy-not-evaluated: fails}"},
+        ["blocked", "fails policy-not-evaluated"],
+    ),
+}
+
+
+@pytest.mark.parametrize("case", PEERS)
+async def test_a_policy_in_another_deployment(shop: Shop, case: str) -> None:
+    files, expected = PEERS[case]
+
+    assert summarize(await shop.plan(files, OVERLAY_BUMP)) == expected
+    assert summarize(await shop.plan_on_laptop("--all")) == expected
+    assert summarize(await shop.plan_on_laptop("--no-validate")) == ["routine"]
+
+
+async def test_a_server_notes_another_deployment_too(shop: Shop, database: str) -> None:
+    branches = shop.propose(make_overlays("prod", policy()), OVERLAY_BUMP)
+
+    run = await plan_in_both(shop, database, branches)
+
+    assert summarize(run) == NOT_EVALUATED
+    assert "`guard` may enforce policies" in run.comment

@@ -121,6 +121,8 @@ class SourceAgent(KubernetesAgent[C]):
             return UNAFFECTED
         contexts = opened.map(lambda side: side.context)
         pairs, context = await walk_sources(sources, contexts, finder, dispatch)
+        if dispatch.searches_policies:
+            return replace(UNAFFECTED, enforces_policies=pairs.enforces_policies)
         if dispatch.mode is ComparisonMode.VERSIONS:
             _raise_error_of_root(pairs)
         if sides.base is None:

@@ -353,6 +353,8 @@ async def _add_findings(
     for cluster, compared in compared_by_cluster.items():
         lacks_related_sources = cluster in pairs.skipped_related_sources
         kube_version = target.config.kube_version if cluster == OWN_CLUSTER else None
+        unrendered = pairs.unrendered_policies.get(cluster, NO_UNRENDERED_POLICIES)
+        peers = (f"the deployment `{slug}`" for slug in target.context.policy_peers)
         cluster_input = ClusterInput(
             compared,
             target.context.compare,
@@ -364,7 +366,7 @@ async def _add_findings(
             placeholders=target.placeholders,
             rendered_deployers=fully_rendered,
             argo_objects=argo_objects,
-            unrendered_policies=pairs.unrendered_policies.get(cluster, NO_UNRENDERED_POLICIES),
+            unrendered_policies=replace(unrendered, sources=[*unrendered.sources, *peers]),
             managed_namespaces=find_managed_namespaces(pairs, cluster, compared),
         )
         review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)

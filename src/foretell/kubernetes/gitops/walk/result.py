@@ -17,7 +17,10 @@ from foretell.kubernetes.gitops.walk.policies import has_admission_policies
 from foretell.kubernetes.gitops.walk.related import count_over_budget
 from foretell.kubernetes.gitops.walk.state import WalkState
 from foretell.kubernetes.gitops.walk.tree import Node, Tree
-from foretell.kubernetes.gitops.walk.unrendered_policies import find_unrendered_policies
+from foretell.kubernetes.gitops.walk.unrendered_policies import (
+    find_unrendered_policies,
+    has_enforcing_source,
+)
 from foretell.kubernetes.gitops.walk.values import ValueFiles, list_values, read_possible_secrets
 from foretell.kubernetes.gitops.walk.word_search import may_generate_secrets
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
@@ -45,6 +48,8 @@ async def build_result(state: WalkState, *, has_final_facts: bool) -> SourcePair
         has_final_facts: False if the renders have shown facts that they weren't made with.
     """
     pairs = state.pairs
+    if state.dispatch.searches_policies:
+        return replace(pairs, enforces_policies=await has_enforcing_source(state))
     if state.finder and state.affected:  # otherwise, nothing is skipped or nothing changes
         pairs = await _pair_with_unrendered_data(state, state.finder)
 

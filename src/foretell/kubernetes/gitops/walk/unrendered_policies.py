@@ -81,6 +81,14 @@ async def find_unrendered_policies(
     return by_cluster
 
 
+async def has_enforcing_source(state: WalkState) -> bool:
+    """Return whether validation is on, and any source of the head seems to enforce a policy."""
+    if not (state.finder and state.finder.validates):
+        return False
+    nodes = list(filter(_has_relevant_inputs, state.trees.latest.nodes))
+    return bool(await _select_enforcing(state.finder, nodes))
+
+
 def _has_relevant_inputs(node: Node) -> bool:
     """Return False if its inputs may be the whole repository, and nothing hints at policies."""
     deployer = node.source.deployer
