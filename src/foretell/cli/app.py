@@ -26,6 +26,7 @@ _MODULES_OF_SERVER_EXTRA: Final = {
     "fastapi",
     "joserfc",
     "pgqueuer",
+    "prometheus_client",
     "psycopg",
     "psycopg_pool",
     "sqlalchemy",
