@@ -285,6 +285,13 @@ def api_server_tools(find_real_tool: FindTool, tmp_path_factory: pytest.TempPath
     return directory
 
 
+@pytest.fixture
+def with_validation(api_server_tools: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let plans validate their changes with the real API server."""
+    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
+    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
+
+
 @pytest.fixture(scope="module")
 def cluster(find_real_tool: FindTool) -> Cluster:
     """Start an API server and the Job controller. The operator is installed, but doesn't run."""

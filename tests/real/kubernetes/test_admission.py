@@ -1,8 +1,6 @@
 """Pods and the rules that admit them are found, although different applications deploy them."""
 
 import json
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -22,12 +20,7 @@ spec:
     spec: {containers: [{name: web, image: "web:1.0.0"}]}
 """
 
-
-@pytest.fixture(autouse=True)
-def api_server(real_tool: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    monkeypatch.setenv("FORETELL_KUBE_APISERVER", str(real_tool("kube-apiserver")))
-    monkeypatch.setenv("FORETELL_ETCD", str(real_tool("etcd")))
+pytestmark = pytest.mark.usefixtures("with_validation")
 
 
 def write(api_version: str, kind: str, metadata: dict[str, Any], **fields: Any) -> str:
@@ -65,7 +58,7 @@ async def test_an_image_update_that_cannot_roll_out_needs_review(shop: Shop) -> 
 
 
 async def test_an_image_update_without_restriction_needs_no_api_server(shop: Shop) -> None:
-    shop.monkeypatch.setenv("FORETELL_KUBE_APISERVER", "/nonexistent")
+    shop.monkeypatch.delattr("foretell.system.api_server.ApiServers.borrow")
     files = make_namespace("privileged") | {WEB_FILE: WEB}
 
     result = await plan(shop, files, {WEB_FILE: WEB.replace("1.0.0", "1.0.1")})

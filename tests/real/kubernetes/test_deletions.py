@@ -1,8 +1,7 @@
 """A ValidatingAdmissionPolicy of another application can deny the deletion of an object."""
 
 import json
-from collections.abc import Callable, Mapping
-from pathlib import Path
+from collections.abc import Mapping
 from typing import Any
 
 import pytest
@@ -12,12 +11,7 @@ from tests.support.kubernetes.gitops import manifest
 
 Cases = dict[str, tuple[dict[str, str], Mapping[str, str | None]]]
 
-
-@pytest.fixture(autouse=True)
-def api_server(real_tool: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    monkeypatch.setenv("FORETELL_KUBE_APISERVER", str(real_tool("kube-apiserver")))
-    monkeypatch.setenv("FORETELL_ETCD", str(real_tool("etcd")))
+pytestmark = pytest.mark.usefixtures("with_validation")
 
 
 def write(api_version: str, kind: str, metadata: dict[str, Any], **fields: Any) -> str:
@@ -155,7 +149,7 @@ UNPROTECTED: Cases = {
 
 @pytest.mark.parametrize("case", UNPROTECTED)
 async def test_other_removals_need_no_api_server(shop: Shop, case: str) -> None:
-    shop.monkeypatch.setenv("FORETELL_KUBE_APISERVER", "/nonexistent")
+    shop.monkeypatch.delattr("foretell.system.api_server.ApiServers.borrow")
 
     result = await plan(shop, *UNPROTECTED[case], prune=case != "not pruned")
 

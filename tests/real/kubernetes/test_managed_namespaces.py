@@ -1,7 +1,5 @@
 """The labels in Argo CD's `managedNamespaceMetadata` count like those of a Namespace manifest."""
 
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -26,12 +24,7 @@ NAMESPACE = manifest("Namespace", "shop")
 LOCAL = "https://kubernetes.default.svc"
 REMOTE = "https://prod.example.com"
 
-
-@pytest.fixture(autouse=True)
-def api_server(real_tool: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    monkeypatch.setenv("FORETELL_KUBE_APISERVER", str(real_tool("kube-apiserver")))
-    monkeypatch.setenv("FORETELL_ETCD", str(real_tool("etcd")))
+pytestmark = pytest.mark.usefixtures("with_validation")
 
 
 def make_spec(
