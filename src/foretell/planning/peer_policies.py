@@ -51,7 +51,9 @@ async def note_peer_policies(
         return list(reports)
 
     searched = await planner.for_internal_use().only_affected().plan(peers)
-    enforcing = [replace(peer, targets=tuple(filter(_enforces, peer.targets))) for peer in searched]
+    enforcing = [
+        replace(peer, targets=tuple(filter(_may_enforce, peer.targets))) for peer in searched
+    ]
 
     # The agent writes the note, so that rules and the configured severity apply to it.
     by_slug = {report.deployment_slug: report for report in reports}
@@ -65,7 +67,7 @@ async def note_peer_policies(
 def _match_clusters(
     report: PlanReport, peers: Sequence[PlanReport]
 ) -> dict[tuple[str, str], tuple[str, ...]]:
-    """Return by `Target.key` of each changed cluster the slugs of the peers that may share it."""
+    """Map the `Target.key` of each changed cluster to the slugs of the peers that may share it."""
     # An application has no agent of its own: the agent of its cluster plans it.
     changed = (rollup.target for rollup in report.targets if rollup.has_changes)
     cluster_ids = {target.parent_id or target.id for target in changed}
@@ -98,7 +100,9 @@ def _is_supported(report: PlanReport) -> bool:
     return types <= _SOURCE_AGENTS
 
 
-def _enforces(rollup: TargetRollup) -> bool:
+def _may_enforce(rollup: TargetRollup) -> bool:
+    if rollup.has_crashed:
+        return True  # a failed search proves nothing
     return any(agent.invocation.evidence.enforces_policies for agent in rollup.agents)
 
 

@@ -456,3 +456,11 @@ async def test_a_server_notes_another_deployment_too(shop: Shop, database: str) 
 
     assert summarize(run) == NOT_EVALUATED
     assert "`guard` may enforce policies" in run.comment
+
+
+async def test_a_failed_search_of_another_deployment_is_no_pass(shop: Shop) -> None:
+    shop.monkeypatch.delattr("foretell.kubernetes.gitops.walk.result.has_enforcing_source")
+
+    run = await shop.plan(make_overlays("prod", policy()), OVERLAY_BUMP)
+
+    assert summarize(run) == NOT_EVALUATED
