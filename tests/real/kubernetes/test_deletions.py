@@ -153,4 +153,4 @@ async def test_other_removals_need_no_api_server(shop: Shop, case: str) -> None:
 
     result = await plan(shop, *UNPROTECTED[case], prune=case != "not pruned")
 
-    assert list_verdicts(result) == []
+    assert (result.code, list_verdicts(result)) == (0, [])
