@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff import collect_secrets
+from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.inputs import find_input_secrets
@@ -262,6 +263,8 @@ def _diff_file(
 
     if not are_both_yaml:
         return diff, ()
+    # The fields below a renamed key count as changed, although the diff lacks their lines.
+    old, new = omit_unchanged_inputs(old, new, is_input=True)
     return diff, find_field_changes(LocatedValue({name: old}), LocatedValue({name: new}))
 
 

@@ -58,6 +58,14 @@ def find_strings(value: Any) -> Iterator[str]:
             yield from find_strings(child)
 
 
+def find_scalars(value: Any, path: FieldPath = ()) -> Iterator[tuple[FieldPath, Any]]:
+    """Yield everything that is neither a map nor a list, with its path."""
+    if not isinstance(value, dict | list):
+        yield path, value
+    for segment, child in _iter_children(value):
+        yield from find_scalars(child, (*path, segment))
+
+
 def find_maps(value: Any, skipped_keys: Collection[str] = ()) -> Iterator[dict[str, Any]]:
     """Yield each map at any depth, except below `skipped_keys`."""
     if isinstance(value, dict):

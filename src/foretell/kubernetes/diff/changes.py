@@ -257,9 +257,12 @@ class Differ:
         new = self._secrets.mask_manifest(pair.new)
         new = annotate_changes(self._secrets, pair.old, pair.new, masked_old=old, masked_new=new)
 
-        if pair.identity.title in self._options.unrendered_inputs:
-            old, new = omit_unchanged_inputs(old, new)
-        return old, new
+        titles = {name.title for name in (pair.identity, pair.renamed_to) if name}
+        if titles.isdisjoint(self._options.unrendered_inputs):
+            return old, new
+        if pair.renamed_to:  # the diff under the new name shows the values that change
+            return omit_unchanged_inputs(old, old)[0], None
+        return omit_unchanged_inputs(old, new)
 
     def _dump_pair(self, old: KubeObject | None, new: KubeObject | None) -> _MaskedPair:
         return _MaskedPair(old, new, old_yaml=self._dump(old), new_yaml=self._dump(new))

@@ -4,23 +4,31 @@ Only a render shows which values a chart puts into a Secret. If a change edits j
 a HelmRelease, the chart is skipped, but the report still contains the HelmRelease with all of its
 values. Any of them could be secret, and the reviewer needs none of the unchanged ones.
 
-Keys, numbers, common words, public identifiers and moved items stay visible.
+A value that only moves, as below a misspelled key, is unchanged too. Its placeholder has a number,
+so that the diff still shows two values that swap places.
+
+Keys, short numbers, common words and public identifiers stay visible.
 """
 
 import re
-from typing import Any, Final
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
 
 from foretell.secrets.common_values import is_common_value
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.randomness import find_tokens
 from foretell.text.diff.align import align
+from foretell.text.nested import FieldPath, find_scalars, is_equal, replace_at
 
 OMITTED: Final = "(unchanged, not shown)"
 
 _INPUT_KEYS: Final = frozenset(
     {
         *("values", "substitute", "patches", "inputs", "defaultValues"),  # Flux
+        *("patchesStrategicMerge", "patchesJson6902", "resourcesTemplate"),
         *("valuesObject", "parameters", "env", "extVars", "tlas", "elements"),  # Argo CD
+        *("templatePatch", "elementsYaml"),
         "data",  # a ConfigMap in `valuesFrom` or `substituteFrom`
     }
 )
@@ -40,15 +48,36 @@ _YAML_LINE: Final = re.compile(
 """Splits `  - host: db` into the prefix `  - host: `, the key `host` and the value `db`."""
 
 
-def omit_unchanged_inputs(old: Any, new: Any) -> tuple[Any, Any]:
-    """Return copies of both versions of a manifest, with `OMITTED` for unchanged input strings.
+class _Setting(NamedTuple):
+    """A value with its innermost key, which is "" for an item of a list."""
+
+    key: str
+    value: str
+
+
+def omit_unchanged_inputs(old: Any, new: Any, *, is_input: bool = False) -> tuple[Any, Any]:
+    """Return copies of both versions of a manifest, with placeholders for unchanged inputs.
+
+    Set `is_input` for a document that consists of inputs, such as Helm values.
 
     >>> values = {"dsn": "db.internal/shop?key=s3same"}
     >>> old, new = omit_unchanged_inputs({"values": values}, {"values": values, "timeout": "9m"})
     >>> new
     {'values': {'dsn': '(unchanged, not shown)'}, 'timeout': '9m'}
     """
-    return _omit(old, new, is_input=False)
+    old, new = _omit(old, new, is_input=is_input)
+
+    old_settings = _list_settings(old, is_input=is_input)
+    new_settings = _list_settings(new, is_input=is_input)
+    moved = [
+        setting
+        for setting in old_settings
+        if setting in new_settings and (old_settings[setting] or new_settings[setting])
+    ]
+    placeholders = {
+        setting: f"(unchanged value {number}, not shown)" for number, setting in enumerate(moved, 1)
+    }
+    return _replace_settings(old, placeholders), _replace_settings(new, placeholders)
 
 
 def _omit(old: Any, new: Any, *, is_input: bool) -> tuple[Any, Any]:
@@ -57,12 +86,14 @@ def _omit(old: Any, new: Any, *, is_input: bool) -> tuple[Any, Any]:
         return _omit_in_maps(old, new, is_input=is_input)
     if isinstance(old, list) and isinstance(new, list):
         return _omit_in_lists(old, new, is_input=is_input)
-    if not (is_input and isinstance(old, str) and isinstance(new, str)):
+    if not is_input:
         return old, new
 
-    if old != new:
+    if is_equal(old, new):
+        return (old, new) if _is_harmless(str(old)) else (OMITTED, OMITTED)
+    if isinstance(old, str) and isinstance(new, str):
         return _omit_in_texts(old, new)
-    return (old, new) if _is_harmless(old) else (OMITTED, OMITTED)
+    return old, new
 
 
 def _omit_in_maps(old: dict[str, Any], new: dict[str, Any], *, is_input: bool) -> tuple[Any, Any]:
@@ -94,10 +125,15 @@ def _omit_in_texts(old: str, new: str) -> tuple[str, str]:
 
 
 def _omit_in_line(line: str) -> str:
+    prefix, setting = _split_line(line)
+    return prefix + OMITTED if _may_be_secret(setting) else line
+
+
+def _split_line(line: str) -> tuple[str, _Setting]:
+    """Return the text before the value in a line of embedded YAML, and the line's setting."""
     match = _YAML_LINE.fullmatch(line)
-    if not match or _is_locator(match["key"] or "", match["value"]) or _is_harmless(match["value"]):
-        return line
-    return match["prefix"] + OMITTED
+    assert match, "each part of the pattern is optional"
+    return match["prefix"], _Setting(match["key"] or "", match["value"])
 
 
 def _pair_in_order(old: list[Any], new: list[Any]) -> list[tuple[int, int]]:
@@ -116,10 +152,44 @@ def _pair_in_order(old: list[Any], new: list[Any]) -> list[tuple[int, int]]:
     return pairs
 
 
+def _list_settings(document: Any, *, is_input: bool) -> dict[_Setting, bool]:
+    """Map each setting that may be secret to whether it occurs among the inputs."""
+    settings = defaultdict[_Setting, bool](bool)
+    for path, lines in _split_scalars(document):
+        for _, setting in lines:
+            if _may_be_secret(setting):
+                settings[setting] |= is_input or not _INPUT_KEYS.isdisjoint(path)
+    return settings
+
+
+def _replace_settings(document: Any, placeholders: Mapping[_Setting, str]) -> Any:
+    changes = {}
+    for path, lines in _split_scalars(document):
+        if any(setting in placeholders for _, setting in lines):
+            texts = (prefix + placeholders.get(setting, setting.value) for prefix, setting in lines)
+            changes[path] = "\n".join(texts)
+    return replace_at(document, changes)
+
+
+def _split_scalars(document: Any) -> Iterator[tuple[FieldPath, list[tuple[str, _Setting]]]]:
+    """Yield the path of each scalar, with the result of `_split_line` for each of its lines."""
+    for path, value in find_scalars(document):
+        text = str(value)
+        if "\n" in text:
+            yield path, list(map(_split_line, text.split("\n")))
+        else:
+            key = path[-1] if path and isinstance(path[-1], str) else ""
+            yield path, [("", _Setting(key, text))]
+
+
+def _may_be_secret(setting: _Setting) -> bool:
+    return not (_is_locator(*setting) or _is_harmless(setting.value))
+
+
 def _is_locator(key: str, value: object) -> bool:
     """Return whether a field identifies an input, and has no random text that may be a secret."""
     return key in _LOCATOR_KEYS and isinstance(value, str) and not find_tokens(value)
 
 
 def _is_harmless(text: str) -> bool:
-    return is_common_value(text) or is_public_identifier(text)
+    return text == OMITTED or is_common_value(text) or is_public_identifier(text)

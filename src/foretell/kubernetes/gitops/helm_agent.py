@@ -19,6 +19,7 @@ from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
+from foretell.kubernetes.gitops.compare.failed_sources import has_failed
 from foretell.kubernetes.gitops.compare.shared_secrets import guess_transformed_secrets
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.readers import SPEC_READERS
@@ -229,6 +230,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
             related=[layer for render in pair for layer in render.other_values],
             secrets=sorted(transformed.union(sides.placeholders)),
             outside_git=sides.outside_git,
+            has_failed=has_failed(pair),
         )
         return await self.tools.cache.get_or_create(
             digest("helm-values", vars(values), asdict(names)),

@@ -6,6 +6,7 @@ from typing import Any
 
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.comparison import SCHEME
+from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
 from foretell.model.digest import Key, digest_with_key
 from foretell.model.result import VALUES, KindResult, Unmasked
 from foretell.secrets.change_notes import annotate_changes
@@ -28,6 +29,7 @@ class ComparedValues:
         related: Other values that may contain secrets, such as the defaults of dependencies.
         secrets: Other strings to mask, such as the placeholders for secret references.
         outside_git: The values that don't come from git, or None if that is unknown.
+        has_failed: A render has failed, so any value may be secret, and unchanged ones are omitted.
     """
 
     current: Values | None
@@ -36,6 +38,7 @@ class ComparedValues:
     related: Sequence[Values]
     secrets: Sequence[str]
     outside_git: Sequence[str] | None
+    has_failed: bool
 
 
 def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: Key) -> KindResult:
@@ -46,7 +49,9 @@ def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: 
         collect_secrets(manifest, secrets)
     for document in values.related:
         secrets.collect(document)
-    return compare_values(values.current, values.proposed, secrets, hmac_key)
+    return compare_values(
+        values.current, values.proposed, secrets, hmac_key, omits_unchanged=values.has_failed
+    )
 
 
 def compare_values(
@@ -54,6 +59,8 @@ def compare_values(
     proposed: Values | None,
     secrets: Secrets,
     hmac_key: Key,
+    *,
+    omits_unchanged: bool = False,
 ) -> KindResult:
     """Compare the values of both revisions as canonical YAML.
 
@@ -67,6 +74,8 @@ def compare_values(
     new = annotate_changes(
         secrets, current, proposed, masked_old=old, masked_new=secrets.mask_manifest(proposed)
     )
+    if omits_unchanged:
+        old, new = omit_unchanged_inputs(old, new, is_input=True)
 
     old_text = _dump_values(old)
     new_text = _dump_values(new)

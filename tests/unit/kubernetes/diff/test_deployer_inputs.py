@@ -52,3 +52,24 @@ def test_an_unchanged_line_of_embedded_yaml_keeps_only_its_key(prefix: str) -> N
     assert omit_unchanged_inputs(old, new) == tuple(
         {"values": f"{prefix}(unchanged, not shown)\nreplicas: {count}"} for count in (1, 2)
     )
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ({"values": {"db": {"seed": "canary-1"}}}, {"values": {"bd": {"seed": "canary-1"}}}),
+        ({"values": {"seed": "canary-1"}}, {"valuse": {"seed": "canary-1"}}),
+        ({"values": ["canary-1", "canary-2"]}, {"values": ["canary-2", "canary-1"]}),
+        ({"values": "seed: canary-1\n"}, {"valuesObject": {"seed": "canary-1"}}),
+    ],
+)
+def test_a_moved_value_is_left_out_but_its_move_is_shown(old: Any, new: Any) -> None:
+    shown_old, shown_new = omit_unchanged_inputs(old, new)
+    assert shown_old != shown_new
+    assert_absent("canary", str([shown_old, shown_new]))
+
+
+def test_only_a_long_number_is_left_out() -> None:
+    manifest = {"values": {"seed": 7391552846120937, "port": 8080, "tls": False}}
+    _, new = omit_unchanged_inputs(manifest, manifest)
+    assert new["values"] == {"seed": "(unchanged, not shown)", "port": 8080, "tls": False}

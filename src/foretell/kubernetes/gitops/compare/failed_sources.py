@@ -44,10 +44,9 @@ class FailedSources:
 
     @cached_property
     def unrendered_input_titles(self) -> frozenset[str]:
-        """The objects that pass values to a source that is skipped or fails in both revisions."""
-        return self._list_input_titles(
-            pair for pair in self.pairs.pairs if pair.is_incomplete_or_empty
-        )
+        """The objects that pass values to a source that fails or is skipped."""
+        unrendered = (pair for pair in self.pairs.pairs if pair.is_incomplete_or_empty)
+        return self.failed_input_titles | self._list_input_titles(unrendered)
 
     async def guess_secrets(self) -> frozenset[str]:
         """Return the values to mask in the files and objects that the failed sources read."""
@@ -81,14 +80,7 @@ class FailedSources:
 
     @cached_property
     def _failed_pairs(self) -> list[SourcePair]:
-        failed = []
-        for pair in self.pairs.affected:
-            lacks_objects = any(render.lacks_objects for render in pair)
-            # After a failed `required`, all objects exist, but with a placeholder for the value.
-            has_error = any(problem.is_error for problem in list_differing_problems(pair))
-            if lacks_objects or has_error:
-                failed.append(pair)
-        return failed
+        return list(filter(has_failed, self.pairs.affected))
 
     def _list_input_titles(self, pairs: Iterable[SourcePair]) -> frozenset[str]:
         """Return the Flux and Argo CD objects above these sources, and the ConfigMaps they read."""
@@ -123,6 +115,13 @@ class FailedSources:
             related=join_unique(obj for obj in list_objects(renders) if obj.kind == "Secret"),
             generates_secrets=any(pair.generates_secrets for pair in pairs),
         )
+
+
+def has_failed(pair: SourcePair) -> bool:
+    """Return whether a render in either revision may have missed a value's use in a Secret."""
+    lacks_objects = any(render.lacks_objects for render in pair)
+    # After a failed `required`, all objects exist, but with a placeholder for the value.
+    return lacks_objects or any(problem.is_error for problem in list_differing_problems(pair))
 
 
 def _list_input_problems(pair: SourcePair) -> list[RenderProblem]:
