@@ -30,6 +30,7 @@ from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at, make_target
 from foretell.discovery.terraform.list_writer import format_directory_line, format_stack_list
+from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
@@ -324,4 +325,5 @@ def _suggest_for_unresolved(
         entry = proposals.entries.get(source)
         if entry is None:  # the path isn't planned
             entry = make_entry(build_targets_at(builder.graph, source, builder.settings))
-        yield replace(ambiguity, suggestion=declare_path(source, entry))
+        # An empty entry would mark the path as undeployed, which nothing proves.
+        yield replace(ambiguity, suggestion=declare_path(source, entry or [UNNAMED_ENVIRONMENT]))

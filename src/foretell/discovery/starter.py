@@ -60,7 +60,9 @@ def _format_apps(repository: DiscoveredRepository) -> list[str]:
     for path in unconfirmed[:_MAX_GUESSES]:
         lines.append(f"    # {_format_entry(guesses[path])}")
     if len(unconfirmed) > _MAX_GUESSES:
-        lines.append("    # A report offers the line for any other path that is ambiguous.")
+        lines.append(
+            "    # A CI job's log offers the line for any other path that a change affects."
+        )
     return lines
 
 

@@ -65,7 +65,7 @@ class Suggestion(TypedDict, total=False):
 _INDENT = "  "
 _PLAIN_TEXT = re.compile(r"[\w./][\w./-]*+")
 _COMMENTS = {
-    "apps": "Where is each path deployed? Correct the guesses. `[]` means that it isn't.",
+    "apps": "The environments in which each path is deployed. These are guesses.",
     "stacks": "In which environments is each stack? This turns on Terraform, which runs your code.",
     "include": "If you don't deploy these, write `exclude` instead.",
     "branch": "Only if your pull requests merge into this branch.",

@@ -23,7 +23,7 @@ from foretell.discovery.standalone_sources import (
     StandaloneSources,
     collect_sources,
 )
-from foretell.discovery.suggestions import AppEntry, declare_path
+from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder, build_graph
 from foretell.frozen import replace
@@ -36,8 +36,6 @@ from foretell.model.evidence import SourceUse
 from foretell.text.paths import join
 
 _NO_VALUES_FILES: tuple[str, ...] = ()
-_NOT_DEPLOYED: AppEntry = []
-"""The `discovery.apps` entry that confirms that a kustomization is only a base."""
 
 
 def find_unplanned_sources(
@@ -107,7 +105,7 @@ class _SourceFinder:
                 added += guesses
 
         if len(removed) == len(added) == 1:
-            suggestion = make_suggestion(**declare_path(added[0].path, _NOT_DEPLOYED))
+            suggestion = make_suggestion(**declare_path(added[0].path, make_entry(added)))
             new = _make_source(added[0], suggestion)
             # With the same names, the two are compared as one target.
             old_guess = replace(new.guess, path=removed[0].path, revision=BASE)
@@ -152,12 +150,10 @@ class _SourceFinder:
         guesses = self._builder.build(path).targets
         one_per_revision = {guess.revision: guess for guess in guesses}
 
-        entry = _NOT_DEPLOYED
         values_choices = [_NO_VALUES_FILES]
         if guesses[0].is_chart:
-            entry = make_entry(guesses)
             values_choices += [(file,) for file in self._list_values_files(path)]
-        suggestion = make_suggestion(**declare_path(path, entry))
+        suggestion = make_suggestion(**declare_path(path, make_entry(guesses)))
 
         planned = {use.paths for use in uses}  # each is a directory, followed by its values files
         for files in values_choices:

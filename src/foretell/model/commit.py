@@ -63,7 +63,7 @@ class InventorySuggestions:
     Attributes:
         path: The inventory file, such as `foretell.yaml`.
         text: The settings, as YAML.
-        is_needed: False if the settings would only remove notes from the report.
+        is_needed: Whether they resolve a warning about this change. If not, reports omit them.
     """
 
     path: str

@@ -9,14 +9,16 @@ The report offers the block for `foretell.yaml`, for example:
 
 Most settings come from diagnostics. A diagnostic carries the setting that resolves it as JSON. The
 other settings confirm discovery's guesses.
+
+A report shows only the settings that resolve a warning about this change. If there are none, the
+block has those for pre-existing assumptions instead, and appears only in a CI job's log.
 """
 
 import json
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, cast
 
-from foretell.discovery.proposals import PathProposal
 from foretell.discovery.suggestions import (
     AppEntry,
     EntryWithOptions,
@@ -28,8 +30,8 @@ from foretell.discovery.suggestions import (
 from foretell.discovery.target import Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
 from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
-from foretell.model.commit import InventorySuggestions
-from foretell.model.diagnostic import Diagnostic, is_unknown
+from foretell.model.commit import CommitReport, InventorySuggestions
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.reasons import Reason
@@ -38,13 +40,16 @@ _AGENT_KEYS = ("apiVersions", "kubeVersion")
 """Settings of an agent. For discovered targets, they belong under `discovery.overrides`."""
 _RESOLVED_BY_ENTRY = (Reason.RENDERED_STANDALONE, Reason.DEFAULT_VALUES)
 _RENDER_FAILURES = (Reason.OLD_ERROR, Reason.MISSING_SETTING)
+_EFFECTS_OF_WRONG_VALUES = (*_RENDER_FAILURES, Reason.UNSEEN_CHANGE)
 _OTHER_SOURCES = (Reason.ASSUMED_SOURCE, Reason.OWN_ARTIFACT)
 _MAX_WIDTH = 96
 """Longer entries are spread over several lines, so that a comment doesn't scroll sideways."""
 
+_SelectDiagnostics = Callable[[TargetRollup], list[Diagnostic]]
+
 
 def collect_suggestions(
-    change: PlannedChange, targets: Sequence[TargetRollup], file_suggestions: Sequence[str]
+    change: PlannedChange, report: CommitReport, file_suggestions: Sequence[str]
 ) -> InventorySuggestions | None:
     """Return the block of YAML, or None if no setting helps.
 
@@ -54,50 +59,58 @@ def collect_suggestions(
     if not change.is_discovered:
         return None  # an inventory that lists its deployments can't have `discovery`
 
-    for_files = [ambiguity.suggestion for ambiguity in change.ambiguities]
+    for_files = [
+        ambiguity.suggestion
+        for ambiguity in change.ambiguities
+        if ambiguity.text in report.ambiguities
+    ]
     for_files += (cast(Suggestion, _decode(text)) for text in file_suggestions)
-    for_warnings: list[tuple[Diagnostic, Suggestion]] = []
-    for rollup in targets:
-        for warning in _list_warnings(rollup):
-            for_warnings += ((warning, setting) for setting in _list_settings(rollup, warning))
-    entries = _propose_entries(change.guesses.proposals, targets, change.listed_apps)
+    needed = _merge_settings(change, report.targets, _list_warnings, for_files)
 
-    merged = merge_suggestions([*for_files, *(setting for _, setting in for_warnings)])
-    if entries:
-        apps = merged.setdefault("apps", {"paths": {}})
-        apps["paths"].update(entries)
-    if not merged:
+    guesses = [ambiguity.suggestion for ambiguity in change.ambiguities]
+    settings = needed or _merge_settings(change, report.targets, _list_assumptions, guesses)
+    if not settings:
         return None
 
-    # The block is optional if it would only remove pre-existing notes.
-    resolves_new_warning = any(not warning.is_preexisting for warning, _ in for_warnings)
-    resolves_unknown = bool(entries) and any(is_unknown(rollup.diagnostics) for rollup in targets)
-    is_needed = any(for_files) or resolves_new_warning or resolves_unknown
+    text = "\n  ".join(["discovery:", *format_suggestion(settings, max_width=_MAX_WIDTH)])
+    return InventorySuggestions(change.inventory_paths[0], text, is_needed=bool(needed))
 
-    text = "\n  ".join(["discovery:", *format_suggestion(merged, max_width=_MAX_WIDTH)])
-    return InventorySuggestions(change.inventory_paths[0], text, is_needed)
+
+def _merge_settings(
+    change: PlannedChange,
+    targets: Sequence[TargetRollup],
+    select: _SelectDiagnostics,
+    others: Sequence[Suggestion],
+) -> Suggestion:
+    """Return `others`, together with the settings that resolve the selected diagnostics."""
+    settings = list(others)
+    for rollup in targets:
+        for diagnostic in select(rollup):
+            settings += _list_settings(rollup, diagnostic)
+
+    merged = merge_suggestions(settings)
+    if entries := _propose_entries(change, targets, select):
+        merged.setdefault("apps", {"paths": {}})["paths"].update(entries)
+    return merged
 
 
 def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:
-    """Return the diagnostics that are worth a suggestion, because they affect this result.
+    """Return the diagnostics that this change causes, and the guesses that may be behind them.
 
-    A pre-existing note, such as "rendered with its defaults", doesn't. But if the target is
-    Unknown, the note may name the cause.
+    For example, "rendered with its defaults" may explain a render error, but no failed download.
     """
-    # A suggestion never contains a value that isn't in git, so it can't help with one.
-    causes = (
-        diagnostic
-        for diagnostic in rollup.diagnostics
-        if diagnostic.reason is not Reason.HIDDEN_VALUE
-    )
-    has_unknown_result = is_unknown(causes)
+    warnings = [diagnostic for diagnostic in rollup.diagnostics if not diagnostic.is_preexisting]
+    if any(warning.reason in _EFFECTS_OF_WRONG_VALUES for warning in warnings):
+        warnings += (guess for guess in rollup.diagnostics if guess.reason in _RESOLVED_BY_ENTRY)
 
-    warnings = []
-    for diagnostic in rollup.diagnostics:
-        may_be_cause = has_unknown_result and diagnostic.is_note
-        if diagnostic.is_assumption or may_be_cause or not diagnostic.is_preexisting:
-            warnings.append(diagnostic)
+    # A mandatory rule doesn't pass on a guess, even on a pre-existing one.
+    if any(verdict.only_lacks_input for verdict in rollup.verdicts):
+        warnings += _list_assumptions(rollup)
     return warnings
+
+
+def _list_assumptions(rollup: TargetRollup) -> list[Diagnostic]:
+    return [diagnostic for diagnostic in rollup.diagnostics if diagnostic.is_assumption]
 
 
 def _decode(suggestion: str) -> dict[str, Any]:
@@ -142,32 +155,26 @@ def _declare_deployed_paths(rollup: TargetRollup) -> Iterator[Suggestion]:
 
 
 def _propose_entries(
-    proposals: Mapping[str, PathProposal],
-    targets: Sequence[TargetRollup],
-    listed_paths: Container[str],
+    change: PlannedChange, targets: Sequence[TargetRollup], select: _SelectDiagnostics
 ) -> dict[str, AppEntry]:
-    """Return the `discovery.apps` entry of each path that rests on a guess, or fails with it."""
-    entries = {}
-    paths_with_invalid_default = set()
+    """Return the `discovery.apps` entry of each path whose diagnostics come from a guess."""
+    entries: dict[str, AppEntry] = {}
     for rollup in targets:
-        proposal = proposals.get(rollup.target.resource_identifier)
+        proposal = change.guesses.proposals.get(rollup.target.resource_identifier)
         if proposal is None:
             continue
 
         path = proposal.path or "."
-        warnings = _list_warnings(rollup)
-        is_guess = any(warning.reason in _RESOLVED_BY_ENTRY for warning in warnings)
-        has_failed = any(map(_is_failure_of_target, warnings))
-        if is_guess or (has_failed and path not in listed_paths):
-            entries[path] = proposal.entry
-        if has_failed and _is_helmfile_default(rollup):
-            paths_with_invalid_default.add(path)
+        diagnostics = select(rollup)
+        if any(diagnostic.reason in _RESOLVED_BY_ENTRY for diagnostic in diagnostics):
+            entries.setdefault(path, proposal.entry)
 
-    # Don't suggest a failing helmfile `default`: teams break it to enforce `--environment`.
-    for path in paths_with_invalid_default:
-        environments = entries.get(path)  # a list of names, unless the entry has options
-        if isinstance(environments, list) and len(environments) > 1:
-            entries[path] = [name for name in environments if name != UNNAMED_ENVIRONMENT]
+        # Teams break a helmfile's `default` to enforce `--environment`, so suggest the others.
+        has_failed = any(map(_is_failure_of_target, diagnostics))
+        if has_failed and _is_helmfile_default(rollup) and path not in change.listed_apps:
+            environments = proposal.entry  # a list of names, unless the entry has options
+            if isinstance(environments, list) and len(environments) > 1:
+                entries[path] = [name for name in environments if name != UNNAMED_ENVIRONMENT]
     return entries
 
 

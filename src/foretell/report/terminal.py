@@ -70,7 +70,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     _print_list(console, "Deleted with the application:", layout.list_deleted_with_application())
     _print_list(console, "Where exactly:", layout.list_counted_destinations())
     _print_list(console, "About this plan:", layout.list_preexisting_facts())
-    if report.suggestions:
+    if report.suggestions and report.suggestions.is_needed:
         _print_suggestions(console, report.suggestions)
     _print_approvals(console, list_approvals(layout.targets))
 
@@ -88,7 +88,7 @@ def print_report(console: Console, report: CommitReport) -> None:
 
 
 def _print_suggestions(console: Console, suggestions: InventorySuggestions) -> None:
-    heading = f"\nCorrect this suggestion, and add it to {suggestions.path}:\n"
+    heading = f"\nTo resolve a warning, check these settings, and add them to {suggestions.path}:\n"
     console.print(Text(heading, style="dim"))
     for line in suggestions.text.split("\n"):
         console.print(Text(escape_invisible(line)), soft_wrap=True)

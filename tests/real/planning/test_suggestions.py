@@ -58,6 +58,7 @@ kind: Secret
 metadata: {name: a, namespace: default}
 stringData: {values.yaml: "extra: true"}
 """
+SETTINGS = re.compile(r"^discovery:\n(?:  .+\n)+", re.MULTILINE)
 STRAY = {"scratch/db/a.yaml": RED}
 
 
@@ -134,7 +135,6 @@ DIAGNOSTICS: dict[str, tuple[dict[str, str], str, bool]] = {
     ),
     "APIs": (ask_cluster('.Capabilities.APIVersions.Has "a.io/v1"'), TEMPLATE, False),
     "a version": (ask_cluster('eq .Capabilities.KubeVersion.Minor "1"'), TEMPLATE, False),
-    "a generator's template": (OVERLAY | {"gen/a.yaml.tpl": RED}, "gen/a.yaml.tpl", False),
     "helmfile's default": (CHART | {"helmfile.yaml": HELMFILE}, TEMPLATE, True),
 }
 """The files, the one that changes, and whether an object changes with the suggestion."""
@@ -165,10 +165,12 @@ async def test_pasting_the_block_ends_the_diagnostic(shop: Shop, name: str) -> N
     files, path, has_changes = DIAGNOSTICS[name]
     branches = shop.propose(files, {path: files[path].replace("red", "blue")})
     first = await shop.plan_pull_request(branches, "--no-validate")
-    assert first.comment.count("```yaml") == 1, first.comment
-    assert "`foretell.yaml`" in first.comment
+    has_warning = re.search(r"\[!WARNING]|Ambiguous", first.comment) is not None
+    (block,) = re.findall(SETTINGS, first.comment + first.log)
+    assert (block in first.comment) == has_warning, first.comment
     assert_absent("canary-Zq81", first.text)
-    merge_inventory(branches, first.comment.partition("```yaml\n")[2].partition("```")[0])
+
+    merge_inventory(branches, block)
     second = await shop.plan_pull_request(branches, "--no-validate")
     assert_clean(second)
     assert bool(second.changes) == has_changes
@@ -176,8 +178,8 @@ async def test_pasting_the_block_ends_the_diagnostic(shop: Shop, name: str) -> N
 
 async def test_a_server_offers_and_accepts_the_same_suggestion(shop: Shop, database: str) -> None:
     inventory = "discovery: {repoAliases: [GitRepository/tenant], apps: {paths: {chart: [eu]}}}"
-    files = flux() | STRAY | CHART | {"foretell.yaml": inventory}
-    branches = shop.propose(files, dict.fromkeys((MANIFEST, TEMPLATE, *STRAY), BLUE))
+    files = flux() | CHART | {"foretell.yaml": inventory}
+    branches = shop.propose(files, dict.fromkeys((MANIFEST, TEMPLATE), BLUE) | STRAY)
     comment = (await plan_in_both(shop, database, branches)).comment
     assert "scratch/db: [default]" in comment
     assert "GitRepository" not in comment
@@ -306,9 +308,21 @@ async def test_a_chart_is_rendered_without_a_secret_that_is_not_in_git(shop: Sho
     assert Reason.PLACEHOLDER in result.reasons
 
 
-async def test_many_unread_files_get_one_line(shop: Shop) -> None:
-    branches = shop.propose(OVERLAY, {f"ecs/{name}/task.jsonnet": "{}" for name in "abcd"})
-    assert "      ecs: []\n```" in (await shop.plan_pull_request(branches, "--no-validate")).comment
+async def test_an_unread_file_is_not_suggested_as_undeployed(shop: Shop) -> None:
+    result = await shop.plan(OVERLAY, {"ecs/web/task.jsonnet": "{}"}, "--no-validate")
+
+    assert result.uncovered_paths
+    assert not SETTINGS.search(result.comment + result.log)
+
+
+async def test_a_setting_for_another_assumption_stays_out_of_the_block(shop: Shop) -> None:
+    files = argo(targetRevision="develop") | STRAY
+
+    result = await shop.plan(files, dict.fromkeys((MANIFEST, *STRAY), BLUE), "--no-validate")
+
+    (block,) = SETTINGS.findall(result.comment)
+    assert "branch: develop" in block
+    assert "scratch/db" not in block
 
 
 async def test_init_starts_from_what_ci_runs(shop: Shop) -> None:
@@ -399,8 +413,8 @@ async def test_the_clusters_are_suggested_for_a_deployer_with_values(shop: Shop)
 
     result = await shop.plan_pull_request(shop.propose(files, {TEMPLATE: BLUE}), "--no-validate")
 
-    assert "  clusters: " in result.comment
-    assert "  apps:" not in result.comment
+    assert "  clusters: " in result.log
+    assert "  apps:" not in result.log
 
 
 async def test_a_failed_download_gets_no_suggestion(shop: Shop) -> None:

@@ -16,27 +16,23 @@ An assumed render can show a change, but proves nothing, so one without changes 
 `engine/outcomes/assumptions.py` decides how an assumption affects a target's verdicts.
 """
 
-import glob
-import posixpath
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.standalone import find_standalone_deployers, find_standalone_sources
 from foretell.discovery.standalone_sources import StandaloneSources
-from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import Tool
 from foretell.discovery.unplanned import find_unplanned_sources
-from foretell.engine.coverage.inputs import InputType
 from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
 from foretell.inventory.load.read import LoadedInventory, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles, is_within, open_checkouts
+from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
 from foretell.model.change import DEPLOYER_KINDS
 from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.diagnostic import Assumption, AssumptionKind, make_suggestion
+from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
@@ -70,8 +66,6 @@ _TOO_MANY_SOURCES = "too many unplanned overlays or charts read it to render the
 
 _STRAY_NOTE = "nothing is known to deploy it. If you have applied it by hand, its objects stay"
 _UNLISTED_ADVICE = "no kustomization lists it: add it to one, if it should be deployed"
-_MAX_SINGLE_FILES = 3
-"""For more files than this, a suggestion names their common directory."""
 
 _UsesByFile = Mapping[str, Sequence[SourceUse]]
 """Maps a changed file to the Flux and Argo CD objects that may read it. There can be none."""
@@ -278,7 +272,7 @@ async def _render_without_deployers(
     draft = _add_standalone_targets(draft, reports, shown)
 
     files = tuple(_explain_unread(file, tried, sources) for file in draft.files)
-    suggestions = _suggest_entries(change, files, tried, sources)
+    suggestions = _suggest_entries(files, tried, sources)
     return replace(draft, files=files, suggestions=(*draft.suggestions, *suggestions))
 
 
@@ -325,51 +319,18 @@ def _explain_unread(
 
 
 def _suggest_entries(
-    change: PlannedChange,
-    files: Sequence[ChangedFile],
-    tried: Sequence[TargetRollup],
-    sources: StandaloneSources,
+    files: Sequence[ChangedFile], tried: Sequence[TargetRollup], sources: StandaloneSources
 ) -> Iterator[str]:
-    """Yield the `discovery.apps` entries that would cover the unread files.
+    """Yield the `discovery.apps` entry of each chart or overlay that reads an uncovered file.
 
-    An entry names the chart or overlay that reads a file. If there is none, it declares the file
-    itself as undeployed.
+    A file without such a reader gets none. Marking it as undeployed would hide its later changes.
     """
-    ambiguous_paths = {path for ambiguity in change.ambiguities for path in ambiguity.paths}
-
-    orphans = []
-    for file in files:
-        if not file.is_unread or file.coverage is not Coverage.NOT_COVERED:
-            continue
-
-        readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
-        for target in readers:
-            yield sources.assumptions[target.resource_identifier].suggestion
-
-        # Terraform belongs under `discovery.stacks`, and an ambiguity has its own suggestion.
-        is_terraform = file.input_type in (InputType.TERRAFORM, InputType.TERRAGRUNT)
-        if not (readers or is_terraform or is_within(file.path, ambiguous_paths)):
-            orphans.append(file.path)
-
-    deployed_paths = [proposal.path for proposal in change.guesses.proposals.values()]
-    deployed_paths += [file.path for file in files if not file.is_unread]
-    for path in _collapse_to_directory(orphans, deployed_paths):
-        yield make_suggestion(**declare_path(glob.escape(path), []))
-
-
-def _collapse_to_directory(paths: Sequence[str], deployed_paths: Sequence[str]) -> Sequence[str]:
-    """Replace many files with their common directory, unless that contains a deployed path.
-
-    >>> _collapse_to_directory(["old/a", "old/b", "old/c", "old/d"], ["apps/web"])
-    ['old']
-    """
-    if len(paths) <= _MAX_SINGLE_FILES:
-        return paths
-
-    directory = posixpath.commonpath(paths)
-    if not directory or any(is_within(path, {directory}) for path in deployed_paths):
-        return paths
-    return [directory]
+    paths = {
+        file.path for file in files if file.is_unread and file.coverage is Coverage.NOT_COVERED
+    }
+    for rollup in tried:
+        if not paths.isdisjoint(rollup.changed_files):
+            yield sources.assumptions[rollup.target.resource_identifier].suggestion
 
 
 async def _render_unplanned_sources(

@@ -244,13 +244,10 @@ def format_ending(layout: ReportLayout, budget: int) -> str:
     about = format_about(facts, budget)
     small_print = f"<sub>{escape_inline(layout.format_footer())}</sub>"
     suggestions = layout.report.suggestions
-    if not suggestions:
+    if not (suggestions and suggestions.is_needed):
         return about + small_print
 
     settings = _format_suggestions(suggestions, budget)
-    if about and not suggestions.is_needed:
-        # Optional settings only remove notes, so they go inside "About this plan".
-        return format_about(facts, budget, appendix=settings) + small_print
     opening = "<details>\n<summary>Suggested settings</summary>"
     return about + join_paragraphs(opening, settings, "</details>", small_print)
 
@@ -261,7 +258,7 @@ def _format_suggestions(suggestions: InventorySuggestions, budget: int) -> str:
             "The settings are too long for a comment. `foretell plan` and the job's log have them."
         )
     advice = (
-        f"Correct this, and add it to {format_code(suggestions.path)}, below the keys that are "
-        "already there. It counts once it's on the target branch."
+        f"To resolve a warning above, check these settings, and add them to "
+        f"{format_code(suggestions.path)}. They take effect once they're on the target branch."
     )
     return f"{advice}\n\n{format_code_block(suggestions.text, 'yaml')}"

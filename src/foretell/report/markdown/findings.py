@@ -100,21 +100,14 @@ def _format_cause(path: str, line: int, files_url: str) -> str:
     return f"[{escape_inline(text)}]({files_url}{quote(path, errors='replace')}#L{line})"
 
 
-def format_about(sentences: Sequence[str], budget: int, appendix: str = "") -> str:
+def format_about(sentences: Sequence[str], budget: int) -> str:
     """Return the collapsed section "About this plan" and a blank line, or "" if it's empty."""
-    section = format_folded_list(
-        "About this plan", sentences, budget - PARAGRAPH_BREAK_LENGTH, appendix
-    )
+    section = format_folded_list("About this plan", sentences, budget - PARAGRAPH_BREAK_LENGTH)
     return f"{section}\n\n" if section else ""
 
 
-def format_folded_list(
-    title: str, sentences: Sequence[str], budget: int, appendix: str = ""
-) -> str:
-    """Return a list in a `<details>` element, or "" if it's empty or nothing fits.
-
-    `appendix` is Markdown to show below the list. It doesn't count against `budget`.
-    """
+def format_folded_list(title: str, sentences: Sequence[str], budget: int) -> str:
+    """Return a list in a `<details>` element, or "" if it's empty or nothing fits."""
     if not sentences:
         return ""
     closing = "\n\n</details>"
@@ -125,7 +118,7 @@ def format_folded_list(
         total=len(sentences),
         describe_omitted=lambda count: f"- … and {count} more",
     )
-    return join_paragraphs(text, appendix) + closing if text else ""
+    return text + closing if text else ""
 
 
 def format_text(text: str) -> str:
