@@ -340,10 +340,19 @@ def test_a_terminal_wraps_at_words_and_has_the_hunks_in_the_order_of_the_file() 
 @pytest.mark.parametrize(
     ("change", "line"),
     [
-        (replace(SCALE, file="apps/shop/web/cron/job.yaml"), "web: replicas 2 → 3"),
-        (replace(SCALE, file="apps/menu/base/all.yaml"), "menu: replicas 2 → 3"),
-        (replace(SCALE, deployer="HelmRelease/shop/cart"), "cart: replicas 2 → 3"),
-        (make_deletion("Deployment/tools/watcher"), "watcher is removed"),
+        (
+            replace(SCALE, file="apps/shop/web/cron/job.yaml"),
+            "web: replicas 2 → 3 in the namespace shop",
+        ),
+        (
+            replace(SCALE, file="apps/menu/base/all.yaml"),
+            "menu: replicas 2 → 3 in the namespace shop",
+        ),
+        (
+            replace(SCALE, deployer="HelmRelease/shop/cart"),
+            "cart: replicas 2 → 3 in the namespace shop",
+        ),
+        (make_deletion("Deployment/tools/watcher"), "watcher is removed from the namespace tools"),
         (None, "Can't tell what changes in watcher"),
     ],
 )

@@ -9,6 +9,8 @@ uses only two names: the application, and the *destination*, which is a cluster 
     qa            shared    qa/shared     both, if that environment also has other clusters
     qa            qa-2      qa-2
 
+A discovered cluster may have no name. If there are several, each is named after its root directory.
+
 Terraform stacks have destinations too, which are counted separately. So "8 of 9 clusters" and
 "production" describe the Kubernetes targets in the same way with and without stacks in the report.
 """
@@ -17,10 +19,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import filterfalse
 
-from foretell.model.names import DEFAULTS_DESTINATION
+from foretell.model.change import DEPLOYER_KINDS, ResourceChange
+from foretell.model.names import DEFAULTS_DESTINATION, is_collection
 from foretell.model.rollup import ASSUMED, TargetRollup
 from foretell.report.changes.application_names import ApplicationNamer, is_application, is_stack
 from foretell.report.changes.quoting import quote_name
+from foretell.text.stages import rank_stage
 from foretell.text.wording import format_count, join_with_and
 
 Scopes = frozenset[tuple[str, str]]
@@ -45,9 +49,12 @@ class Destinations:
     """
 
     def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
+        self._targets_by_id = {rollup.target.id: rollup for rollup in targets}
+        self._root_names = _name_unnamed_clusters(targets)
+
         self._by_target_id: dict[str, str] = {}
         self._by_environment = defaultdict[str, set[str]](set)
-        for rollup, name in zip(targets, _name_destinations(targets, deployment), strict=True):
+        for rollup, name in zip(targets, self._name_all(targets, deployment), strict=True):
             self._by_target_id[rollup.target.id] = name
             self._by_environment[rollup.target.environment_name].add(name)
         names = set(self._by_target_id.values())
@@ -62,6 +69,32 @@ class Destinations:
         self.namer = ApplicationNamer(targets, deployment, names.union(self._by_environment))
         affected = {self.namer.name_target(rollup) for rollup in targets if rollup.is_affected}
         self._has_one_application = len(affected) <= 1
+
+    def _name_all(self, targets: Sequence[TargetRollup], deployment: str) -> Iterator[str]:
+        """Yield the destination of each target, as in the table at the top of this module."""
+        locations = []
+        for rollup in targets:
+            root = self._find_root(rollup)
+            if name := self._root_names.get(root.target.id):
+                locations.append((name, name))
+            else:
+                locations.append((rollup.target.environment_name, _name_cluster(root, deployment)))
+
+        environments_per_cluster = Counter(cluster for _, cluster in set(locations))
+        clusters_per_environment = Counter(environment for environment, _ in set(locations))
+        for environment, cluster in locations:
+            if environments_per_cluster[cluster] == 1:
+                yield cluster
+            elif clusters_per_environment[environment] == 1:
+                yield environment
+            else:
+                yield f"{environment}/{cluster}"
+
+    def _find_root(self, rollup: TargetRollup) -> TargetRollup:
+        """Return the target that planned an application's cluster, or else the target itself."""
+        if rollup.target.parent_id in self._targets_by_id:
+            return self._find_root(self._targets_by_id[rollup.target.parent_id])
+        return rollup
 
     def list_names(self, targets: Iterable[TargetRollup]) -> list[str]:
         """Return the destinations of these targets, each once."""
@@ -129,8 +162,7 @@ class Destinations:
         preposition: str = "on",
     ) -> str:
         """Return ` on prod-eu` to append to a clause, or "" if the destination needs no name."""
-        are_unnamed = all(rollup.names and not rollup.names.destination for rollup in targets)
-        if are_unnamed:
+        if all(map(self._is_unnamed, targets)):
             return ""
 
         # The only destination is obvious, but is still shown if the user's inventory declares it.
@@ -138,6 +170,43 @@ class Destinations:
         if self.count == 1 and not any(declared):
             return ""
         return f" {preposition} {self.describe(targets, limit)}"
+
+    def _is_unnamed(self, rollup: TargetRollup) -> bool:
+        if self._find_root(rollup).target.id in self._root_names:
+            return False
+        return rollup.names is not None and not rollup.names.destination
+
+    def locate_without_cluster(
+        self, changes: Sequence[tuple[TargetRollup, ResourceChange]], preposition: str = "in"
+    ) -> str:
+        """Return ` in the namespace shop-prod` or ` in ferry-crew`, for use if `locate` is empty.
+
+        The result is "" if the application's name already identifies the changed objects.
+        """
+        applications = {self.namer.name_change(rollup, change) for rollup, change in changes}
+        target_names = {self.namer.name_target(rollup) for rollup, _ in changes}
+        # Unlike the name of a target, one that was guessed from the objects may not be unique.
+        is_guessed = applications != target_names
+        if is_guessed and len(target_names) == 1 and len(self._targets_by_id) > 1:
+            (name,) = target_names
+            if not (is_collection(name) or name in applications):
+                return f" {preposition} {quote_name(name)}"
+
+        # A deployer is usually in the namespace of its controller.
+        namespaces = {
+            change.namespace for _, change in changes if change.kind not in DEPLOYER_KINDS
+        }
+        namespaces.discard("")
+        if len(namespaces) != 1:
+            return ""
+
+        (namespace,) = namespaces
+        stage = rank_stage(namespace)
+        adds_stage = stage is not None and stage not in map(rank_stage, applications)
+        adds_name = is_guessed and not (is_collection(namespace) or namespace in applications)
+        if adds_stage or adds_name:
+            return f" {preposition} the namespace {quote_name(namespace)}"
+        return ""
 
     def locate_applications(self, targets: Sequence[TargetRollup]) -> str:
         """Return ` in orders on prod`. The application is left out if no other is affected."""
@@ -202,28 +271,15 @@ def join_applications(names: Sequence[str], noun: str = "application") -> str:
     return join_with_and(words)
 
 
-def _name_destinations(targets: Sequence[TargetRollup], default_deployment: str) -> Iterator[str]:
-    """Yield the destination of each target, as in the table at the top of this module."""
-    targets_by_id = {rollup.target.id: rollup for rollup in targets}
-
-    def find_cluster(rollup: TargetRollup) -> str:
-        # An application's parent is the target that planned its cluster.
-        if rollup.target.parent_id in targets_by_id:
-            return find_cluster(targets_by_id[rollup.target.parent_id])
-        return _name_cluster(rollup, default_deployment)
-
-    clusters = {rollup.target.id: find_cluster(rollup) for rollup in targets}
-    locations = [(rollup.target.environment_name, clusters[rollup.target.id]) for rollup in targets]
-    environments_per_cluster = Counter(cluster for _, cluster in set(locations))
-    clusters_per_environment = Counter(environment for environment, _ in set(locations))
-
-    for environment, cluster in locations:
-        if environments_per_cluster[cluster] == 1:
-            yield cluster
-        elif clusters_per_environment[environment] == 1:
-            yield environment
-        else:
-            yield f"{environment}/{cluster}"
+def _name_unnamed_clusters(targets: Sequence[TargetRollup]) -> dict[str, str]:
+    """Map each Flux or Argo CD root without a destination to its own name, if there are several."""
+    parents = {rollup.target.parent_id for rollup in targets}
+    names = {}
+    for rollup in targets:
+        is_cluster = rollup.target.id in parents and rollup.target.environment_name != ASSUMED
+        if is_cluster and rollup.names and not rollup.names.destination:
+            names[rollup.target.id] = rollup.names.application
+    return names if len(set(names.values())) > 1 else {}
 
 
 def _name_cluster(rollup: TargetRollup, default_deployment: str) -> str:

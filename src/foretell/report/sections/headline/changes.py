@@ -86,7 +86,10 @@ def describe_removal(context: HeadlineContext, removed: Sequence[ApplicationChan
     # The alerts below list the clusters, so the headline names at most two.
     destination = context.destinations.locate(list_targets(removed), limit=2, preposition="from")
     text = _name_applications(removed).with_verb("is removed", "are removed") + destination
-    return Headline(text, DisplayStatus.DELETES, destination, names_removal=True)
+    headline = Headline(text, DisplayStatus.DELETES, destination, names_removal=True)
+    if destination:
+        return headline
+    return context.add_destination(headline, list_targets(removed), preposition="from")
 
 
 def _describe_scale_to_zero(context: HeadlineContext) -> Headline | None:

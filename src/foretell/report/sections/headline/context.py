@@ -6,6 +6,7 @@ environments.
 """
 
 from collections.abc import Iterable, Sequence
+from itertools import product
 from typing import NamedTuple
 
 from foretell.frozen import Frozen
@@ -62,7 +63,7 @@ class HeadlineContext(Frozen):
     ) -> Headline:
         """Return "web VERB on staging". Pass `plural` if the verb has a different plural form."""
         text = self.name_subject(occurrences).with_verb(verb, plural or verb)
-        return self.add_destination(Headline(text), [rollup for rollup, _ in occurrences])
+        return self.add_location(Headline(text), occurrences)
 
     def name_subject(self, occurrences: Sequence[Occurrence]) -> HeadlineSubject:
         """Return the applications that the occurrences belong to."""
@@ -78,9 +79,27 @@ class HeadlineContext(Frozen):
         self, headline: Headline, targets: Sequence[TargetRollup], preposition: str = "on"
     ) -> Headline:
         """Append a phrase such as " on prod", unless the destination needs no name."""
-        phrase = self.destinations.locate(targets, preposition=preposition)
-        destination = self.destinations.describe(targets) if phrase else ""
-        return headline.append(phrase)._replace(destination=destination, preposition=preposition)
+        return self.add_location(headline, list(map(Occurrence, targets)), preposition)
+
+    def add_location(
+        self, headline: Headline, occurrences: Sequence[Occurrence], preposition: str = "on"
+    ) -> Headline:
+        """Like `add_destination`, but for a headline that may concern only some of the objects."""
+        targets = [rollup for rollup, _ in occurrences]
+        if phrase := self.destinations.locate(targets, preposition=preposition):
+            destination = self.destinations.describe(targets)
+            return headline.append(phrase)._replace(
+                destination=destination, preposition=preposition
+            )
+
+        changes: list[tuple[TargetRollup, ResourceChange]] = []
+        for rollup, change in occurrences:
+            if not rollup.resources:
+                return headline  # its objects are unknown, and may be anywhere
+            changes += product([rollup], [change] if change else rollup.resources)
+
+        preposition = "in" if preposition == "on" else preposition
+        return headline.append(self.destinations.locate_without_cluster(changes, preposition))
 
     def add_ending(self, headline: Headline, ending: str = "") -> Headline:
         """Append ", with more privileges" if any target gains some, and otherwise `ending`."""

@@ -189,8 +189,8 @@ def _describe_lost_object(
     _, _, object_name = change.name.rpartition(f"{change.kind}.")
     text = f"{quote_name(application)} loses {noun} {quote_name(object_name)}"
 
-    targets = [loss.rollup for loss in losses if loss.change.short_title == change.short_title]
-    headline = context.add_destination(Headline(text, DisplayStatus.DELETES), targets)
+    same = [Occurrence(*loss) for loss in losses if loss.change.short_title == change.short_title]
+    headline = context.add_location(Headline(text, DisplayStatus.DELETES), same)
     lost_objects = {loss.change.short_title for loss in losses}
     return HeadlineProblem(headline, distinct_count=len(lost_objects))
 

@@ -1,0 +1,99 @@
+"""A comment names the worst effect and its destination, states it truly, and states it once."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import URL
+from tests.support.everyday.sources import CHART, TEMPLATE
+from tests.support.git import Files
+
+
+def write(api: str, kind: str, name: str, namespace: str = "shop", **fields: object) -> str:
+    metadata = {"name": name, "namespace": namespace}
+    return yaml.safe_dump(
+        {"apiVersion": api, "kind": kind, "metadata": metadata, **fields}, explicit_start=True
+    )
+
+
+def workload(name: str, namespace: str = "shop", replicas: int = 1, **container: Any) -> str:
+    pod = {"containers": [{"name": "app", "image": "app:1.0", **container}]}
+    spec = {
+        "replicas": replicas,
+        "selector": {"matchLabels": {"app": name}},
+        "template": {"metadata": {"labels": {"app": name}}, "spec": pod},
+    }
+    return write("apps/v1", "Deployment", name, namespace, spec=spec)
+
+
+def config_map(name: str, namespace: str = "shop", color: str = "red") -> str:
+    return write("v1", "ConfigMap", name, namespace, data={"color": color})
+
+
+async def plan(shop: Shop, files: Files, edits: Files) -> Run:
+    return await shop.plan(files, edits, "--no-validate")
+
+
+async def plan_chart(shop: Shop, old: str, new: str) -> Run:
+    """Plan an edit of the only template of `web`, which is deployed to dev and prod."""
+    values = {f"chart/values-{stage}.yaml": f"stage: {stage}" for stage in ("dev", "prod")}
+    return await plan(shop, CHART | values | {TEMPLATE: old}, {TEMPLATE: new})
+
+
+def only_on(stage: str, text: str) -> str:
+    return f'{{{{ if eq .Values.stage "{stage}" }}}}\n{text}{{{{ end }}}}\n'
+
+
+def write_flux_root(root: str) -> Files:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    spec = {"interval": "1h", "prune": True, "path": f"./{root}", "sourceRef": source}
+    names = "flux-system", "flux-system"
+    return {
+        f"{root}/flux-system/gotk-sync.yaml": (
+            write("source.toolkit.fluxcd.io/v1", "GitRepository", *names, spec={"url": URL})
+            + write("kustomize.toolkit.fluxcd.io/v1", "Kustomization", *names, spec=spec)
+        )
+    }
+
+
+def write_argo_root(root: str) -> Files:
+    spec = {
+        "project": "default",
+        "source": {"repoURL": URL, "path": f"{root}/api"},
+        "destination": {"server": "https://kubernetes.default.svc"},
+    }
+    return {f"{root}/apps/api.yaml": write("argoproj.io/v1alpha1", "Application", "api", spec=spec)}
+
+
+ROOTS: dict[str, Callable[[str], Files]] = {
+    "flux": write_flux_root,
+    "argo-cd": write_argo_root,
+    "kustomize": lambda root: {f"{root}/kustomization.yaml": "resources: [api/api.yaml]"},
+    "overlay": lambda root: {f"{root}/api/kustomization.yaml": "resources: [api.yaml]"},
+    "manifests": lambda root: {},
+}
+
+
+@pytest.mark.parametrize("tool", ROOTS)
+async def test_the_headline_tells_root_directories_apart(shop: Shop, tool: str) -> None:
+    files: dict[str, Any] = {}
+    for root in ("ferry-public", "ferry-crew"):
+        files |= {**ROOTS[tool](root), f"{root}/api/api.yaml": workload("api")}
+
+    run = await plan(shop, files, {"ferry-crew/api/api.yaml": workload("api", replicas=0)})
+
+    assert "ferry-crew" in run.document["headline"]
+
+
+@pytest.mark.parametrize("tool", ROOTS)
+async def test_the_namespace_stands_in_for_an_unnamed_cluster(shop: Shop, tool: str) -> None:
+    def write_stages(replicas: int) -> Files:
+        text = workload("api", "till-dev") + workload("api", "till-prod", replicas)
+        return {"k8s/api/api.yaml": text}
+
+    run = await plan(shop, {**ROOTS[tool]("k8s"), **write_stages(1)}, write_stages(0))
+
+    assert run.document["headline"].endswith("replicas 1 → 0 in the namespace till-prod")
