@@ -21,6 +21,8 @@ from foretell.text.diff.hunks import remove_header
 
 READ_DURING_APPLY = "read during the apply"
 """The note of a Terraform data source whose result isn't known yet."""
+DELETES_EVERYTHING = "no longer renders any objects: everything is deleted"
+"""The note about an emptied chart or directory, after its subject."""
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
 _CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
 DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")

@@ -97,3 +97,29 @@ async def test_the_namespace_stands_in_for_an_unnamed_cluster(shop: Shop, tool: 
     run = await plan(shop, {**ROOTS[tool]("k8s"), **write_stages(1)}, write_stages(0))
 
     assert run.document["headline"].endswith("replicas 1 → 0 in the namespace till-prod")
+
+
+WEB = workload("web")
+WORKER = workload("worker")
+
+
+@pytest.mark.parametrize(
+    ("new", "headline"),
+    [
+        (WEB + config_map("a"), "web deletes Deployment `worker` on dev and prod"),
+        (WORKER + config_map("a"), "web deletes Deployment `web` on dev and prod"),
+        (
+            workload("web", image="app:1.1") + only_on("dev", WORKER),
+            "web deletes Deployment `worker` on prod, with other changes",
+        ),
+        (
+            WEB + workload("worker", replicas=0),
+            "web scales Deployment `worker` to 0 on dev and prod, with other changes",
+        ),
+        ("", "web is removed from dev and prod"),
+    ],
+    ids=["a workload", "its namesake", "with an update", "stopped", "everything"],
+)
+async def test_the_headline_names_the_worst_loss(shop: Shop, new: str, headline: str) -> None:
+    run = await plan_chart(shop, WEB + WORKER + config_map("a"), new)
+    assert run.document["headline"] == headline

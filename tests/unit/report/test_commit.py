@@ -152,7 +152,7 @@ def test_checksums_of_each_target_share_a_group(name: str, group_count: int) -> 
 
 
 def test_the_headline_of_a_removed_application_names_no_object() -> None:
-    deletions = map(make_deletion, ("ConfigMap/a/web", "Deployment/a/web"))
+    deletions = map(make_deletion, ("ConfigMap/a/web", "Deployment/a/web", "Namespace//a"))
     title = make_commit_check(
         CommitReport("1", (make_plan("web", invoke(*deletions)),), lists_files=True)
     ).title
@@ -173,7 +173,7 @@ def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
         for count in (1, 2, 3, 4)
     ]
     assert titles == [
-        "web is scaled to 0",
+        "web scales Deployment `a` to 0, with other changes",
         "db loses the namespace data on db0",
         "api can't be rendered on api0 (and 1 other problem)",
         "api can't be rendered on api0 (and 2 other problems)",

@@ -194,7 +194,7 @@ SETTING = update("ConfigMap/shop/web", "data:\n  mode: %s\n", "a", "b")
         ),
         ([deploy("dev", IMAGE, findings=find(Severity.BREAKS, "a"))], "web breaks on dev"),
         ([deploy("dev", add(IMAGE.title), add("Service/shop/web"))], "web is added to dev"),
-        ([deploy("dev", make_deletion(IMAGE.title))], "web is removed from dev"),
+        ([deploy("dev", make_deletion(IMAGE.title))], "web deletes Deployment `web` on dev"),
         ([deploy("dev", IMAGE)], "web 1.8.2 → 1.9.0 on dev"),
         ([deploy("dev", IMAGE, SETTING)], "web 1.8.2 → 1.9.0 on dev, with other changes"),
         (
@@ -352,7 +352,10 @@ def test_a_terminal_wraps_at_words_and_has_the_hunks_in_the_order_of_the_file() 
             replace(SCALE, deployer="HelmRelease/shop/cart"),
             "cart: replicas 2 → 3 in the namespace shop",
         ),
-        (make_deletion("Deployment/tools/watcher"), "watcher is removed from the namespace tools"),
+        (
+            make_deletion("Deployment/tools/watcher"),
+            "watcher deletes Deployment `watcher` in the namespace tools",
+        ),
         (None, "Can't tell what changes in watcher"),
     ],
 )
@@ -467,3 +470,12 @@ def test_an_image_with_the_same_version_does_not_pass_for_the_chart(has_label: b
 
     headline = ReportLayout(report).headline
     assert headline.text == "web 1.8.2 → 1.9.0 on dev, with other changes also on prod"
+
+
+def test_the_headline_of_several_stacks_has_their_destructions() -> None:
+    resize = update("aws_instance//web", "size: %s\n", 1, 2)
+    plans = plan_stack("app", resize), plan_stack("dns", resize, make_deletion("aws_eip//old"))
+
+    comment = format_commit_comment(CommitReport("04e7f92", plans))
+
+    assert comment.startswith("### Foretell: dns and app: 2 to change, 1 to destroy\n")

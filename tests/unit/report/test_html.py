@@ -79,7 +79,7 @@ def test_the_headline_says_no_changes_only_if_proven(summary: Summary, text: str
 @pytest.mark.parametrize(
     ("action", "facts", "text"),
     [
-        (Action.REPLACE, {}, "shop changes"),
+        (Action.REPLACE, {}, "shop replaces Ingress `web`"),
         (Action.DELETE, {"is_kept": True}, "shop changes"),
         (
             Action.MODIFY,

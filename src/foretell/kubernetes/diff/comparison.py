@@ -17,7 +17,7 @@ from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import is_redacted_by_server
 from foretell.kubernetes.diff.sides import PreparedObjects, read_sides
 from foretell.kubernetes.diff.variants import make_variant
-from foretell.model.change import Action, Effect, ResourceChange
+from foretell.model.change import DELETES_EVERYTHING, Action, Effect, ResourceChange
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.digest import Key, digest_with_key
 from foretell.model.impact import raise_impact
@@ -310,5 +310,5 @@ def collect_warnings(comparison: Comparison, subject: str) -> Sequence[str]:
     if comparison.empty:
         warnings.append(f"{subject} renders no objects on either side")
     if comparison.deletes_everything:
-        warnings.append(f"{subject} no longer renders any objects: everything is deleted")
+        warnings.append(f"{subject} {DELETES_EVERYTHING}")
     return warnings

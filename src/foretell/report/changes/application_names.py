@@ -19,7 +19,7 @@ from foretell.model.change import ResourceChange
 from foretell.model.names import is_collection
 from foretell.model.rollup import TargetRollup
 
-_WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Rollout")
+WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Rollout")
 _APPLICATION_KINDS = ("Application", "ApplicationSet", "Kustomization")
 _RELEASE_KINDS = ("HelmRelease", "Release", "Application")
 
@@ -177,7 +177,7 @@ def _find_release(change: ResourceChange) -> str | None:
 def _group_workloads_by_namespace(rollup: TargetRollup) -> dict[str, list[str]]:
     names: dict[str, list[str]] = {}
     for change in rollup.resources:
-        if change.kind in _WORKLOAD_KINDS:
+        if change.kind in WORKLOAD_KINDS:
             names.setdefault(change.namespace, []).append(change.name)
     return names
 

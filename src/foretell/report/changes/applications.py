@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Literal, NamedTuple
 
-from foretell.model.change import Effect, ResourceChange
+from foretell.model.change import DELETES_EVERYTHING, Effect, ResourceChange
 from foretell.model.changed_file import ChangedFile
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
@@ -23,11 +23,9 @@ from foretell.report.changes.updates import (
     list_image_updates,
 )
 
-_MAIN_OBJECT_KINDS = frozenset(
-    {"Application", "ApplicationSet", "HelmRelease", "Kustomization"}
-    | {"Deployment", "StatefulSet", "DaemonSet", "Rollout"}
-)
+_DEPLOYER_KINDS = frozenset({"Application", "ApplicationSet", "HelmRelease", "Kustomization"})
 """Adding or deleting an object of such a kind adds or removes the application of the same name."""
+_WORKLOAD_KINDS = frozenset({"Deployment", "StatefulSet", "DaemonSet", "Rollout"})
 
 
 def list_applications(
@@ -54,7 +52,13 @@ def list_applications(
 
     chart_files = [file for file in files if file.charts]
     return [
-        ApplicationChange(name, targets, list(entries_by_name[name].values()), chart_files)
+        ApplicationChange(
+            name,
+            targets,
+            list(entries_by_name[name].values()),
+            chart_files,
+            is_whole_target=name in map(destinations.namer.name_target, targets),
+        )
         for name, targets in targets_by_name.items()
     ]
 
@@ -73,12 +77,14 @@ class ApplicationChange:
     Attributes:
         entries: Each distinct change once. The first group with a change sets its significance.
         chart_files: The commit's Chart.yaml and kustomization files that set new chart versions.
+        is_whole_target: False if it's one of several applications in a target.
     """
 
     name: str
     targets: list[TargetRollup]
     entries: Sequence[_Entry]
     chart_files: Sequence[ChangedFile]
+    is_whole_target: bool
 
     @property
     def changes(self) -> list[ResourceChange]:
@@ -148,11 +154,23 @@ class ApplicationChange:
 
         if all(rollup.target.change == target_change for rollup in self.targets):
             return True
-        return any(
-            change.kind in _MAIN_OBJECT_KINDS and change.name == self.name
-            for change in objects
-            if change.effect is effect
-        )
+
+        kinds = {
+            change.kind for change in objects if (change.effect, change.name) == (effect, self.name)
+        }
+        if kinds & _DEPLOYER_KINDS:
+            return True
+        return bool(kinds & _WORKLOAD_KINDS) and (effect is Effect.CREATED or self._leaves_nothing)
+
+    @property
+    def _leaves_nothing(self) -> bool:
+        """Whether the deletions seem to cover all workloads. Reports lack the unchanged objects."""
+        if not self.is_whole_target:
+            return len(self.changes) > 1
+        if any(change.kind == "Namespace" for change in self.changes):
+            return True
+        invocations = (agent.invocation for rollup in self.targets for agent in rollup.agents)
+        return all(DELETES_EVERYTHING in invocation.message for invocation in invocations)
 
 
 def _make_entries(group: ChangeGroup) -> dict[SharedChange, _Entry]:

@@ -68,6 +68,11 @@ def is_deleted_or_kept(change: ResourceChange) -> bool:
     return change.effect in (Effect.DELETED, Effect.KEPT)
 
 
+def is_routine_deletion(change: ResourceChange) -> bool:
+    """Return whether releases routinely replace the object. A Job can't be updated."""
+    return change.kind == "Job"
+
+
 def loses_data(rollup: TargetRollup, change: ResourceChange) -> bool:
     """Return whether the target deletes or replaces an object together with its data."""
     if not is_destructive(change):
@@ -136,8 +141,7 @@ def _choose_template(
     if is_expected and not is_replaced:
         return None
 
-    # A Job can't be updated, so releases routinely replace it.
-    severity = Severity.NOTE if change.kind == "Job" else Severity.BREAKS
+    severity = Severity.NOTE if is_routine_deletion(change) else Severity.BREAKS
     return FindingLine(severity, "Replaces" if is_replaced else "Deletes", text="", note=note)
 
 

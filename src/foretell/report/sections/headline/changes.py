@@ -1,6 +1,8 @@
 """The headlines for a change that has no problems. The first form that fits is used.
 
     wiki is removed from staging
+    orders deletes Deployment `worker` on prod
+    shop and billing on prod: 2 to change, 1 to destroy
     wiki is scaled to 0 on staging
     web renders again on staging
     loyalty is added to staging
@@ -18,14 +20,15 @@ from typing import NamedTuple
 
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.change_summary import shorten_value
-from foretell.model.impact import scales_to_zero
+from foretell.model.impact import is_destructive, rank_by_risk, scales_to_zero
 from foretell.model.rollup import TargetRollup
 from foretell.model.versions import is_checksum
 from foretell.reasons import Reason
-from foretell.report.changes.application_names import is_stack
+from foretell.report.changes.application_names import WORKLOAD_KINDS, is_stack
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.quoting import quote_change, quote_name
-from foretell.report.changes.sentences import name_field
+from foretell.report.changes.sentences import name_field, name_object
+from foretell.report.sections.deletions import is_routine_deletion
 from foretell.report.sections.headline.context import (
     WITH_OTHER_CHANGES,
     HeadlineContext,
@@ -33,6 +36,7 @@ from foretell.report.sections.headline.context import (
     Occurrence,
     list_targets,
     make_subject,
+    rank_destination,
 )
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.report.sections.headline.versions import describe_new_version
@@ -44,6 +48,16 @@ _TERRAFORM_VERBS = {
     Action.REPLACE: "replace",
     Action.DELETE: "destroy",
 }
+_PREDICATES = {
+    Effect.DELETED: "deletes {}",
+    Effect.RECREATED: "replaces {}",
+    Effect.UPDATED: "scales {} to 0",
+}
+
+
+class _Destruction(NamedTuple):
+    rollup: TargetRollup
+    change: ResourceChange
 
 
 class _FieldEdit(NamedTuple):
@@ -59,26 +73,18 @@ def describe_main_change(context: HeadlineContext) -> Headline | None:
     if removed:
         return _mention_other_changes(context, describe_removal(context, removed), named=removed)
 
-    if headline := _describe_scale_to_zero(context) or _describe_repair(context):
+    if headline := _describe_destruction(context):
+        return headline.with_status(DisplayStatus.DELETES)
+    if headline := _describe_repair(context):
         return headline
     if not applications:
         return None
 
-    # Kustomize regenerates a ConfigMap under a new name, which isn't a real deletion.
-    has_deletions = any(
-        change.effect is Effect.DELETED and not change.is_regenerated
-        for application in applications
-        for change in application.changes
-    )
-    added = [application for application in applications if application.is_added]
-    if added and not has_deletions:
+    if added := [application for application in applications if application.is_added]:
         return _mention_other_changes(context, _describe_addition(context, added), named=added)
-
-    status = DisplayStatus.DELETES if has_deletions else DisplayStatus.CHANGED
     if headline := describe_new_version(context):
-        return headline.with_status(status)
-    headline = _describe_single_field(context) or _describe_any_change(context)
-    return context.add_ending(headline).with_status(status)
+        return headline
+    return context.add_ending(_describe_single_field(context) or _describe_any_change(context))
 
 
 def describe_removal(context: HeadlineContext, removed: Sequence[ApplicationChange]) -> Headline:
@@ -92,27 +98,81 @@ def describe_removal(context: HeadlineContext, removed: Sequence[ApplicationChan
     return context.add_destination(headline, list_targets(removed), preposition="from")
 
 
-def _describe_scale_to_zero(context: HeadlineContext) -> Headline | None:
-    stopped = [
-        Occurrence(rollup, change)
+def _describe_destruction(context: HeadlineContext) -> Headline | None:
+    """Describe the worst of the objects that are deleted, replaced or scaled to 0."""
+    destructions = [
+        _Destruction(rollup, change)
         for rollup in context.targets
         for change in rollup.resources
-        if scales_to_zero(change)
+        if scales_to_zero(change) or (is_destructive(change) and not is_routine_deletion(change))
     ]
-    if not stopped:
+    if not destructions:
         return None
 
-    if headline := _describe_single_field(context):  # "wiki: replicas 2 → 0" is more precise
-        return headline.with_status(DisplayStatus.DELETES)
+    worst = min(destructions, key=_rank_destruction)
+    if is_stack(worst.rollup):
+        return _describe_stacks(context, [rollup for rollup, _ in destructions if is_stack(rollup)])
+    if scales_to_zero(worst.change):
+        stopped = [other for other in destructions if scales_to_zero(other.change)]
+        if headline := _describe_stopped_applications(context, stopped):
+            return headline
+    return _describe_object(context, worst, destructions)
 
-    names = {
-        context.destinations.namer.name_change(rollup, change)
-        for rollup, change in stopped
-        if change
-    }
-    named = [application for application in context.applications if application.name in names]
-    headline = context.write_clause(stopped, "is scaled to 0", plural="are scaled to 0")
-    return _mention_other_changes(context, headline, named).with_status(DisplayStatus.DELETES)
+
+def _rank_destruction(destruction: _Destruction) -> tuple[int, bool, float]:
+    """Return a sort key: production first, and there, the workloads before other objects."""
+    rollup, change = destruction
+    is_minor = not is_stack(rollup) and change.kind not in WORKLOAD_KINDS
+    return -rank_destination(rollup), is_minor, rank_by_risk(change)
+
+
+def _describe_stopped_applications(
+    context: HeadlineContext, stopped: Sequence[_Destruction]
+) -> Headline | None:
+    """Return "wiki is scaled to 0", unless a workload may be only a part of its application."""
+    if headline := _describe_single_field(context):  # "wiki: replicas 2 → 0" is more precise
+        return headline
+
+    name_change = context.destinations.namer.name_change
+    if any(change.name != name_change(rollup, change).lower() for rollup, change in stopped):
+        return None
+
+    occurrences = [Occurrence(*destruction) for destruction in stopped]
+    headline = context.write_clause(occurrences, "is scaled to 0", plural="are scaled to 0")
+    return _mention_other_objects(context, headline, len(stopped))
+
+
+def _describe_object(
+    context: HeadlineContext, main: _Destruction, destructions: Sequence[_Destruction]
+) -> Headline:
+    """Return "orders deletes Deployment `worker` on prod", with each cluster where that happens."""
+
+    def write_clause(rollup: TargetRollup, change: ResourceChange) -> str:
+        application = quote_name(context.destinations.namer.name_change(rollup, change))
+        return f"{application} {_PREDICATES[change.effect].format(name_object(change))}"
+
+    text = write_clause(*main)
+    same = [Occurrence(*other) for other in destructions if write_clause(*other) == text]
+    return _mention_other_objects(context, context.add_location(Headline(text), same), len(same))
+
+
+def _describe_stacks(context: HeadlineContext, destructive: Sequence[TargetRollup]) -> Headline:
+    """Return Terraform's summary for all stacks in the destinations of the `destructive` ones."""
+    list_names = context.destinations.list_names
+    destinations = set(list_names(destructive))
+    stacks = [
+        rollup
+        for rollup in list_targets(context.applications)
+        if is_stack(rollup) and destinations.issuperset(list_names([rollup]))
+    ]
+
+    subject = context.name_subject(list(map(Occurrence, stacks)))
+    summary, *differing = {_summarize_terraform([rollup]) for rollup in stacks}
+    if differing or subject.is_plural:
+        summary = _summarize_terraform(stacks) + (" in total" if len(destinations) > 1 else "")
+
+    headline = context.add_destination(Headline(subject.text), stacks).append(f": {summary}")
+    return _mention_other_objects(context, headline, _count_objects(stacks))
 
 
 def _describe_repair(context: HeadlineContext) -> Headline | None:
@@ -187,15 +247,15 @@ def _describe_any_change(context: HeadlineContext) -> Headline:
     subject = _name_applications(context.applications)
     targets = list_targets(context.applications)
     if not subject.is_plural and all(map(is_stack, targets)):
-        summary, *differing = set(map(_summarize_terraform, targets))
+        summary, *differing = {_summarize_terraform([rollup]) for rollup in targets}
         if summary and not differing:
             return context.add_destination(Headline(subject.text), targets).append(f": {summary}")
     return context.add_destination(Headline(subject.with_verb("changes", "change")), targets)
 
 
-def _summarize_terraform(rollup: TargetRollup) -> str:
+def _summarize_terraform(stacks: Iterable[TargetRollup]) -> str:
     """Return Terraform's own summary: "4 to add, 5 to change"."""
-    counts = Counter(change.action for change in rollup.resources)
+    counts = Counter(change.action for rollup in stacks for change in rollup.resources)
     parts = (f"{counts[key]:,} to {verb}" for key, verb in _TERRAFORM_VERBS.items() if counts[key])
     return ", ".join(parts)
 
@@ -211,3 +271,15 @@ def _mention_other_changes(
     """Add the ending to a headline that describes only the `named` applications."""
     has_others = len(named) < len(context.applications) or any(map(_is_repaired, context.targets))
     return context.add_ending(headline, WITH_OTHER_CHANGES if has_others else "")
+
+
+def _mention_other_objects(context: HeadlineContext, headline: Headline, count: int) -> Headline:
+    """Add the ending to a headline that describes only `count` of the changed objects."""
+    has_others = count < _count_objects(context.targets)
+    return context.add_ending(headline, WITH_OTHER_CHANGES if has_others else "")
+
+
+def _count_objects(targets: Iterable[TargetRollup]) -> int:
+    return sum(
+        change.action is not Action.NO_OP for rollup in targets for change in rollup.resources
+    )

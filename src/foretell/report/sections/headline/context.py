@@ -19,6 +19,7 @@ from foretell.report.changes.destinations import Destinations, join_applications
 from foretell.report.changes.quoting import format_code
 from foretell.report.sections.findings import PRIVILEGE_CHECKS
 from foretell.report.sections.headline.model import Headline
+from foretell.text.stages import rank_stage
 from foretell.text.wording import format_count
 
 WITH_OTHER_CHANGES = ", with other changes"
@@ -129,3 +130,9 @@ def join_files(paths: Sequence[str]) -> str:
     if len(paths) == 1:
         return first
     return f"{first} and {format_count(len(paths) - 1, 'other file')}"
+
+
+def rank_destination(rollup: TargetRollup) -> int:
+    """Return a number that is highest for production, and 0 if no name suggests a stage."""
+    target = rollup.target
+    return rank_stage(target.environment_name) or rank_stage(target.resource_name) or 0

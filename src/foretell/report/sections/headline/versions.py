@@ -25,9 +25,9 @@ from foretell.report.sections.headline.context import (
     Occurrence,
     list_targets,
     make_subject,
+    rank_destination,
 )
 from foretell.report.sections.headline.model import Headline
-from foretell.text.stages import rank_stage
 
 
 def describe_new_version(context: HeadlineContext) -> Headline | None:
@@ -55,7 +55,7 @@ def describe_new_version(context: HeadlineContext) -> Headline | None:
     changed_elsewhere = _list_changed_elsewhere(context, updated_targets)
 
     # A configuration change on prod matters more than a new version on staging.
-    updated_stage = max(map(_rank_destination, updated_targets))
+    updated_stage = max(map(rank_destination, updated_targets))
     if occurrences := _find_changes_after_stage(updated_stage, changed_elsewhere, versions):
         headline = context.write_clause(occurrences, "changes", plural="change")
         named_targets = [rollup for rollup, _ in occurrences]
@@ -113,19 +113,13 @@ def _find_changes_after_stage(
     stage: int, targets: Sequence[TargetRollup], versions: NewVersions
 ) -> list[Occurrence]:
     """Return the significant changes of the targets that are closer to production than `stage`."""
-    later_targets = [rollup for rollup in targets if _rank_destination(rollup) > stage]
+    later_targets = [rollup for rollup in targets if rank_destination(rollup) > stage]
     return [
         Occurrence(rollup, change)
         for rollup in later_targets
         for change in rollup.resources
         if rank_by_risk(change) < MINOR_RANK and _changes_more_than_versions(change, versions)
     ]
-
-
-def _rank_destination(rollup: TargetRollup) -> int:
-    """Return a number that is highest for production, and 0 if no name suggests a stage."""
-    target = rollup.target
-    return rank_stage(target.environment_name) or rank_stage(target.resource_name) or 0
 
 
 def _describe_other_changes(context: HeadlineContext, named: Sequence[TargetRollup]) -> str:
