@@ -123,3 +123,25 @@ WORKER = workload("worker")
 async def test_the_headline_names_the_worst_loss(shop: Shop, new: str, headline: str) -> None:
     run = await plan_chart(shop, WEB + WORKER + config_map("a"), new)
     assert run.document["headline"] == headline
+
+
+async def test_one_deleted_object_is_one_problem(shop: Shop) -> None:
+    env = [{"configMapRef": {"name": "fares"}}]
+    users = "".join(workload(name, envFrom=env) for name in "abcde")
+    users += workload("f", volumeMounts=[{"name": "v", "mountPath": "/v"}])
+    users += "      volumes: [{name: v, configMap: {name: fares}}]\n"
+
+    run = await plan_chart(shop, config_map("fares") + users, users)
+
+    assert run.document["headline"] == "web breaks on dev and prod"
+    (line,) = [line for line in run.comment.splitlines() if "**Breaks**" in line]
+    assert "still uses ConfigMap `fares`" in line
+    assert all(f"Deployment `{name}`" in line for name in "abcdef")
+    assert len(run.findings) == 12
+
+
+async def test_scaling_to_zero_is_one_alert(shop: Shop) -> None:
+    run = await plan_chart(shop, WEB, workload("web", replicas=0))
+
+    alerts = [line for line in run.comment.splitlines() if line.startswith("> - ")]
+    assert alerts == ["> - **Scales to 0**: Deployment `web`"]

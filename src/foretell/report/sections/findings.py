@@ -3,17 +3,23 @@
 Targets with the same finding share a line:
 
     Will fail on 12 clusters: Service `web` can't change its `clusterIP` (immutable-field)
+
+So do objects with the same problem:
+
+    Breaks: Job `a` still reads Secret `db`, which this change deletes. The same applies to Job `b`
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.model.changed_file import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity, is_preexisting_limit
+from foretell.model.impact import scales_to_zero
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary_text import format_denial_note
-from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.destinations import Destinations, Scopes
 from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.text.wording import format_count
 
@@ -28,6 +34,9 @@ _DEFAULT_MAX_LINES = 20
 """How many findings with one label a report lists. JSON has all of them."""
 _MAX_LINES = {LABELS[Severity.NOTE]: 8, MORE_PRIVILEGES: 1_000}  # no new privilege should be hidden
 _MAX_CAUSES = 2
+_MAX_OBJECTS_PER_LINE = 6
+_STILL_USES = re.compile(r"\bstill (?:reads|mounts|uses)\b")
+"""One deleted ConfigMap or Secret breaks its users alike, whichever way they use it."""
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
 
 
@@ -68,29 +77,74 @@ class FindingLine(NamedTuple):
         return f"{self.label}{self.text}{note}{causes}"
 
 
+class _Entry(NamedTuple):
+    """The line for one object's finding, before it's merged with others of the same `problem`."""
+
+    line: FindingLine
+    problem: str
+    object_name: str
+
+
 def list_finding_lines(
     targets: Sequence[TargetRollup], destinations: Destinations, files: Sequence[ChangedFile] = ()
 ) -> list[FindingLine]:
     """Return a line for each distinct finding, the most urgent first. Restarts share one line."""
     causes_by_message = find_causes(files)
-    targets_by_line = defaultdict[FindingLine, list[TargetRollup]](list)
+    targets_by_entry = defaultdict[_Entry, list[TargetRollup]](list)
     restarts = defaultdict[str, list[TargetRollup]](list)
     for rollup in targets:
         for finding in rollup.findings:
+            name = name_finding_object(finding)
             if is_restart(finding):
-                restarts[name_finding_object(finding)].append(rollup)
-                continue
-            line = _make_line(finding, _describe_check(finding, rollup))
-            causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
-            targets_by_line[line._replace(causes=causes)].append(rollup)
+                restarts[name].append(rollup)
+            elif not _repeats_scale_to_zero(finding, rollup):
+                causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
+                line = _make_line(finding, _describe_check(finding, rollup))._replace(causes=causes)
+                targets_by_entry[_Entry(line, identify_problem(finding), name)].append(rollup)
+
+    entries_by_problem = defaultdict[tuple[Scopes, FindingLine], list[_Entry]](list)
+    for entry, affected in targets_by_entry.items():
+        scopes = destinations.list_scopes(affected)
+        entries_by_problem[scopes, entry.line._replace(text=entry.problem)].append(entry)
 
     lines = [
-        line._replace(text=destinations.locate_object(affected) + line.text)
-        for line, affected in targets_by_line.items()
+        _merge_entries(entries, destinations.locate_object(targets_by_entry[entries[0]]))
+        for entries in entries_by_problem.values()
     ]
     if restarts:
         lines.append(_make_restart_line(restarts, destinations))
     return sort_lines(_limit_lines(lines))
+
+
+def identify_problem(finding: Finding) -> str:
+    """Return a key that is equal for findings that differ only in their object."""
+    text = reword_titles(finding.statement)
+    if finding.check in (Check.LOST_DATA, *PRIVILEGE_CHECKS):
+        return text  # a reviewer has to weigh each of these on its own
+    return _STILL_USES.sub("still uses", text).replace(name_finding_object(finding), "", 1)
+
+
+def _merge_entries(entries: Sequence[_Entry], where: str) -> FindingLine:
+    """Return the first entry's line, with its destinations and the names of the other objects."""
+    line = entries[0].line
+    text = line.text
+    if len({tuple(_STILL_USES.findall(entry.line.text)) for entry in entries}) > 1:
+        text = _STILL_USES.sub("still uses", text)
+
+    names = dict.fromkeys(entry.object_name for entry in entries)
+    if others := [name for name in list(names)[1:] if name not in text]:
+        period = "" if text.endswith((".", "?")) else "."
+        text += f"{period} The same applies to {join_objects(others, _MAX_OBJECTS_PER_LINE)}"
+    return line._replace(text=where + text)
+
+
+def _repeats_scale_to_zero(finding: Finding, rollup: TargetRollup) -> bool:
+    """Return whether a note only repeats the warning "Scales to 0" of `deletions.py`."""
+    if finding.check != Check.DOWNTIME or finding.severity is not Severity.NOTE:
+        return False
+    return any(
+        change.title == finding.object and scales_to_zero(change) for change in rollup.resources
+    )
 
 
 def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:

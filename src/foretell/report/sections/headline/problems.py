@@ -22,6 +22,7 @@ from foretell.report.changes.destinations import join_applications
 from foretell.report.changes.quoting import quote_name
 from foretell.report.changes.target_status import has_render_finding, list_unexplained_refusals
 from foretell.report.sections.deletions import loses_data
+from foretell.report.sections.findings import identify_problem
 from foretell.report.sections.headline.changes import describe_removal
 from foretell.report.sections.headline.context import HeadlineContext, Occurrence, join_files
 from foretell.report.sections.headline.model import DisplayStatus, Headline
@@ -86,16 +87,16 @@ def _is_blocking(rollup: TargetRollup, finding: Finding) -> bool:
 def _collect_findings(
     context: HeadlineContext, matches: Callable[[TargetRollup, Finding], bool]
 ) -> tuple[list[Occurrence], int]:
-    """Return the occurrences of the matching findings, and the number of distinct messages."""
+    """Return the occurrences of the matching findings, and the number of distinct problems."""
     occurrences = []
-    messages = set()
+    problems = set()
     for rollup in context.targets:
         for finding in rollup.findings:
             if matches(rollup, finding):
                 changes = (change for change in rollup.resources if change.title == finding.object)
                 occurrences.append(Occurrence(rollup, next(changes, None)))
-                messages.add(finding.message)
-    return occurrences, len(messages)
+                problems.add(identify_problem(finding))
+    return occurrences, len(problems)
 
 
 def _list_rule_failures(context: HeadlineContext) -> Iterator[HeadlineProblem]:
