@@ -145,3 +145,25 @@ async def test_scaling_to_zero_is_one_alert(shop: Shop) -> None:
 
     alerts = [line for line in run.comment.splitlines() if line.startswith("> - ")]
     assert alerts == ["> - **Scales to 0**: Deployment `web`"]
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        '{{ dig "paint" "color" "red" .Values.AsMap }}',
+        '{{ .Values | merge dict | dig "paint" "color" "red" }}',
+        '{{ (.Values.Table "paint").color | default "red" }}',
+        "{{ if hasKey .Values.paint .Values.key }}blue{{ else }}red{{ end }}",
+    ],
+)
+async def test_a_value_with_an_effect_is_not_called_unread(shop: Shop, expression: str) -> None:
+    values = "chart/values-prod.yaml"
+    files = CHART | {
+        TEMPLATE: config_map("a").replace("red", expression) + "# {{ if .Values.paint }}{{ end }}",
+        values: "key: color\npaint: {}",
+    }
+
+    run = await plan(shop, files, {values: "key: color\npaint: {color: blue}"})
+
+    assert run.changes
+    assert not run.findings

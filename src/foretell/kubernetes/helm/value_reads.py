@@ -20,10 +20,14 @@ from foretell.text.nested import find_strings, get_maps
 
 ValuePath = tuple[str, ...]
 """The keys that lead to a value, such as `("image", "tag")`. The empty path is all of `.Values`."""
-_REFERENCE = re.compile(rb'\.Values\b((?>\.\w++)*+)|\.Subcharts\b|"Values"')
+VALUES_REFERENCE = re.compile(
+    rb"\.Values\b(?:\.AsMap\b)?((?>\.(?!(?:Table|PathValue|YAML)\b)\w++)*+)"
+)
+"""Captures `.image.tag` in `.Values.image.tag`, but no method of `Values`, such as `AsMap`."""
+_REFERENCE = re.compile(VALUES_REFERENCE.pattern + rb'|\.Subcharts\b|"Values"')
 """`.Subcharts` and `index . "Values"` capture no keys, so they count as reading all values."""
-_PLAIN_CONDITION = re.compile(rb"if [$.\w ]{1,200}+-?\}\}")
-"""An `if` without strings, pipes or parentheses, which is assumed not to look into a map."""
+_PLAIN_CONDITION = re.compile(rb"if (?: |not |and |or |[$.][.\w]{0,200}+){1,50}+-?\}\}")
+"""An `if` that only tests whether values are empty, and so doesn't look into a map."""
 
 
 class ValueReads(Frozen):

@@ -24,12 +24,10 @@ from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.branches import find_branches
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.metadata import read_definitions
-from foretell.kubernetes.helm.value_reads import ValuePath
+from foretell.kubernetes.helm.value_reads import VALUES_REFERENCE, ValuePath
 from foretell.model.digest import digest
 from foretell.text.nested import get_field, get_maps
 
-_REFERENCE = re.compile(rb"\.Values\b((?>\.\w++)*+)")
-"""Captures `.image.tag` in `.Values.image.tag`."""
 _WORD_START = rb"(?<![.$\w])"  # `range`, but not `.Values.range` or `$range`
 _BRANCHES = rb"if|with|range|ternary"
 _FUNCTIONS = rb"include|template|tpl|toYaml|n?indent|index|get|dig"
@@ -214,7 +212,7 @@ class ChartTemplates:
     def _list_references(self, code: bytes, name: str) -> set[ValuePath]:
         """Return the values that code reads through `.Values`, as paths in the outermost chart."""
         paths = set[ValuePath]()
-        for reference in set(_REFERENCE.findall(code)):
+        for reference in set(VALUES_REFERENCE.findall(code)):
             keys = tuple(reference.decode().split(".")[1:])
             # In the subchart `db`, `.Values.port` is the user's `db.port`. `global` is shared.
             subcharts = [] if keys[:1] == ("global",) else self._list_subchart_keys(name)
