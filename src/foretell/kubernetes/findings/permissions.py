@@ -27,6 +27,9 @@ _MAX_GRANTS_PER_RULE = 10_000
 """Bounds the work for one rule, whose grants are the product of four lists."""
 _CORE_GROUP = ""
 _ANY = "*"
+_ANY_URL = "/*"  # replaces `nonResourceURLs: ["*"]`, which must not pass for all resources
+_REUSED_CORE_NAMES = ("secrets", "pods", "nodes", "services", "namespaces", "serviceaccounts")
+"""Other API groups have resources of these names too, as `metrics.k8s.io` has `pods`."""
 _SUBJECTS = ("subjects",)
 
 
@@ -38,9 +41,29 @@ class RoleGrant(NamedTuple):
     api_group: str
     resource_name: str
 
+    def __str__(self) -> str:
+        """Describe the permission, with the limits that its verb and resource don't imply.
+
+        >>> print(RoleGrant("get", "*", "apps", "web"))
+        `get *` named `web` in the API group `apps`
+        """
+        text = f"`{self.verb} {self.resource}`"
+        if self.resource_name != _ANY:
+            text += f" named `{self.resource_name}`"
+
+        is_wildcard = self.resource.startswith(_ANY)
+        if self.api_group == _ANY:
+            return f"{text} in all API groups" if is_wildcard else text
+        if self.api_group == _CORE_GROUP:
+            return f"{text} in the core API group" if is_wildcard else text
+        if is_wildcard or self.resource in _REUSED_CORE_NAMES:
+            return f"{text} in the API group `{self.api_group}`"
+        return text
+
     def is_covered_by(self, grants: set["RoleGrant"]) -> bool:
         """Return whether `grants` has this permission, with or without wildcards in any fields."""
-        variants = product(*((field, _ANY) for field in self))
+        any_resource = _ANY_URL if self.resource.startswith("/") else _ANY
+        variants = product(*zip(self, (_ANY, any_resource, _ANY, _ANY), strict=True))
         return not grants.isdisjoint(variants)
 
 
@@ -172,7 +195,7 @@ def _list_lost_grants(old_role: ClusterObject, held_roles: Iterable[ClusterObjec
         grant._replace(resource_name=_ANY) for role in held_roles for grant in list_grants(role)
     }
     return [
-        f"`{grant.verb} {grant.resource}`"
+        str(grant)
         for grant in list_grants(old_role)
         if not grant.is_covered_by(held) and not grant.resource.startswith("/")
     ]
@@ -188,9 +211,12 @@ def _list_roles(state: ClusterState, bindings: Iterable[ClusterObject]) -> Itera
 def list_grants(role: ClusterObject) -> Iterator[RoleGrant]:
     """Expand the rules of a role into single permissions."""
     for rule in get_maps(role.value, "rules"):
+        urls = [
+            _ANY_URL if url == _ANY else url for url in find_strings(rule.get("nonResourceURLs"))
+        ]
         combinations = product(
             find_strings(rule.get("verbs")),
-            find_strings([rule.get("resources"), rule.get("nonResourceURLs")]),
+            find_strings([rule.get("resources"), urls]),
             find_strings(rule.get("apiGroups") or _CORE_GROUP),
             find_strings(rule.get("resourceNames") or _ANY),
         )

@@ -3,10 +3,10 @@
 Sources: the Kubernetes docs, "RBAC Good Practices" and "Pod Security Standards".
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
-from foretell.kubernetes.findings.permissions import list_grants
+from foretell.kubernetes.findings.permissions import RoleGrant, list_grants
 from foretell.kubernetes.findings.pods import list_containers
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
@@ -30,31 +30,34 @@ def check_new_privileges(cluster: Transition) -> Iterator[RawFinding]:
         if new.pod:
             old_privileges = _list_pod_privileges(old) if old else set()
             gains = _list_pod_privileges(new) - old_privileges
-            yield from _report_gains(new, new.pod_path, "now has", gains)
+            yield from _report_gains(new, new.pod_path, "now has", _quote(gains))
         elif new.identity.kind.endswith("WebhookConfiguration"):
             old_webhooks = _list_webhooks(old) if old else set()
             gains = _list_webhooks(new) - old_webhooks
-            yield from _report_gains(new, ("webhooks",), "adds the admission webhook", gains)
+            yield from _report_gains(
+                new, ("webhooks",), "adds the admission webhook", _quote(gains)
+            )
         elif new.identity.group == "rbac.authorization.k8s.io":
             role = _read_role_ref(new)
             if role and _is_known_powerful(role, cluster.head):
                 gains = _list_new_subjects(old, new)
-                yield from _report_gains(new, ("subjects",), f"grants {role} to", gains)
+                is_limited = new.identity.kind == "RoleBinding" and role.kind == "ClusterRole"
+                verb = f"grants {role} in its namespace to" if is_limited else f"grants {role} to"
+                yield from _report_gains(new, ("subjects",), verb, _quote(gains))
             elif "rules" in new.value:
                 yield from _report_gains(new, ("rules",), "now allows", _list_new_grants(old, new))
 
 
 def _report_gains(
-    subject: ClusterObject, path: FieldPath, verb: str, gains: set[str]
+    subject: ClusterObject, path: FieldPath, verb: str, gains: Sequence[str]
 ) -> Iterator[RawFinding]:
-    if not gains:
-        return
+    if gains:
+        message = f"{subject} {verb} {join_names(gains)}"
+        yield subject.report(Severity.NOTE, Check.MORE_PRIVILEGES, path, message)
 
-    # `join_names` shortens a long list, so grants such as `get secrets` go first.
-    powerful = {gain for gain in gains if _POWERFUL_WORDS.intersection(gain.split())}
-    ordered = sorted(powerful) + sorted(gains - powerful)
-    names = join_names([f"`{gain}`" for gain in ordered])
-    yield subject.report(Severity.NOTE, Check.MORE_PRIVILEGES, path, f"{subject} {verb} {names}")
+
+def _quote(names: set[str]) -> list[str]:
+    return [f"`{name}`" for name in sorted(names)]
 
 
 def _list_pod_privileges(workload: ClusterObject) -> set[str]:
@@ -92,7 +95,11 @@ def _is_known_powerful(address: Address, state: ClusterState) -> bool:
         return True
     role = state.find(address)
     grants = list_grants(role) if role else ()
-    return any(_POWERFUL_WORDS & {grant.verb, grant.resource} for grant in grants)
+    return any(map(_is_powerful, grants))
+
+
+def _is_powerful(grant: RoleGrant) -> bool:
+    return not _POWERFUL_WORDS.isdisjoint((grant.verb, grant.resource))
 
 
 def _list_new_subjects(old: ClusterObject | None, new: ClusterObject) -> set[str]:
@@ -109,10 +116,9 @@ def _list_subjects(binding: ClusterObject) -> set[str]:
     return titles
 
 
-def _list_new_grants(old: ClusterObject | None, new: ClusterObject) -> set[str]:
+def _list_new_grants(old: ClusterObject | None, new: ClusterObject) -> list[str]:
     old_grants = set(list_grants(old)) if old else set()
-    return {
-        f"{grant.verb} {grant.resource}"
-        for grant in list_grants(new)
-        if not grant.is_covered_by(old_grants)
-    }
+    grants = [grant for grant in list_grants(new) if not grant.is_covered_by(old_grants)]
+    # `join_names` shortens a long list, so grants such as `get secrets` go first.
+    grants.sort(key=lambda grant: (not _is_powerful(grant), grant))
+    return list(dict.fromkeys(map(str, grants)))

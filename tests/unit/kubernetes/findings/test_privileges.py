@@ -11,7 +11,7 @@ RBAC = "rbac.authorization.k8s.io/v1"
 
 
 def role(verbs: str, resources: str, **rule: Any) -> KubeObject:
-    rule |= {"apiGroups": [""], "verbs": verbs.split(), "resources": resources.split()}
+    rule = {"apiGroups": [""], "verbs": verbs.split(), "resources": resources.split()} | rule
     return make(f"{RBAC}/ClusterRole", "bot", rules=[rule])
 
 
@@ -39,6 +39,15 @@ HOST = {"hostPID": True, "volumes": [{"name": "a", "hostPath": {"path": "/"}}]}
         ),
         ([role("get", "pods", resourceNames=["a"])], [role("get", "pods")], "allows `get pods`"),
         ([role("*", "pods")], [role("get list", "pods", resourceNames=["a"])], ""),
+        ([], [role("get", "*", apiGroups=["apps"])], "`get *` in the API group `apps`"),
+        ([], [role("get", "*", apiGroups=["*"])], "`get *` in all API groups"),
+        ([], [role("get", "secrets", resourceNames=["a"])], "`get secrets` named `a`"),
+        (
+            [role("get", "", nonResourceURLs=["*"])],
+            [role("get", "*", nonResourceURLs=["/metrics"])],
+            "allows `get *` in the core API group",
+        ),
+        ([], [binding("edit", "a") | {"kind": "RoleBinding"}], "in its namespace to `Group/a`"),
         ([], [binding("cluster-admin", "a")], "grants ClusterRole/cluster-admin to `Group/a`"),
         ([binding("view", "a")], [binding("edit", "a")], "grants ClusterRole/edit to `Group/a`"),
         (
