@@ -34,7 +34,7 @@ _ASSIGNED_NAME = re.compile(rf"(?<![\w.-])-{{0,2}}{_NAME}[\"']?=(?!=)")
 # The value after the `=`: all of `a,b`, but only the `a` of `a,ssl=True`.
 _ASSIGNED_VALUE = re.compile(
     rf"{_QUOTED}"
-    r"|\$\([^)\n]{0,1000}+\)"  # $(command)
+    r"|[$<]\([^)\n]{0,1000}+\)"  # $(command) or <(command)
     rf"|(?>[^\s;,&\"']|,(?=\w)(?!{_NEXT_KEY}))++"  # unquoted, up to the next setting
 )
 

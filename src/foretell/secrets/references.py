@@ -36,6 +36,8 @@ _REFERENCE_FORMATS: Final = {
     "braced variable": r"\$\{(?:(?:env|file|ssm):)?[^{}:]*:?\}",
     # `$(cat file)`, `$TOKEN` or `$1`, but not `$ecret`.
     "shell expansion": r"\$\([^)]*\)|\$(?:[A-Z_]+|\d)",
+    # `<(head -c 16 /dev/random)`, but not `<(echo hunter2)`.
+    "process substitution": r"<\((?:cat|head|openssl rand) [^<)]*\)",
     # `${{ secrets.NPM }}` or `{{ .Values.password }}`, but not `{x}`.
     "template": r"\$\{\{[^{}]*\}\}|\{\{.*\}\}",
     # `***` or `(sensitive value)`, but not `***abc`.

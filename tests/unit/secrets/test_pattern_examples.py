@@ -123,6 +123,7 @@ REFERENCES = {
     "Argo CD notifications": fullmatch(["$slack-token"], ["$blue-horse"]),
     "braced variable": fullmatch(["${PASSWORD}", "${env:PASSWORD}"], ["${PASSWORD:changeme}"]),
     "shell expansion": fullmatch(["$(cat file)", "$TOKEN", "$1"], ["$ecret"]),
+    "process substitution": fullmatch(["<(head -c 16 /dev/random)"], ["<(echo hunter2)"]),
     "template": fullmatch(["${{ secrets.NPM }}", "{{ .Values.password }}"], ["{x}"]),
     "mask": fullmatch(["***", "(sensitive value)"], ["***abc"]),
 }

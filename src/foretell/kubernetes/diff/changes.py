@@ -50,6 +50,10 @@ _RESULT_KIND = "manifest"
 
 _CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,|Ag[A-D][A-Za-z0-9+/]{680}")
 """The start of a SOPS value, or of a Sealed Secrets value that is encrypted with a 4096-bit key."""
+_SUBSTITUTION = re.compile(r"[$<]\(|\$\{\w++\}|\A`")
+"""Matches the start of a shell's `$(command)`, `<(command)`, `${NAME}` or backticks."""
+_FROM_FILE = re.compile(r"--(?:from|set)-file[= ][\w.-]++=\Z")
+_MAX_OPTION_LENGTH = 100
 
 
 class ObjectDiff(Frozen):
@@ -341,8 +345,14 @@ def _list_plaintext_secrets(manifest: KubeObject | None, secrets: Secrets) -> se
             continue
         # If the text alone reveals no secret, it was masked as a whole because of its field.
         spans = secrets.find_spans(text) or [(0, len(text))]
-        plaintexts.update(text[start:end] for start, end in spans)
+        plaintexts.update(text[start:end] for start, end in spans if _is_literal(text, start, end))
     return plaintexts
+
+
+def _is_literal(text: str, start: int, end: int) -> bool:
+    """Return False if a masked span may only compute or locate a secret."""
+    is_file_name = _FROM_FILE.search(text, max(start - _MAX_OPTION_LENGTH, 0), start)
+    return not (is_file_name or _SUBSTITUTION.search(text, start, end))
 
 
 def _is_encrypted(path: FieldPath, text: str) -> bool:

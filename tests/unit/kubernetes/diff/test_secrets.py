@@ -489,3 +489,18 @@ def test_settings_about_secrets_in_the_values_of_a_chart_are_readable() -> None:
     result = diff([], [release])
     assert "sensitive" not in result.proposed
     assert result.warnings == ()
+
+
+@pytest.mark.parametrize(
+    ("script", "is_readable"),
+    [
+        ("kubectl create secret generic a --from-file=api-token=<(openssl rand 16)", False),
+        ("kubectl create secret generic a --from-file=password=./pw-2.txt", False),
+        ('curl -H "Authorization: Bearer $(cat "$DIR/token")" api', False),
+        ("kubectl create secret generic a --from-literal=password=kiwi-7391-lantern", True),
+    ],
+)
+def test_only_a_literal_is_called_a_readable_secret(script: str, is_readable: bool) -> None:
+    header = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "x", "namespace": "n"}}
+    result = diff([], [header | {"data": {"run.sh": script}}])
+    assert bool(result.warnings) == is_readable
