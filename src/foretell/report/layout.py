@@ -166,7 +166,10 @@ class ReportLayout:
 
     def list_counted_destinations(self) -> list[str]:
         """Spell out each count in the headline or the table: "4 of 9 clusters: a, b, c, d"."""
-        counted = [self._changed_targets, *(row.targets for row in self.changes[:MAX_ITEMS])]
+        counted = [row.targets for row in self.changes[:MAX_ITEMS]]
+        everywhere = self.destinations.describe(self._changed_targets)
+        if not self.has_table or self.headline.destination == everywhere:
+            counted.insert(0, self._changed_targets)
         return spell_out_counts(counted, self.destinations)
 
     @cached_property
@@ -183,8 +186,8 @@ class ReportLayout:
         omitted = deletions | self._version_label_changes
         groups = group_diffs(self.groups, is_brief=True, omitted=omitted)
 
-        always_locate = len(groups) > MAX_ITEMS and self.has_table
-        titles = title_diffs(groups, self.destinations, always_locate=always_locate)
+        everywhere = self.destinations.list_scopes(self._changed_targets)
+        titles = title_diffs(groups, self.destinations, everywhere)
 
         diffs = []
         for group, title in zip(groups, titles, strict=True):

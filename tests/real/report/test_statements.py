@@ -1,11 +1,13 @@
 """A comment names the worst effect and its destination, states it truly, and states it once."""
 
+import re
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 import yaml
 
+from foretell.cli import app
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.sources import CHART, TEMPLATE
@@ -167,3 +169,30 @@ async def test_a_value_with_an_effect_is_not_called_unread(shop: Shop, expressio
 
     assert run.changes
     assert not run.findings
+
+
+async def test_objects_of_one_name_have_their_namespaces(shop: Shop) -> None:
+    old = "".join(config_map("fares", namespace) for namespace in ("east", "north", "west"))
+
+    run = await plan_chart(shop, old, old.replace("red", "blue"))
+
+    assert "@@ ConfigMap east/fares " in run.comment
+    assert "2 other objects: ConfigMap/north/fares, ConfigMap/west/fares." in run.comment
+
+
+async def test_a_diff_names_its_destination_if_others_lack_it(shop: Shop) -> None:
+    old = config_map("fares") + only_on("prod", WEB)
+
+    run = await plan_chart(shop, old, old.replace("red", "blue").replace("1.0", "1.1"))
+
+    assert "@@ Deployment web on prod · " in run.comment
+    assert "@@ ConfigMap fares · " in run.comment
+
+
+def test_the_demo_explains_only_what_it_shows(shop: Shop) -> None:
+    assert app.run(["demo"]) == 0
+
+    output = shop.capsys.readouterr().out
+    assert re.findall(r"(?m)^- (\d+ of \d+ \w+):", output) == ["8 of 9 clusters"]
+    assert "Service storefront (recreate: spec.clusterIP) on staging\n" in output
+    assert "compared with 1.8.2 for Kubernetes, and with the live state for Terraform" in output

@@ -12,7 +12,7 @@ Changes to CRD schemas, hooks and labels are *minor*: they rank at `MINOR_RANK` 
 """
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Container, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -60,6 +60,7 @@ class DiffGroup(Frozen):
         is_collapsed: Whether the diff is shown only on request.
         is_helm_values: Whether it's a diff of Helm values whose effect the objects' diffs show.
         changes: All changes that the diff represents. It shows the first.
+        needs_namespace: Whether only the namespace tells its object from another changed one.
     """
 
     title: str
@@ -70,6 +71,7 @@ class DiffGroup(Frozen):
     is_collapsed: bool = False
     is_helm_values: bool = False
     changes: tuple[SharedChange, ...] = ()
+    needs_namespace: bool = False
 
 
 @dataclass(frozen=True)
@@ -81,6 +83,11 @@ class _RankedChange:
     without_bumps: CollapsedChange
     target_names: tuple[str, ...]
     rank: float
+    needs_namespace: bool
+
+    @property
+    def name(self) -> str:
+        return self.full_change.title if self.needs_namespace else self.full_change.short_title
 
     @cached_property
     def field_keys(self) -> tuple[str, ...]:
@@ -134,6 +141,7 @@ def _rank_changes(
         if group.category is TargetCategory.CHANGED and not is_blocked(group.targets[0]):
             unblocked_changes.update(group.changes)
 
+    namesakes = _find_namesakes(groups)
     for shared in with_diffs:
         if shared in omitted:
             continue
@@ -152,7 +160,25 @@ def _rank_changes(
             rank = min(rank, DENIAL_RANK)
 
         target_names = tuple(map(format_target_name, shared.targets))
-        yield _RankedChange(shared, change, without_bumps, target_names=target_names, rank=rank)
+        yield _RankedChange(
+            shared,
+            change,
+            without_bumps,
+            target_names=target_names,
+            rank=rank,
+            needs_namespace=change.short_title in namesakes,
+        )
+
+
+def _find_namesakes(groups: Sequence[ChangeGroup]) -> set[str]:
+    """Return each `Kind/name` that changes in several namespaces of one cluster."""
+    namespaces = defaultdict[tuple[str, str], set[str]](set)
+    for group in groups:
+        rollup = group.targets[0]
+        cluster = rollup.target.parent_id or rollup.target.id
+        for change in rollup.resources:
+            namespaces[cluster, change.short_title].add(change.namespace)
+    return {title for (_, title), names in namespaces.items() if len(names) > 1}
 
 
 def _group_similar_changes(
@@ -261,6 +287,7 @@ def _make_group(
         is_collapsed=is_collapsed,
         changes=tuple(entry.shared for entry in entries),
         is_helm_values=is_helm_values,
+        needs_namespace=first.needs_namespace,
     )
 
 
@@ -294,11 +321,12 @@ def _format_notes(
 ) -> Iterator[str]:
     """Yield sentences about the objects and version bumps that a group's diff omits."""
     first, *others = entries
-    if others:
-        names = ", ".join(entry.full_change.short_title for entry in others[:_MAX_LISTED_NAMES])
-        ending = ", …" if len(others) > _MAX_LISTED_NAMES else "."
-        count = format_count(len(others), "other object")
-        yield f"{_describe_similarity(entries)} in {count}: {names}{ending}"
+    _, *names = dict.fromkeys(entry.name for entry in entries)
+    if names:
+        listed = ", ".join(names[:_MAX_LISTED_NAMES])
+        ending = ", …" if len(names) > _MAX_LISTED_NAMES else "."
+        count = format_count(len(names), "other object")
+        yield f"{_describe_similarity(entries)} in {count}: {listed}{ending}"
         yield from _describe_outliers(first, ungrouped)
 
     lines_per_bump = Counter(first.without_bumps.collapsed_lines)

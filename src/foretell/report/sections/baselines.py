@@ -1,10 +1,12 @@
 """Describe the baseline of a plan: the commit, deployed version or live state it compares with."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import filterfalse
 
 from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.rollup import TargetRollup
+from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import quote_name
 from foretell.text.wording import format_count, join_with_and
@@ -17,16 +19,24 @@ def describe_baselines(targets: Sequence[TargetRollup], destinations: Destinatio
 
     If the targets run different versions, each is listed with its clusters or environments.
     """
-    targets_by_name = defaultdict[tuple[Baseline, str], list[TargetRollup]](list)
+    clusters = _join_baselines(filterfalse(is_stack, targets), destinations)
+    stacks = _join_baselines(filter(is_stack, targets), destinations)
+    if clusters and stacks and clusters != stacks:
+        return f"{clusters} for Kubernetes, and with {stacks} for Terraform"
+    return clusters or stacks
+
+
+def _join_baselines(targets: Iterable[TargetRollup], destinations: Destinations) -> str:
+    targets_by_name = defaultdict[str, list[TargetRollup]](list)
     for rollup in targets:
         for agent in rollup.agents:
             compared = agent.invocation.evidence.compared
             if compared.baseline:
-                targets_by_name[compared.baseline, _name_baseline(compared)].append(rollup)
+                targets_by_name[_name_baseline(compared)].append(rollup)
 
     phrases = []
-    for (baseline, name), members in list(targets_by_name.items())[:_MAX_BASELINES]:
-        needs_destination = baseline is Baseline.DEPLOYED and len(targets_by_name) > 1
+    for name, members in list(targets_by_name.items())[:_MAX_BASELINES]:
+        needs_destination = len(targets_by_name) > 1
         phrases.append(f"{name} ({destinations.describe(members)})" if needs_destination else name)
 
     if count := len(targets_by_name) - len(phrases):

@@ -14,7 +14,7 @@ from foretell.model.change import DEPLOYER_KINDS, Effect, ResourceChange
 from foretell.model.impact import is_metadata
 from foretell.model.result import UNRENDERED
 from foretell.model.versions import NewVersions
-from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.destinations import Destinations, Scopes
 from foretell.report.changes.sentences import name_object
 from foretell.report.changes.updates import changes_only_versions
 from foretell.report.diffs.diff_groups import DiffGroup
@@ -41,14 +41,21 @@ def is_redundant_deployer_diff(group: DiffGroup, versions: NewVersions) -> bool:
 
 
 def title_diffs(
-    groups: Sequence[DiffGroup], destinations: Destinations, *, always_locate: bool
+    groups: Sequence[DiffGroup], destinations: Destinations, everywhere: Scopes
 ) -> Iterator[str]:
-    """Yield each diff's title. Add " on prod" to duplicates or, with `always_locate`, to all."""
+    """Yield each diff's title. Add " on prod" unless it's unique and applies `everywhere`."""
     titles = [_format_title(group) for group in groups]
     title_counts = Counter(titles)
     for group, title in zip(groups, titles, strict=True):
-        if title_counts[title] > 1 or always_locate:
-            targets = [rollup for shared in group.changes for rollup in shared.targets]
+        change = group.changes[0].change
+        targets = [
+            rollup
+            for shared in group.changes
+            if shared.change.short_title == change.short_title
+            for rollup in shared.targets
+        ]
+        is_partial = change.is_object and not everywhere <= destinations.list_scopes(targets)
+        if is_partial or title_counts[title] > 1:
             title += destinations.locate_object(targets).replace("`", "")
         yield title
 
@@ -61,7 +68,7 @@ def _format_title(group: DiffGroup) -> str:
             return f"Helm {group.title}"
         return f"{change.name} (changed input)" if change.result_kind == UNRENDERED else change.name
 
-    name = name_object(change)
+    name = name_object(change, with_namespace=group.needs_namespace)
     # A title isn't Markdown, so backticks are kept only to delimit a name with spaces.
     if " " not in change.name:
         name = name.replace("`", "")
