@@ -44,6 +44,7 @@ from foretell.report.sections.commit_alerts import (
 )
 from foretell.report.sections.commit_diffs import (
     changes_only_version_labels,
+    find_repeated_inputs,
     is_redundant_deployer_diff,
     title_diffs,
 )
@@ -183,7 +184,9 @@ class ReportLayout:
     def diffs(self) -> list[DiffGroup]:
         """The diffs, the most dangerous first. An object that is deleted or kept has none."""
         deletions = {shared for shared in self._shared_changes if is_deleted_or_kept(shared.change)}
-        omitted = deletions | self._version_label_changes
+        omitted = (
+            deletions | self._version_label_changes | find_repeated_inputs(self._shared_changes)
+        )
         groups = group_diffs(self.groups, is_brief=True, omitted=omitted)
 
         everywhere = self.destinations.list_scopes(self._changed_targets)

@@ -196,3 +196,33 @@ def test_the_demo_explains_only_what_it_shows(shop: Shop) -> None:
     assert re.findall(r"(?m)^- (\d+ of \d+ \w+):", output) == ["8 of 9 clusters"]
     assert "Service storefront (recreate: spec.clusterIP) on staging\n" in output
     assert "compared with 1.8.2 for Kubernetes, and with the live state for Terraform" in output
+
+
+@pytest.mark.parametrize("edited", ["prod/web.yaml", "prod/patch.yaml"])
+async def test_an_input_that_only_repeats_a_diff_is_omitted(shop: Shop, edited: str) -> None:
+    sources = [
+        {"repoURL": URL, "path": "prod", "ref": "git"},
+        {
+            "repoURL": "https://charts.invalid",
+            "chart": "db",
+            "targetRevision": "1.0.0",
+            "helm": {"valueFiles": ["$git/db.yaml"]},
+        },
+    ]
+    spec = {"project": "default", "sources": sources, "destination": {"name": "in-cluster"}}
+    files = {
+        "argocd/web.yaml": write("argoproj.io/v1alpha1", "Application", "web", spec=spec),
+        "prod/kustomization.yaml": "resources: [web.yaml, job.yaml]\npatches: [{path: patch.yaml}]",
+        "prod/web.yaml": WEB,
+        "prod/job.yaml": WORKER,
+        "prod/patch.yaml": write("apps/v1", "Deployment", "worker", spec={"replicas": 1}),
+        "db.yaml": "replicas: 1",
+    }
+    edits = {
+        path: files[path].replace("replicas: 1", "replicas: 2") for path in (edited, "db.yaml")
+    }
+
+    run = await plan(shop, files, edits)
+
+    assert "@@ Deployment " in run.comment
+    assert re.findall(r"(\S+) \(changed input\)", run.comment) == ["db.yaml"]

@@ -5,19 +5,24 @@ A chart upgrade repeats its version in many places. The report shortens two of t
 - Objects in which only labels such as `helm.sh/chart` change are counted, and get no diff.
 - The diff of a deployer is collapsed if it only sets a version, and the objects that it deploys
   show the effect.
+
+A partly unknown result also has the diffs of its input files. One that only repeats the diff of an
+object is omitted.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 
 from foretell.model.change import DEPLOYER_KINDS, Effect, ResourceChange
 from foretell.model.impact import is_metadata
 from foretell.model.result import UNRENDERED
 from foretell.model.versions import NewVersions
+from foretell.report.changes.change_groups import SharedChange
 from foretell.report.changes.destinations import Destinations, Scopes
 from foretell.report.changes.sentences import name_object
 from foretell.report.changes.updates import changes_only_versions
 from foretell.report.diffs.diff_groups import DiffGroup
+from foretell.text.diff.hunks import remove_header
 
 
 def changes_only_version_labels(change: ResourceChange, versions: NewVersions) -> bool:
@@ -38,6 +43,47 @@ def is_redundant_deployer_diff(group: DiffGroup, versions: NewVersions) -> bool:
         if all(change.kind in DEPLOYER_KINDS for change in shared.targets[0].resources):
             return False  # no deployed object shows the new version
     return True
+
+
+def find_repeated_inputs(changes: Sequence[SharedChange]) -> set[SharedChange]:
+    """Return the changed input files of which other diffs show every changed line."""
+    inputs = [shared for shared in changes if shared.change.result_kind == UNRENDERED]
+    if not inputs:
+        return set()
+
+    others = {
+        shared: _count_changed_lines(shared.change)
+        for shared in changes
+        if shared.change.result_kind != UNRENDERED
+    }
+    input_names = {file.change.name for file in inputs}
+    repeated = set()
+    for file in inputs:
+        shown = Counter[str]()
+        for other, lines in others.items():
+            if _comes_from(other, file, input_names):
+                shown.update(lines)
+        if shown and _count_changed_lines(file.change) <= shown:
+            repeated.add(file)
+    return repeated
+
+
+def _comes_from(shared: SharedChange, file: SharedChange, input_names: Container[str]) -> bool:
+    """Return whether a file causes a change. Equal lines alone could be a coincidence."""
+    if shared.change.file in input_names:
+        return shared.change.file == file.change.name
+
+    # A patch or a values file changes the same fields on the same targets.
+    paths = tuple(field.path for field in shared.change.fields)
+    fields = file.change.fields
+    has_same_fields = bool(fields) and all(field.path.endswith(paths) for field in fields)
+    return has_same_fields and file.variants.keys() <= shared.variants.keys()
+
+
+def _count_changed_lines(change: ResourceChange) -> Counter[str]:
+    """Count the added and removed lines, without their indentation or any document separators."""
+    lines = (line for line in remove_header(change.diff).split("\n") if line.startswith(("+", "-")))
+    return Counter(line[0] + line[1:].lstrip(" -") for line in lines if line[1:] != "---")
 
 
 def title_diffs(
