@@ -189,8 +189,9 @@ class Destinations:
         is_guessed = applications != target_names
         if is_guessed and len(target_names) == 1 and len(self._targets_by_id) > 1:
             (name,) = target_names
-            if not (is_collection(name) or name in applications):
-                return f" {preposition} {quote_name(name)}"
+            is_readable = quote_name(name) == name  # a long name would lose its distinct end
+            if is_readable and not (is_collection(name) or name in applications):
+                return f" {preposition} {name}"
 
         # A deployer is usually in the namespace of its controller.
         namespaces = {
