@@ -479,3 +479,17 @@ def test_the_headline_of_several_stacks_has_their_destructions() -> None:
     comment = format_commit_comment(CommitReport("04e7f92", plans))
 
     assert comment.startswith("### Foretell: dns and app: 2 to change, 1 to destroy\n")
+
+
+def test_long_diffs_are_cut_early_only_if_nobody_approves_them_and_the_rest_is_linked() -> None:
+    text = "".join(f"key{number}: some value\n" for number in range(250))
+    changes = [make_change(Action.ADD, f"ConfigMap/shop/{name}", "", text) for name in "abcdefghij"]
+    cluster = commit(Risk.REVIEW, deploy("prod", *changes))
+    stack = CommitReport("04e7f92", (plan_stack("app", *changes),))
+
+    linked = format_commit_comment(cluster, footer="See the log")
+
+    assert len(linked) < 32_000
+    assert "See the log" in linked
+    assert len(format_commit_comment(cluster)) > 45_000
+    assert len(format_commit_comment(stack, footer="See the log")) > 45_000

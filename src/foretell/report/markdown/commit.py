@@ -20,6 +20,7 @@ from itertools import groupby
 from foretell.model.commit import CommitReport, InventorySuggestions
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.finding import Severity
+from foretell.report.changes.application_names import is_stack
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import format_diff_lines
 from foretell.report.layout import MAX_ITEMS, ReportLayout
@@ -50,6 +51,9 @@ from foretell.text.wording import abbreviate_hashes, format_count, join_names
 
 _MAX_UNGROUPED_DIFFS = 2
 """More collapsed diffs than this are wrapped in one `<details>` element."""
+
+_MAX_DIFFS_LENGTH = 30_000
+"""The characters for collapsed diffs, if the comment links to the rest. Emails expand them."""
 
 _MAX_OPEN_LINES = 30
 _MAX_UNTRIMMED_LINES = 4 * _MAX_OPEN_LINES
@@ -90,7 +94,11 @@ def format_commit_comment(
     headline = f"### Foretell: {format_text(layout.headline.text)}"
     overview_budget = (body_budget - len(headline)) * 3 // 4  # the rest is for collapsed diffs
     overview = format_overview(layout, overview_budget, open_diffs)
-    body = append_diffs(join_paragraphs(headline, overview), collapsed_diffs, body_budget, footer)
+    summary = join_paragraphs(headline, overview)
+    # People approve Terraform plans by their comment, so those may use all of the space.
+    if footer and not any(is_stack(rollup) and rollup.resources for rollup in layout.targets):
+        body_budget = min(body_budget, len(summary) + _MAX_DIFFS_LENGTH)
+    body = append_diffs(summary, collapsed_diffs, body_budget, footer)
     # Only the approvals may have full plan hashes. One in a diff or message could be forged.
     return abbreviate_plan_hashes(body + ending) + approvals
 
