@@ -275,7 +275,7 @@ def join_applications(names: Sequence[str], noun: str = "application") -> str:
 def _name_unnamed_clusters(targets: Sequence[TargetRollup]) -> dict[str, str]:
     """Map each Flux or Argo CD root without a destination to its own name, if there are several."""
     parents = {rollup.target.parent_id for rollup in targets}
-    names = {}
+    names: dict[str, str] = {}
     for rollup in targets:
         is_cluster = rollup.target.id in parents and rollup.target.environment_name != ASSUMED
         if is_cluster and rollup.names and not rollup.names.destination:
