@@ -61,13 +61,13 @@ def write_flux_root(root: str) -> Files:
     }
 
 
-def write_argo_root(root: str) -> Files:
+def write_argo_root(root: str, name: str = "api") -> Files:
     spec = {
         "project": "default",
         "source": {"repoURL": URL, "path": f"{root}/api"},
         "destination": {"server": "https://kubernetes.default.svc"},
     }
-    return {f"{root}/apps/api.yaml": write("argoproj.io/v1alpha1", "Application", "api", spec=spec)}
+    return {f"{root}/apps/api.yaml": write("argoproj.io/v1alpha1", "Application", name, spec=spec)}
 
 
 ROOTS: dict[str, Callable[[str], Files]] = {
@@ -226,3 +226,13 @@ async def test_an_input_that_only_repeats_a_diff_is_omitted(shop: Shop, edited: 
 
     assert "@@ Deployment " in run.comment
     assert re.findall(r"(\S+) \(changed input\)", run.comment) == ["db.yaml"]
+
+
+async def test_the_directory_of_one_application_is_not_called_a_cluster(shop: Shop) -> None:
+    files: dict[str, Any] = {}
+    for name in ("till", "menu"):
+        files |= {**write_argo_root(name, f"{name}-api"), f"{name}/api/a.yaml": workload(name)}
+
+    run = await plan(shop, files, {"till/api/a.yaml": workload("till", replicas=2)})
+
+    assert run.document["headline"] == "till-api: replicas 1 → 2"

@@ -274,11 +274,23 @@ def join_applications(names: Sequence[str], noun: str = "application") -> str:
 
 def _name_unnamed_clusters(targets: Sequence[TargetRollup]) -> dict[str, str]:
     """Map each Flux or Argo CD root without a destination to its own name, if there are several."""
-    parents = {rollup.target.parent_id for rollup in targets}
+    applications = defaultdict[str | None, list[str]](list)
+    for rollup in targets:
+        applications[rollup.target.parent_id].append(rollup.target.resource_name)
+    name_counts = Counter(rollup.target.resource_name for rollup in targets)
+
     names: dict[str, str] = {}
     for rollup in targets:
-        is_cluster = rollup.target.id in parents and rollup.target.environment_name != ASSUMED
-        if is_cluster and rollup.names and not rollup.names.destination:
+        if (
+            not rollup.names
+            or rollup.names.destination
+            or rollup.target.environment_name == ASSUMED
+        ):
+            continue
+        # A root such as `web-argo` is no cluster if it only holds the one Application `web`.
+        words = set(rollup.names.application.split("-"))
+        children = applications[rollup.target.id]
+        if any(name_counts[name] > 1 or words.isdisjoint(name.split("-")) for name in children):
             names[rollup.target.id] = rollup.names.application
     return names if len(set(names.values())) > 1 else {}
 
