@@ -8,7 +8,7 @@ A comment belongs to a pull request, but a check to a commit, for which anybody 
 pull request. `choose_check` therefore considers all of them.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 
 from foretell.errors import RateLimited
@@ -141,8 +141,13 @@ def _merge_reports(
 
 async def list_current_plans(tx: Tx, state: PullRequestState) -> list[Plan]:
     """Return the plan that decides each deployment for a pull request's head, newest first."""
+    return select_current_plans(await tx.list_webhook_plans(state))
+
+
+def select_current_plans(newest_first: Iterable[Plan]) -> list[Plan]:
+    """Return the plan that decides each deployment, among the webhook's plans of one head."""
     newest: dict[DeploymentId, Plan] = {}
-    for plan in await tx.list_webhook_plans(state):
+    for plan in newest_first:
         if not plan.is_pending_refresh:
             newest.setdefault(plan.deployment_id, plan)
     return list(newest.values())

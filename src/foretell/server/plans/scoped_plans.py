@@ -29,10 +29,10 @@ def group_visible_plans(
     for plan in newest_first:
         ref = plan.request.github
         by_number[(ref.pr_number if ref else None) or default_number].append(plan)
-    return {number: _select_visible_plans(plans) for number, plans in by_number.items()}
+    return {number: select_visible_plans(plans) for number, plans in by_number.items()}
 
 
-def _select_visible_plans(newest_first: Sequence[Plan]) -> list[Plan]:
+def select_visible_plans(newest_first: Sequence[Plan]) -> list[Plan]:
     """Omit each plan whose targets a newer one covers, by the same selectors or by having none."""
     if len(set(map(_get_scope, newest_first))) == 1:
         return [newest_first[0]]
@@ -79,14 +79,15 @@ class ScopedReports:
             else replace(merged, environment_selector="", resource_selector="", push=None)
         )
 
+    def narrow(self, report: PlanReport) -> PlanReport:
+        """Return one plan's report, with only the targets that it decides."""
+        keys = [key for key, decider in self._deciders.items() if decider is report]
+        return self._assemble(report, keys)
+
     def list_deciding(self) -> list[PlanReport]:
         """Return the newest report and each one that decides targets, with only those targets."""
-        deciding = []
-        for report in self._reports:
-            keys = [key for key, decider in self._deciders.items() if decider is report]
-            if keys or report is self._reports[0]:
-                deciding.append(self._assemble(report, keys))
-        return deciding
+        newest, *older = map(self.narrow, self._reports)
+        return [newest, *(report for report in older if report.targets)]
 
     def _assemble(self, report: PlanReport, keys: Iterable[_TargetKey]) -> PlanReport:
         sources = {key: self._deciders[key] for key in keys}
