@@ -7,6 +7,8 @@ Start reading at `build_targets` in `builder.py`, which runs these stages:
     invocations.py     builds each agent's input for the builder
     snapshots.py       restores the inventory with which the current version was deployed
 
+`overview.py` selects targets without a plan, for a server's pages.
+
 These modules are security boundaries:
 
     request_config.py  limits the agent settings that an API request can override

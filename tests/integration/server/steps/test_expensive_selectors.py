@@ -6,6 +6,7 @@ from functools import reduce
 
 import pytest
 
+from foretell.engine.targets.overview import select_all_targets
 from foretell.engine.targets.request_config import find_agents
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
@@ -13,7 +14,7 @@ from foretell.inventory.load import parse_untrusted_inventory
 from foretell.inventory.repository import make_repository
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
-from foretell.model.inventory import Variable, VariableValue
+from foretell.model.inventory import Inventory, Variable, VariableValue
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.model.target import explain_no_targets
@@ -21,6 +22,7 @@ from foretell.model.verdict import VerdictStatus
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.support.engine.harness import EngineHarness, make_policy
+from tests.support.server.api_harness import PausableAgent, SingleAgentRegistry
 
 pytestmark = pytest.mark.slow
 
@@ -132,3 +134,17 @@ async def test_the_api_and_the_pages_get_an_error(harness: EngineHarness) -> Non
     for function in (find_agents, explain_no_targets):
         with pytest.raises(InvalidRequest, match=TOO_EXPENSIVE):
             await harness.selectors.run(function, deployment, inventory, PlanRequest("v2"))
+
+
+async def test_an_overview_keeps_the_targets_of_other_deployments(harness: EngineHarness) -> None:
+    inventory = Inventory(
+        deployments=(replace(harness.deployment, resource_selector=HUGE), harness.deployment),
+        environments=tuple(harness.environments),
+        resources=tuple(harness.resources),
+    )
+    agents = SingleAgentRegistry(PausableAgent())
+
+    expensive, cheap = await select_all_targets(inventory, agents, harness.selectors)
+
+    assert TOO_EXPENSIVE in str(expensive.error)
+    assert cheap.needs_record
