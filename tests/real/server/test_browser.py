@@ -9,10 +9,13 @@ import pytest
 from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]
 from playwright.async_api import Page, Route, async_playwright, expect
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import CommitReport
+from foretell.model.inventory import Deployment, Environment
+from foretell.model.plan import DeploymentId, EnvironmentId
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Done, Kind, KindResult
 from foretell.operator.decisions.crd import StoredPlan, parse_plan
@@ -20,6 +23,7 @@ from foretell.report.html.files import render_comparison_file, render_plan_file
 from foretell.server.api.approvals import ApprovalReader
 from foretell.server.auth.dependencies import Access
 from foretell.server.auth.sessions import SESSION_TTL
+from foretell.system.ids import new_id
 from foretell.terraform.html import render_terraform_file
 from foretell.terraform.plan.redaction import redact
 from foretell.terraform.plan.verdict import classify_plan
@@ -365,12 +369,52 @@ async def test_hostile_text_is_escaped(fleet: Fleet, page: Page) -> None:
     await check_text()
 
 
+async def test_hostile_names_are_escaped_in_the_lists(fleet: Fleet, page: Page) -> None:
+    markup = """"'></title><img class=attack src=x>{{7*7}}&amp;#?"""
+    hostile = f"{markup}\u202e{'w' * 300}"
+    async with fleet.api.store.begin() as tx:
+        await tx.put_workspace(replace(fleet.api.workspaces["shop"], name=hostile))
+    broken = Deployment(DeploymentId(new_id()), "broken", hostile, resource_selector=markup)
+    await fleet.put_items([Environment(EnvironmentId(new_id()), hostile, ONE_TARGET), broken])
+    await fleet.record("web", '"><img/class=attack>')
+    await fleet.submit(github=replace(PULL_REQUEST, repo=hostile))
+    await page.set_viewport_size({"width": 390, "height": 844})
+
+    await page.goto("/")
+    for link in (".tiles a", ".matrix td a", None):
+        await expect(page.locator("main")).to_contain_text(f"{markup}\\u202e")
+        assert await page.locator(".attack").count() == 0
+        assert await fits_screen(page)
+        if link:
+            await page.locator(link).last.click()
+            await page.wait_for_load_state()
+    await expect(page.locator("#deployed tbody tr")).to_have_count(1)
+
+
+async def test_the_matrix_scrolls_by_keyboard_and_keeps_its_first_column(
+    fleet: Fleet, page: Page
+) -> None:
+    await page.set_viewport_size({"width": 390, "height": 844})
+    await page.goto("/w/shop")
+    last_header = page.get_by_role("columnheader", name="production")
+    await expect(last_header).not_to_be_in_viewport(ratio=0.9)
+
+    for _ in range(6):
+        await page.get_by_role("region", name="Deployed versions").press("ArrowRight")
+
+    await expect(last_header).to_be_in_viewport(ratio=0.9)
+    await expect(page.get_by_role("rowheader").first).to_be_in_viewport(ratio=0.9)
+
+
 async def test_all_pages_are_accessible_in_light_and_dark_and_fit_a_phone(
     fleet: Fleet, page: Page, tmp_path: Path
 ) -> None:
     plan, computing = await fleet.submit(github=PULL_REQUEST), await fleet.submit()
     await fleet.advance(plan)
     await fleet.advance(computing, 4)
+    await fleet.submit(github=replace(PULL_REQUEST, pr_number=483))
+    await fleet.record("web", "1.0", 'environment.name == "staging"')
+    await fleet.record("web", "1.1", ONE_TARGET)
     async with fleet.api.store.begin() as tx:
         report = await tx.get_report(plan.id)
     assert report
@@ -382,6 +426,7 @@ async def test_all_pages_are_accessible_in_light_and_dark_and_fit_a_phone(
     paths = ["/", "/w/shop", "/w/shop/web", "/w/shop/storefront", "/w/shop/pulls/acme/shop/482"]
     paths += [
         "/w/none",
+        "/w/shop/web?environment=staging",
         get_page_path(computing),
         *(f"{get_page_path(plan)}?{query}" for query in queries),
     ]

@@ -109,6 +109,9 @@ async def test_the_targets_are_those_of_the_default_branch(shop: HostedRepositor
 
     assert (target["deployment"], target["resourceName"]) == ("storefront", "eu-cluster")
     assert "<b>eu-cluster</b>" in await shop.server.read_page("/w/shop/web")
+    matrix = await shop.server.read_page("/w/shop")
+    assert "1 target from the repository" in matrix
+    assert "Not recorded" not in matrix
 
 
 async def test_the_synced_revision_is_the_current_version_unless_one_is_recorded(
@@ -143,6 +146,7 @@ async def test_the_synced_revision_is_the_current_version_unless_one_is_recorded
         page = await shop.server.read_page("/w/shop/web")
         assert synced[:7] in page
         assert "observed <time" in page
+        assert "1 target, observed" in await shop.server.read_page("/w/shop")
 
         await shop.deploy()
         assert await read_current_version() == shop.branches.main

@@ -172,6 +172,13 @@ class Fleet:
         async with self.api.store.begin() as tx:
             await tx.put_items(self.api.workspaces["shop"].id, list(items))
 
+    async def record(self, deployment: str, tag: str, selector: str = "") -> None:
+        """Record a version on the selected targets, with the canary in its config."""
+        body = {"tag": tag, "resourceSelector": selector, "config": {"note": CANARY}}
+        path = f"/v1/workspaces/shop/deployments/{deployment}/current"
+        response = await self.api.client("admin").put(path, json=body)
+        assert response.is_success, response.text
+
     async def submit(self, tag: str = "2.31.0", key: str | None = None, **request: Any) -> Plan:
         api, workspace = self.api, self.api.workspaces["shop"]
         submission = Submission(

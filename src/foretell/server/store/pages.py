@@ -1,4 +1,4 @@
-"""Store the data of the web pages: browser sessions, review marks and lists of plans.
+"""Store the data of the web pages: sessions, review marks, and lists of plans and pull requests.
 
 Each person can mark a change group as reviewed. The mark is stored by the group's digest,
 independently of any plan.
@@ -7,17 +7,26 @@ The lists of plans include an expired plan for 30 more days, without its results
 in `sql/page.sql`.
 """
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 
 from foretell.frozen import Frozen, asdict
-from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId, make_supersede_key
+from foretell.model.plan import (
+    CommitRef,
+    DeploymentId,
+    Plan,
+    PlanId,
+    WorkspaceId,
+    make_supersede_key,
+)
 from foretell.model.summary import Summary
 from foretell.report.document.decoding import read_summary
 from foretell.report.sections.headline.model import Headline
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, dump, load
 from foretell.server.store.plans import HISTORY_RETENTION
+from foretell.server.store.pull_requests import PullRequestState
 from foretell.server.store.rows import decode_plan
 from foretell.server.store.session import Row, Session
 from foretell.server.store.tokens import UserIdentity
@@ -43,6 +52,44 @@ class DeploymentPlan(Frozen):
     slug: str
     name: str
     plan: Plan | None
+
+
+class ListedPullRequest(Frozen):
+    """A pull request in one workspace. It has a state, a plan from the API, or both.
+
+    Attributes:
+        state: None unless the webhook has announced the pull request to this workspace.
+        plans: The workspace's plans that may still decide a check, newest first.
+        reported_heads: The head that each requested commit was reported on. They differ for a
+            merge commit.
+    """
+
+    workspace_id: WorkspaceId
+    state: PullRequestState | None
+    plans: Sequence[Plan]
+    reported_heads: Mapping[str, str]
+
+    @property
+    def requested_plans(self) -> list[Plan]:
+        """The plans from the API, newest first."""
+        return [plan for plan in self.plans if not plan.request.is_from_webhook]
+
+    @property
+    def ref(self) -> CommitRef:
+        return self.state.pull_request.ref if self.state else _get_ref(self.plans[0])
+
+    @property
+    def active_at(self) -> datetime:
+        """The time of the last update on GitHub or request for a plan. A refresh doesn't count."""
+        times = [plan.created_at for plan in self.requested_plans]
+        if self.state:
+            times.append(self.state.pull_request.updated_at)
+        return max(times)
+
+    def get_commit(self, plan: Plan) -> str:
+        """Return the commit that has a plan's checks. It may be abbreviated."""
+        sha = _get_ref(plan).sha
+        return self.reported_heads.get(sha, sha)
 
 
 class Pages(Session):
@@ -106,10 +153,35 @@ class Pages(Session):
         }
         return [decode_plan(row) for row in await self.fetch_rows("plan_history", params)]
 
-    async def list_newest_plans(self, workspace_id: WorkspaceId) -> Sequence[DeploymentPlan]:
-        """Return all deployments in slug order, each with its newest plan."""
-        rows = await self.fetch_rows("newest_plans", {"workspace_id": workspace_id})
-        return [_decode_deployment_plan(row) for row in rows]
+    async def get_newest_plans(self, ids: Sequence[DeploymentId]) -> Mapping[DeploymentId, Plan]:
+        """Return the newest plan of each deployment. Omits deployments that have none."""
+        rows = await self.fetch_rows("newest_plans", {"ids": list(ids)})
+        return {row["deployment_id"]: decode_plan(row) for row in rows}
+
+    async def count_deployments(self, ids: Sequence[WorkspaceId]) -> Mapping[WorkspaceId, int]:
+        """Count the deployments of each workspace. Omits zeros."""
+        rows = await self.fetch_rows("deployment_counts", {"workspace_ids": list(ids)})
+        return {row["workspace_id"]: row["count"] for row in rows}
+
+    async def list_recent_pull_requests(
+        self, workspace_ids: Sequence[WorkspaceId], now: datetime, limit: int
+    ) -> Sequence[ListedPullRequest]:
+        """Return the pull requests that are open or have an unexpired plan from the API.
+
+        The most recently saved or requested one is first. Omits merge queue groups, and pull
+        requests that the webhook has reported as closed.
+        """
+        params = {"workspace_ids": list(workspace_ids), "now": now}
+        rows = await self.fetch_rows("recent_pull_requests", {**params, "limit": limit})
+
+        names = [row["name"] for row in rows]
+        plan_rows = defaultdict(list)
+        for row in await self.fetch_rows("plans_of_pull_requests", {**params, "names": names}):
+            plan_rows[row["workspace_id"], row["name"]].append(row)
+
+        pulls = [_decode_pull(row, plan_rows[row["workspace_id"], row["name"]]) for row in rows]
+        # A deployment can be deleted with its plans between the two statements.
+        return [pull for pull in pulls if pull.state or pull.requested_plans]
 
     async def list_newest_plans_of_pull_request(
         self, workspace_id: WorkspaceId, owner: str, repo: str, number: int
@@ -117,7 +189,7 @@ class Pages(Session):
         """Return the pull request's newest plan for each deployment and set of selectors."""
         params = {"workspace_id": workspace_id, "owner": owner, "repo": repo, "number": str(number)}
         rows = await self.fetch_rows("newest_plans_of_pull_request", params)
-        return [_decode_deployment_plan(row) for row in rows]
+        return [DeploymentPlan(row["slug"], row["name"], decode_plan(row)) for row in rows]
 
     async def find_newer_plan(self, plan: Plan) -> PlanId | None:
         """Return the newest later plan for the same deployment, pull request and selectors."""
@@ -144,6 +216,17 @@ class Pages(Session):
         return {row["id"]: read_summary(load(row["result"])) for row in rows}
 
 
-def _decode_deployment_plan(row: Row) -> DeploymentPlan:
-    plan = decode_plan(row) if row["id"] else None  # NULL if the deployment has no plans
-    return DeploymentPlan(row["slug"], row["name"], plan)
+def _decode_pull(row: Row, plan_rows: Sequence[Row]) -> ListedPullRequest:
+    state = decode(PullRequestState, row["body"]) if row["body"] else None
+    plans = [decode_plan(plan_row) for plan_row in plan_rows]
+    reported_heads = {
+        _get_ref(plan).sha: plan_row["head"]
+        for plan, plan_row in zip(plans, plan_rows, strict=True)
+        if plan_row["head"]
+    }
+    return ListedPullRequest(row["workspace_id"], state, plans, reported_heads)
+
+
+def _get_ref(plan: Plan) -> CommitRef:
+    assert plan.request.github is not None, "the statement selects plans by their pull request"
+    return plan.request.github

@@ -90,6 +90,14 @@ class PullRequestState(Frozen):
             return None
         return Head.from_pull_request(self.workspace_id, pull.key, pull.sha)
 
+    def is_head_plan(self, plan: Plan) -> bool:
+        """Return whether the webhook started a plan for the current head and target branch."""
+        pull = self.pull_request
+        webhook = plan.request.webhook
+        ref = plan.request.github
+        has_same_base = webhook.pull_request_key == pull.key and webhook.base_branch == pull.base
+        return has_same_base and ref is not None and ref.sha == pull.sha
+
     def with_planned(self, ids: Iterable[DeploymentId]) -> "PullRequestState":
         return replace(self, planned_deployments=tuple(sorted({*self.planned_deployments, *ids})))
 
@@ -137,7 +145,7 @@ class PullRequests(Session):
     async def save_pull_request_state(
         self, pr_key: str, state: PullRequestState, at: datetime
     ) -> None:
-        # `list_open_pull_requests` selects by `listed_in`, so NULL hides the pull request there.
+        # The home page and refreshes find the open pull requests by `listed_in`.
         is_listed = state.pull_request.is_open and not state.pull_request.is_merge_group
         params = {
             "subject": pr_key,
@@ -146,13 +154,6 @@ class PullRequests(Session):
             "listed_in": state.workspace_id if is_listed else None,
         }
         await self.execute("save_pull_request_state", params)
-
-    async def list_open_pull_requests(
-        self, workspace_ids: Sequence[WorkspaceId]
-    ) -> Sequence[PullRequestState]:
-        """Return the open pull requests, most recently saved first. Omits merge queue groups."""
-        rows = await self.fetch_rows("open_pull_requests", {"workspace_ids": list(workspace_ids)})
-        return [decode(PullRequestState, row["body"]) for row in rows]
 
     async def mark_outdated(
         self,
@@ -239,7 +240,7 @@ class PullRequests(Session):
         pull = state.pull_request
         params = {"workspace_id": state.workspace_id, "key": pull.key, "sha": pull.sha}
         plans = map(decode_plan, await self.fetch_rows("webhook_plans", params))
-        return [plan for plan in plans if plan.request.webhook.base_branch == pull.base]
+        return [plan for plan in plans if state.is_head_plan(plan)]
 
     async def list_requested_plans(
         self, location: ReportLocation, requested_sha: str

@@ -11,10 +11,12 @@ from foretell.errors import OutcomeUnknown
 from foretell.frozen import replace
 from foretell.inventory.identity import make_workspace_id
 from foretell.model.result import Done, Kind, KindResult, Outcome, Unsupported
+from foretell.report.html.paging import TablePage
 from foretell.report.markdown.comment import format_comment
 from foretell.server.steps.submit import cancel
 from foretell.server.store.inventory import Workspace
 from foretell.server.web import lists
+from foretell.server.web.home import WorkspaceCard
 from foretell.server.web.render import render
 from tests.support.engine.faulty_store import FaultyStore
 from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path
@@ -198,9 +200,7 @@ async def test_a_browser_gets_an_error_page_for_an_unknown_url(fleet: Fleet) -> 
 
 def test_setup_commands_have_the_options_that_they_need() -> None:
     assert "--workspace" in render("login.html", user=None, next="/", problem="", provider="")
-    assert "--create-workspace" in render(
-        "home.html", user=None, rows=[], has_webhook=True, workspaces=[]
-    )
+    assert "--create-workspace" in render("home.html", user=None, page=TablePage([]), cards=[])
 
 
 async def test_an_empty_workspace_shows_how_to_add_an_inventory(fleet: Fleet) -> None:
@@ -211,13 +211,8 @@ async def test_an_empty_workspace_shows_how_to_add_an_inventory(fleet: Fleet) ->
 
 def test_a_workspace_tile_shows_the_slug_only_if_it_differs_from_the_name() -> None:
     for name in ("shop", "Online store"):
-        page = render(
-            "home.html",
-            user=None,
-            rows=[],
-            has_webhook=True,
-            workspaces=[{"slug": "shop", "name": name}],
-        )
+        card = WorkspaceCard(Workspace(make_workspace_id("shop"), "shop", name), 1)
+        page = render("home.html", user=None, page=TablePage([]), cards=[card])
         assert page.count(">shop<") == 1
 
 

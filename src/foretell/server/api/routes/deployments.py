@@ -87,11 +87,13 @@ async def list_deployments(request: Request, access: Viewer) -> Response:
 )
 async def list_targets(request: Request, access: Viewer) -> Response:
     """For a deployment with `repository`, lists the targets that its newest plan found."""
-    targets = await load_deployed_targets(get_services(request), access)
+    targets = await _load_deployed_targets(get_services(request), access)
     return make_json_response(encode(TargetListDocument(targets=tuple(targets))))
 
 
-async def load_deployed_targets(services: Services, access: Access) -> list[DeployedTargetDocument]:
+async def _load_deployed_targets(
+    services: Services, access: Access
+) -> list[DeployedTargetDocument]:
     """Return the targets of the deployment in the URL. Raises InvalidRequest for a bad selector."""
     async with services.store.begin() as tx:
         deployment = await require_deployment(tx, access)

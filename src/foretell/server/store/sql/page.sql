@@ -1,4 +1,4 @@
--- Browser sessions, reviewed change groups and lists of plans.
+-- Browser sessions, reviewed change groups and lists of plans and pull requests.
 
 -- The stored plans and the expired ones, as one table.
 -- columns: listed_plans
@@ -9,6 +9,11 @@
     UNION ALL
     SELECT *, expires_at, NULL, NULL, NULL, '', 0, NULL, NULL FROM expired_plan
 ) AS listed
+
+-- A plan's pull request as `acme/shop#7`, which is its key without the host. NULL if it has none.
+-- columns: pull_name
+lower((request #>> '{github,owner}') || '/' || (request #>> '{github,repo}'))
+    || '#' || (request #>> '{github,pr_number}')
 
 -- name: insert_session
 WITH expired AS (DELETE FROM browser_session WHERE expires_at < now())
@@ -54,16 +59,68 @@ ORDER BY created_at DESC, id DESC
 LIMIT %(limit)s
 
 -- name: newest_plans
-SELECT deployment.slug, deployment.name, plan.*
-FROM deployment
-LEFT JOIN LATERAL (
+SELECT plan.*
+FROM unnest(%(ids)s::uuid[]) AS deployment (id), LATERAL (
     SELECT @plan_columns FROM @listed_plans
     WHERE deployment_id = deployment.id
     ORDER BY created_at DESC, id DESC
     LIMIT 1
-) AS plan ON true
-WHERE deployment.workspace_id = %(workspace_id)s
-ORDER BY deployment.slug
+) AS plan
+
+-- name: deployment_counts
+SELECT workspace_id, count(*) FROM deployment
+WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
+GROUP BY workspace_id
+
+-- Search the state's text, because JSON operators fail on a title with an escaped NUL.
+-- name: recent_pull_requests
+WITH announced AS (
+    SELECT listed_in AS workspace_id, substr(subject, strpos(subject, '/') + 1) AS name,
+        body, saved_at
+    FROM pull_request
+),
+requested AS (
+    SELECT workspace_id, @pull_name AS name, max(created_at) AS requested_at
+    FROM deployment_plan
+    WHERE workspace_id = ANY(%(workspace_ids)s::uuid[]) AND supersedes_key IS NOT NULL
+        AND NOT is_retired AND (expires_at > %(now)s OR status = 'computing')
+        AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
+    GROUP BY workspace_id, name
+)
+SELECT workspace_id, name, body
+FROM announced FULL JOIN requested USING (workspace_id, name)
+WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
+    AND name NOT IN (SELECT name FROM announced WHERE body::text ~ '"is_open": ?false')
+ORDER BY greatest(saved_at, requested_at) DESC, name, workspace_id
+LIMIT %(limit)s
+
+-- An expired request counts until it's repeated, because its check stays on the commit.
+-- name: plans_of_pull_requests
+WITH requested AS (
+    SELECT *, created_at = max(created_at) OVER (PARTITION BY supersedes_key) AS is_newest
+    FROM @listed_plans
+    WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
+        AND @pull_name = ANY(%(names)s::text[])
+        AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
+        AND reason IS DISTINCT FROM 'superseded'
+)
+SELECT @plan_columns, @pull_name AS name, (
+    SELECT head FROM github_thread
+    WHERE owner = lower(request #>> '{github,owner}') AND repo = lower(request #>> '{github,repo}')
+        -- A request's number can overflow a bigint.
+        AND pr_number = left(request #>> '{github,pr_number}', 18)::bigint
+        AND plan_id = requested.id
+    LIMIT 1
+)
+FROM requested
+WHERE is_newest OR expires_at > %(now)s
+UNION ALL
+SELECT @plan_columns, @pull_name, NULL
+FROM deployment_plan
+WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
+    AND @pull_name = ANY(%(names)s::text[])
+    AND request #>> '{webhook,pull_request_key}' <> '' AND NOT is_retired
+ORDER BY created_at DESC, id DESC
 
 -- name: newest_plans_of_pull_request
 SELECT deployment.slug, deployment.name, plan.*

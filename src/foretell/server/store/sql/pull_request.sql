@@ -35,11 +35,6 @@ VALUES (%(subject)s, %(body)s, %(at)s, %(listed_in)s)
 ON CONFLICT (subject) DO UPDATE
 SET body = EXCLUDED.body, saved_at = EXCLUDED.saved_at, listed_in = EXCLUDED.listed_in
 
--- name: open_pull_requests
-SELECT body FROM pull_request
-WHERE listed_in = ANY(%(workspace_ids)s::uuid[])
-ORDER BY saved_at DESC, subject
-
 -- Search the text, because JSON operators fail on a title with an escaped NUL.
 -- name: pull_requests_with_commit
 SELECT body FROM pull_request

@@ -1,0 +1,105 @@
+"""A workspace's page shows the deployed versions by deployment and environment."""
+
+import re
+from html import unescape
+
+import pytest
+
+from foretell.model.inventory import Deployment
+from foretell.model.plan import DeploymentId
+from foretell.server.web import workspace
+from foretell.system.ids import new_id
+from tests.support.canary import assert_absent
+from tests.support.server.api_harness import CANARY
+from tests.support.server.fleet import CLUSTERS, Fleet
+from tests.support.server.pages import read_page
+
+
+async def read_matrix(fleet: Fleet, query: str = "") -> dict[str, list[str]]:
+    """Return the text of each deployment's cells: staging, then production."""
+    response = await (await fleet.sign_in("viewer")).get(f"/w/shop{query}")
+    assert_absent(CANARY, response.raise_for_status().text)
+
+    matrix = {}
+    for name, row in re.findall(r'(?s)row-link" href="[^"]*">(.*?)<(.*?)</tr>', response.text):
+        cells = re.findall(r"(?s)<td.*?</td>", row)
+        matrix[name] = [" ".join(re.sub("<[^>]*>", "", cell).split()) for cell in cells]
+    return matrix
+
+
+async def add_deployment(fleet: Fleet, name: str, selector: str) -> None:
+    deployment = Deployment(DeploymentId(new_id()), name, name, resource_selector=selector)
+    await fleet.put_items([deployment])
+
+
+async def test_cells_show_single_mixed_and_missing_versions(fleet: Fleet) -> None:
+    await add_deployment(fleet, "beta", 'resource.name == "stage-01"')
+    await fleet.record("web", "1.1", 'resource.name.matches("^(stage|ap)-")')
+    await fleet.record("web", "1.0", 'resource.name.startsWith("eu-")')
+
+    matrix = await read_matrix(fleet)
+
+    assert matrix["Web"] == ["1.1 2 targets", "1.0 (3) 1.1 (1) Not recorded (6) Mixed 10 targets"]
+    assert matrix["beta"] == ["Not recorded 1 target", ""]
+
+
+async def test_a_cell_names_only_three_versions(fleet: Fleet) -> None:
+    for number, name in enumerate(CLUSTERS):
+        await fleet.record("storefront", f"v{number}", f'resource.name == "{name}"')
+
+    _, production = (await read_matrix(fleet))["Storefront"]
+
+    assert re.fullmatch(r"(v\d \(1\) ){3}4 more versions Mixed 7 targets", production)
+
+
+@pytest.mark.parametrize(
+    ("attribute", "value"),
+    [
+        ("detects_drift", True),
+        ("always_reads_live_state", True),
+        ("reads_live_state", lambda _: True),
+    ],
+)
+async def test_a_live_baseline_needs_no_record(fleet: Fleet, attribute: str, value: object) -> None:
+    setattr(fleet.api.agent, attribute, value)
+
+    assert (await read_matrix(fleet))["Web"][0] == "No record needed 2 targets"
+    assert "Not recorded" not in await read_page(await fleet.sign_in(), "/w/shop/web")
+
+
+async def test_a_bad_selector_affects_only_its_row(fleet: Fleet) -> None:
+    await add_deployment(fleet, "broken", "resource.name > 1")
+
+    matrix = await read_matrix(fleet)
+
+    assert matrix["broken"][0].startswith("Cannot select the targets")
+    assert matrix["Web"] == ["Not recorded 2 targets", "Not recorded 10 targets"]
+
+
+async def test_a_cell_links_to_pages_of_exactly_its_targets(fleet: Fleet) -> None:
+    await fleet.put_clusters(
+        {f"stage-{number}": "" for number in range(10, 25)} | {"no-staging": ""}
+    )
+    await fleet.record("web", "1.0", 'resource.name != "stage-24"')
+    client = await fleet.sign_in("viewer")
+
+    link, _ = re.findall(r'href="(/w/shop/web\?.*?)"', (await client.get("/w/shop")).text)
+    first = (await client.get(link)).text
+    assert "Targets in staging 17 targets: 16 with 1.0." in await read_page(client, link)
+
+    for label, names in (("Next", ["stage-23", "stage-24"]), ("1 not recorded", ["stage-24"])):
+        (query,) = re.findall(f'href="([^"]*)">{label}<', first)
+        page = await client.get(f"/w/shop/web{unescape(query)}")
+        assert re.findall("<td><b>(.*?)<", page.text) == names
+    assert (await client.get("/w/shop/web?environment=gone")).status_code == 404
+
+
+async def test_both_axes_have_pages(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(workspace, "DEPLOYMENTS_PER_PAGE", 1)
+    monkeypatch.setattr(workspace, "ENVIRONMENTS_PER_PAGE", 1)
+    client = await fleet.sign_in()
+
+    for query in ("?page=2", "?columns=2"):
+        assert 'href="?page=2&amp;columns=2"' in (await client.get(f"/w/shop{query}")).text
+    assert await read_matrix(fleet, "?page=2&columns=2") == {"Web": ["Not recorded 10 targets"]}
+    assert await read_matrix(fleet, "?q=WEB") == {"Web": ["Not recorded 2 targets"]}
