@@ -25,6 +25,7 @@ from foretell.system.log import configure_logging
 from foretell.system.settings import read_settings
 from tests.demo import pull_request_page
 from tests.demo.examples import OWNER, Example, ExampleServer, commit_payment_chart, serve_examples
+from tests.demo.rollouts import add_rollouts
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.live_server import LiveServer
 
@@ -58,6 +59,7 @@ async def run_demo(directory: Path) -> None:
         await _show_plan(server, "Helm: a real chart", "demo", "storefront", {"tag": HEAD_TAG})
         await server.wait_for_report(comment_count=len(demo.examples))
         await _open_pull_requests(demo)
+        await add_rollouts(server)
 
         code = await _create_login_code(server.backend)
         print("\nTo see the pages, sign in with this link. It works once:\n")

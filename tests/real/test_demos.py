@@ -112,7 +112,13 @@ def test_each_request_and_link_of_the_server_works(env: dict[str, str]) -> None:
         assert "The rule prune-separately denies" in output
 
         (link,) = re.findall(r"http://\S+/login\S+", output)
-        assert "Open pull requests" in browser.get(link).text
+        home = browser.get(link)
+        assert "myorg/checkout#13" in home.text
+        assert "1 blocked" in home.text
+        matrix = browser.get(home.url.join("/w/demo")).text
+        assert (matrix.count("Mixed"), matrix.count("Not recorded")) == (1, 1)
+        for workspace in ("argo-cd", "terraform-cloud"):
+            assert "Not recorded" not in browser.get(home.url.join(f"/w/{workspace}")).text
         pages = [browser.get(url).text for url in re.findall(r"Page: +(\S+)", output)]
         assert ["Risk:" in page for page in pages] == [True] * 5
         comments = [browser.get(url).text for url in re.findall(r"Comment: (\S+)", output)]
