@@ -24,6 +24,7 @@ def test_phase_and_conditions(label, approver, ready, approved):
     plan = TerraformPlan("p", ApprovalReason.MANUAL, "p2:x", "h2:x", {}, approver, final_phase)
     assert plan.phase == ready[1]
     assert (plan.conditions["Ready"][:2], plan.conditions["Approved"][:2]) == (ready, approved)
+    assert all(condition.message for condition in plan.conditions.values())
 
 
 @pytest.mark.parametrize("count", ["replace", "delete", "update", "forget", "import", "move"])

@@ -29,6 +29,13 @@ class PlanPhase(StrEnum):
 
 
 FINISHED_PHASES: Final = frozenset({PlanPhase.APPLIED, PlanPhase.SUPERSEDED, PlanPhase.FAILED})
+_READY_MESSAGES: Final = {
+    PlanPhase.PENDING: "The plan is waiting for an approval",
+    PlanPhase.APPROVED: "The plan is approved, and its apply hasn't finished",
+    PlanPhase.APPLIED: "The apply succeeded",
+    PlanPhase.SUPERSEDED: "A newer plan replaced this one, or it's no longer needed",
+    PlanPhase.FAILED: "The apply stopped, because it planned changes other than the approved ones",
+}
 
 
 class ApprovalReason(StrEnum):
@@ -101,8 +108,12 @@ class TerraformPlan(Frozen):
 
     @property
     def conditions(self) -> dict[str, Condition]:
-        if not self.approved_by:
-            approved = Condition(False, "NotApproved" if self.is_finished else "Pending")
+        if self.phase is PlanPhase.PENDING:
+            message = "To approve, set spec.approved to true and spec.approvedBy to your username"
+            approved = Condition(False, "Pending", message)
+        elif not self.approved_by:
+            message = "The plan wasn't approved, and can no longer be approved"
+            approved = Condition(False, "NotApproved", message)
         elif self.has_ignored_approval:
             message = f"Approved by {self.approved_by}, but superseded before it was applied"
             approved = Condition(False, APPROVAL_IGNORED, message)
@@ -110,7 +121,8 @@ class TerraformPlan(Frozen):
             approved = Condition(True, "Approved", f"Approved by {self.approved_by}")
 
         is_ready = self.phase not in (PlanPhase.SUPERSEDED, PlanPhase.FAILED)
-        return {"Ready": Condition(is_ready, self.phase), APPROVED_CONDITION: approved}
+        ready = Condition(is_ready, self.phase, _READY_MESSAGES[self.phase])
+        return {"Ready": ready, APPROVED_CONDITION: approved}
 
 
 def make_plan_summary(runner_plan: Mapping[str, Any]) -> Summary:
