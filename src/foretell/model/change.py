@@ -89,7 +89,8 @@ class ResourceChange:
         after: The new object, with secrets masked. Empty if the object is deleted.
         additions: The number of added lines in `diff`. Likewise `deletions`.
         result_kind: The type of diff that contains this change, such as `manifest` or `plan`.
-        file: The path of the object's source file in the planned repository.
+        file: The path of the object's source file in the head of the planned repository, or else
+            of a file that deploys it, such as its `Chart.yaml` or its Application's manifest.
         impact: Set by `assess_change`. Read it with `get_impact`, which handles None.
         summary: The most important field change, such as `image web:1 → web:2`.
         fields: The changed fields, if the object exists in both revisions.

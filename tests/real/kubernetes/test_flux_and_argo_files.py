@@ -196,6 +196,18 @@ async def test_an_application_gets_its_values_in_order(planner: Planner) -> None
     assert change.file == "charts/web/templates/values.yaml"
 
 
+async def test_a_deleted_object_gets_a_file_that_still_exists(planner: Planner) -> None:
+    files = {
+        ROOT: application(path="plain"),
+        "plain/shared.yaml": manifest("ConfigMap", "a") + manifest("ConfigMap", "b"),
+        "plain/single.yaml": manifest("ConfigMap", "c"),
+    }
+    edits = {"plain/shared.yaml": manifest("ConfigMap", "a"), "plain/single.yaml": None}
+    done = await planner.manifests(files, edits)
+    files_by_name = {change.name: change.file for change in done.results[0].resources}
+    assert files_by_name == {"b": "plain/shared.yaml", "c": ROOT}
+
+
 DIRECTORIES = {
     "repoURL": URL,
     "directories": [{"path": "apps/*"}, {"path": "*/x", "exclude": True}],

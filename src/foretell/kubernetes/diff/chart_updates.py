@@ -124,8 +124,12 @@ def _diagnose_ci_values(
     for template, dependency in sorted((old_dependencies | new_dependencies).items()):
         old_use = old_dependencies.get(template)
         new_use = new_dependencies.get(template)
-        # A deleted object has no file, so it may come from this template.
-        shown = [change for change in changes if change.file.endswith(template) or not change.file]
+        # A deleted object may come from this template, whichever file it's attributed to.
+        shown = [
+            change
+            for change in changes
+            if change.file.endswith(template) or not change.file or change.action is Action.DELETE
+        ]
 
         same_objects = f"{template} renders the same objects"
         if changes_code and old_use != new_use and not shown:

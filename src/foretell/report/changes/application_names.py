@@ -15,7 +15,7 @@ The name is only a label. No verdict depends on it (ADR 47).
 import posixpath
 from collections.abc import Sequence, Set
 
-from foretell.model.change import ResourceChange
+from foretell.model.change import Action, ResourceChange
 from foretell.model.names import is_collection
 from foretell.model.rollup import TargetRollup
 
@@ -117,13 +117,13 @@ class ApplicationNamer:
             return self._find_directory(rollup, change) or self._guess_from_namespace(
                 rollup, change
             )
-        is_in_target_directory = target_name in change.file.split("/")
+        is_in_target_directory = target_name in _get_own_file(change).split("/")
         return None if is_in_target_directory else self._find_directory(rollup, change)
 
     def _find_directory(self, rollup: TargetRollup, change: ResourceChange) -> str | None:
         """Return the directory that an object is named after, or else the one that contains it."""
-        if change.file:
-            candidates = self._list_candidates_in_path(posixpath.dirname(change.file))
+        if file := _get_own_file(change):
+            candidates = self._list_candidates_in_path(posixpath.dirname(file))
             fallback = candidates[0] if candidates else None
         else:
             # A deleted object has no file, so try the directories of all changed files.
@@ -164,6 +164,11 @@ def is_application(rollup: TargetRollup) -> bool:
 
 def _is_helm_chart(rollup: TargetRollup) -> bool:
     return any(agent.invocation.agent.type == "helm" for agent in rollup.agents)
+
+
+def _get_own_file(change: ResourceChange) -> str:
+    """Return the object's file, or "" for a deleted one, which may have its deployer's file."""
+    return "" if change.action is Action.DELETE else change.file
 
 
 def _find_release(change: ResourceChange) -> str | None:

@@ -28,8 +28,9 @@ from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.duplicates import find_overwritten_objects, join_unique
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.managed_namespaces import changes_managed_namespace
-from foretell.kubernetes.gitops.pairs import SourcePairs
+from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
+from foretell.model.change import Action
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import KindResult
 
@@ -93,6 +94,7 @@ class ClusterComparer(Frozen):
 
         if target.links_files and application.head:
             result = _attach_source_files(result, application.head.objects, cluster)
+            result = _attach_files_to_deletions(result, application.pairs, cluster)
 
         # The releases include those of parent applications, which report their own chart updates.
         own_deployers = {pair.source.deployed_by for pair in application.pairs}
@@ -249,6 +251,33 @@ def _attach_source_files(
         if obj.cluster == cluster and obj.file
     }
     changes = (replace(change, file=files.get(change.title, "")) for change in result.resources)
+    return replace(result, resources=tuple(changes))
+
+
+def _attach_files_to_deletions(
+    result: KindResult, pairs: Iterable[SourcePair], cluster: str
+) -> KindResult:
+    """Give each deleted object its former file if that still has objects, or its deployer's."""
+    deleted = {change.title for change in result.resources if change.action is Action.DELETE}
+    if not deleted:
+        return result
+
+    files = {}
+    for pair in pairs:
+        if not (pair.base and pair.head):
+            continue
+        head_files = {obj.file for obj in pair.head.objects if obj.file}
+        deployer = pair.head.source.deployer
+        deployer_file = deployer.file if deployer else ""
+        for obj in pair.base.objects:
+            file = obj.file if obj.file in head_files else deployer_file
+            if file and obj.cluster == cluster and obj.title in deleted:
+                files[obj.title] = posixpath.normpath(file)
+
+    changes = (
+        replace(change, file=change.file or files.get(change.title, ""))
+        for change in result.resources
+    )
     return replace(result, resources=tuple(changes))
 
 
