@@ -16,7 +16,7 @@ jobAgents:
           destination: {name: "{{ resource.name }}", namespace: checkout}
           source:
             repoURL: https://github.com/myorg/checkout.git
-            path: manifests
+            path: chart
             targetRevision: "{{ version.tag }}"
           syncPolicy: {automated: {selfHeal: true, prune: true}}
 environments:

@@ -17,7 +17,7 @@ from tests.support.forges.ci_jobs import Branches
 from tests.support.forges.git_server import serve_git
 from tests.support.paths import ROOT
 from tests.support.server.live_server import LiveServer, read_example, run_server
-from tests.support.services.argocd import ADMIN, Chart, Directory, FakeArgoCD, RenderInputs
+from tests.support.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs
 from tests.support.services.github.rate_limits import Limits
 from tests.support.services.terraform_cloud.server import FakeTerraformCloud
 from tests.support.services.terraform_cloud.state import Access, Script
@@ -197,8 +197,8 @@ async def _set_up_multi_kind(argocd: FakeArgoCD, address: str) -> Example:
     repository = argocd.repository(source["repoURL"])
     old = [make_deployment("checkout", "cart", "cart:2.0.0"), _make_config_map("legacy-flags")]
     new = [make_deployment("checkout", "cart", "cart:2.1.0")]
-    base = repository.release("v2.0.0", {"manifests": Directory(old)})
-    head = repository.commit("cleanup", {"manifests": Directory(new)})
+    base = repository.release("v2.0.0", {"chart": Chart(lambda _: old)})
+    head = repository.commit("cleanup", {"chart": Chart(lambda _: new)})
 
     destination = {"name": "us-east-1", "namespace": "checkout"}
     live = _make_application("checkout", {**source, "targetRevision": base}, destination)

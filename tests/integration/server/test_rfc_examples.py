@@ -3,6 +3,7 @@
 `tests/real/server/test_rfc_argo_cd.py` repeats the first one with the real Argo CD.
 """
 
+import asyncio
 import gc
 import io
 import tarfile
@@ -18,6 +19,7 @@ from tests.demo.rfc_rows import assert_argo_cd_example, list_rows
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.paths import ROOT
 from tests.support.server.live_server import read_code_block, read_example
+from tests.support.waiting import TIMEOUT
 
 IAM = "/v1/workspaces/terraform-cloud/deployments/iam"
 
@@ -62,6 +64,27 @@ async def open_terraform_pull_request(demo: ExampleServer, head: str) -> str:
     await send_event(server.client, Pull("myorg", "infra", 789, head).event("opened"))
     comment, _ = await server.wait_for_report()
     return comment
+
+
+async def test_argo_cd_checks_annotate_the_chart(demo: ExampleServer) -> None:
+    example = demo.examples["argo-cd"]
+    github = demo.server.github
+
+    def list_annotations() -> list[tuple[str, str]]:
+        return [
+            (annotation["path"], annotation["title"])
+            for check in github.checks.values()
+            for annotation in check.annotations
+        ]
+
+    await demo.server.plan(example.api_path, example.request_with_comment)
+    async with asyncio.timeout(TIMEOUT):  # annotations follow a check's conclusion
+        while len(list_annotations()) < 4:
+            github.responded.clear()
+            await github.responded.wait()
+
+    expected = ("charts/payment/Chart.yaml", "Deployment/payments/payment-api modified")
+    assert set(list_annotations()) == {expected}
 
 
 async def test_argo_cd_modifies_one_deployment_on_4_of_20_clusters(demo: ExampleServer) -> None:

@@ -17,7 +17,7 @@ from foretell.errors import AgentError
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.model.change import Action
-from foretell.model.plan import InvocationId
+from foretell.model.plan import CommitRef, InvocationId
 from foretell.model.result import Done, KindResult, Unsupported
 from foretell.testing.agents import (
     AgentCase,
@@ -168,6 +168,30 @@ async def test_the_result_is_the_same_without_a_temporary_application(
     # This works with a read-only token.
     outcome = await harness.plan(desired, "READER", useExistingApplication=True)
     assert outcome.results == (await harness.plan(desired)).results
+
+
+@pytest.mark.parametrize("file", ["chart/Chart.yaml", "envs/production.yaml"])
+async def test_the_file_of_a_change_is_one_that_the_render_requires(
+    harness: ArgoCdHarness, repository: Repository, tmp_path: Path, file: str
+) -> None:
+    chart, values = repository.make_chart_sources()
+    if file == "envs/production.yaml":
+        chart["repoURL"] = make_repository(tmp_path / "charts").address
+    side = make_side(harness.config(application("shop", chart, values)))
+
+    async def plan_new_commit() -> Done:
+        head = CommitRef(str(tmp_path).lstrip("/"), "repository", repository.commit())
+        context = make_context("argo-cd", current=None, proposed=side)
+        outcome, _ = await plan_until_done(harness.agent, replace(context, head=head))
+        return outcome
+
+    results = index_by_kind(await plan_new_commit())
+    assert [change.file for change in results["manifest"].resources] == [file]
+    assert [change.file for change in results["cr"].resources] == [""]
+
+    repository.git("rm", file)
+    with pytest.raises(AgentError, match=Path(file).name):
+        await plan_new_commit()
 
 
 SOURCES = ["plain", "chart", "kustom/eu"]

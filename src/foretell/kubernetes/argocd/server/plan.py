@@ -52,6 +52,7 @@ from foretell.kubernetes.argocd.server.render import (
     make_deleted_object_stubs,
 )
 from foretell.kubernetes.argocd.server.side import ApplicationSide
+from foretell.kubernetes.argocd.server.source_file import attach_source_file
 from foretell.kubernetes.argocd.server.sources import list_tool_options, prefix_with_source
 from foretell.kubernetes.argocd.server.target import ApplicationTarget, find_target
 from foretell.kubernetes.argocd.server.template import JsonMap
@@ -374,7 +375,7 @@ def _make_outcome(
 ) -> Done:
     current = renders.base
     proposed = renders.head
-    manifest_result = manifest_diff.result
+    manifest_result = attach_source_file(manifest_diff.result, target, proposed_query)
     if current is not None and current.error and not manifest_result.has_changes:
         # Without the current manifests, an empty diff proves nothing. None means unknown.
         manifest_result = replace(manifest_result, has_changes=None)
