@@ -11,7 +11,8 @@ not_in_nav: /adr/0*.md
 theme:
   name: material
   font: false
-  icon: {logo: material/crystal-ball}
+  logo: &logo assets/logo.svg  # site_hooks.py copies it from the web UI
+  favicon: *logo
   features:
     - content.code.copy
     - navigation.footer
@@ -19,8 +20,9 @@ theme:
     - navigation.tabs
     - search.highlight
   palette:
-    - {media: "(prefers-color-scheme: light)", scheme: default}
-    - {media: "(prefers-color-scheme: dark)", scheme: slate}
+    - {media: "(prefers-color-scheme: light)", scheme: default, primary: white}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: black}
+extra_css: [assets/site.css]
 plugins:
   - search:
       # By default, one common word in a title outweighs all the words of a pasted message.
