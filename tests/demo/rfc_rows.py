@@ -19,6 +19,8 @@ def list_rows(plan: dict[str, Any]) -> list[tuple[Any, ...]]:
 
 def assert_argo_cd_example(plan: dict[str, Any], comment: str) -> None:
     """Assert that only the first cluster of each environment gets the RFC's image bump."""
+    assert [target["affected"] for target in plan["targets"]] == [True] * 20
+
     modified = [("Deployment", "payments", "payment-api", "modify")]
     rows: list[tuple[Any, ...]] = []
     table = []

@@ -235,7 +235,8 @@ class AgentDocument(Document, kw_only=True):
 class TargetDocument(Document, kw_only=True):
     """One resource in one environment. If `hasChanges` is null, it's unknown, not false.
 
-    `affected` is false if none of the target's inputs changed, so that it wasn't rendered.
+    `affected` only means that the target's inputs may have changed: `hasChanges` has the result.
+    `affected` is false if none of the inputs changed, so that the target wasn't rendered.
     `deployment` is a slug. It's set only in a server's plan of a whole repository.
     `assumptions` has a sentence for each assumption on which it was rendered.
     """
