@@ -9,6 +9,7 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists /var/cache/apt /usr/share/perl /usr/lib/*/perl /usr/lib/*/libperl.* \
         /usr/bin/git-shell /usr/bin/scalar /usr/lib/git-core/scalar /usr/share/gitweb \
         /var/cache/debconf/*-old /var/lib/dpkg/*-old \
+        /usr/bin/tini-static /usr/lib/python3.*/test /usr/lib/python3.*/pydoc_data \
     && (cd /usr/lib/git-core && rm -f git-daemon git-http-backend git-http-push git-imap-send git-shell) \
     && groupadd --gid 10001 foretell \
     && useradd --uid 10001 --gid 10001 --create-home --home-dir /var/lib/foretell foretell
