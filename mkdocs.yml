@@ -20,6 +20,7 @@ theme:
     - navigation.tabs
     - search.highlight
   palette:
+    - {media: "(prefers-color-scheme)"}  # without this, the scheme of the first visit is permanent
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: white}
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: black}
 extra_css: [assets/site.css]
