@@ -2,6 +2,7 @@
 
 import posixpath
 import re
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Final
@@ -23,6 +24,11 @@ from foretell.terraform.graph.units import Unit
 EXECUTABLE_NAMES: Final = ("terraform", "tofu")
 """Searched on PATH in this order."""
 
+_SETUP_ACTIONS: Final = {
+    "terraform": "hashicorp/setup-terraform",
+    "tofu": "opentofu/setup-opentofu",
+}
+_NODE_SHEBANG: Final = b"#!/usr/bin/env node"
 _MIN_VERSION: Final = (1, 0)
 _VERSION: Final = re.compile(r"(?<!\d)(\d++)\.(\d++)\.\S+")
 
@@ -98,6 +104,27 @@ async def find_terragrunt(toolchain: Toolchain) -> TerraformCli:
     return TerraformCli(path, TERRAGRUNT.name, match[0] if match else "")
 
 
+def explain_action_wrapper(path: Path) -> str | None:
+    """Return an error message if `path` is the wrapper script of a GitHub setup action.
+
+    By default, the actions rename the executable to `NAME-bin`, and put a Node.js script in its
+    place. That script crashes without the job's environment variables, which Terraform doesn't get.
+    It also hides the exit code for changes, and copies unmasked plans to the step's outputs.
+    """
+    script = path.resolve()
+    action = _SETUP_ACTIONS.get(script.name)
+    if action is None or not script.with_name(f"{script.name}-bin").exists():
+        return None
+
+    with suppress(OSError), script.open("rb") as file:
+        if file.read(len(_NODE_SHEBANG)) == _NODE_SHEBANG:
+            return (
+                f"Foretell can't run {script.name} through the wrapper script of {action}. Set "
+                f"`{script.name}_wrapper: false` in that step of your workflow"
+            )
+    return None
+
+
 async def _run(path: Path, *arguments: str) -> CompletedProcess:
     limits = Limits(timedelta(seconds=30), memory_bytes=1024**3, output_bytes=65_536, network=True)
     try:
@@ -108,6 +135,9 @@ async def _run(path: Path, *arguments: str) -> CompletedProcess:
 
 async def _inspect_executable(path: Path) -> TerraformCli:
     """Return the CLI with its version. Raises AgentRejected if it doesn't run or is too old."""
+    if problem := explain_action_wrapper(path):
+        raise AgentRejected(problem)
+
     completed = await _run(path, "version", "-json")
     version = parse_version(completed.stdout)
     match = _VERSION.fullmatch(version)

@@ -8,7 +8,7 @@ from typing import Final
 from foretell.errors import InvalidRequest
 from foretell.system.isolation.process import search_path
 from foretell.system.output import tail
-from foretell.terraform.cli import EXECUTABLE_NAMES
+from foretell.terraform.cli import EXECUTABLE_NAMES, explain_action_wrapper
 from foretell.terraform.driver import CommandFailed, Terraform, make_read_only_limits
 
 _TIMEOUT: Final = timedelta(minutes=5)
@@ -41,6 +41,9 @@ async def convert_plan_file(path: Path, executable: str) -> bytes:
 
     failures = []
     for name in candidates:
+        if problem := explain_action_wrapper(search_path(name) or Path(name)):
+            failures.append(problem)
+            continue
         try:
             return await _make_driver(path, name).show(path.absolute())
         except CommandFailed as failure:

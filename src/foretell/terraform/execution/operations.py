@@ -343,8 +343,8 @@ class Runner:
         """Run `plan` to write the plan file, and return the parsed plan."""
         file = self._plan_file
         exit_code = await self._terraform.plan(file, *options, *self._options.plan_options)
-        # 0 means no changes. But reviews run in pipelines, where the GitHub Action
-        # `setup-terraform` installs a wrapper that exits with 0 despite changes.
+        # 0 means no changes. But reviews run in pipelines, where the executable may be a wrapper
+        # script that exits with 0 despite changes.
         if exit_code == 0 and not self._is_reviewed:
             return _EMPTY_PLAN
         return self._read_plan(await self._terraform.show(file))
