@@ -12,6 +12,7 @@ Only the record has an effect. The next steps and warnings are advice: the apply
 reviews itself, in `decisions`.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -39,6 +40,7 @@ from foretell.model.commit import CommitReport
 from foretell.model.plan import ResultId
 from foretell.model.pull_request_history import PullRequestComment, ReviewState, Vote
 from foretell.model.state import InvocationState, TargetState
+from foretell.reasons import Reason
 from foretell.report.markdown.escape import escape_inline
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.local.agent import TerraformAgent
@@ -47,6 +49,22 @@ from foretell.text.wording import join_names
 
 _MAX_EARLIER_HEADS: Final = 20
 _MAX_NAMES: Final = 3
+
+_DESTROY_STEP: Final = (
+    "A review isn't enough to destroy {stacks}. After the merge, a new comment shows the plan, and "
+    f"asks for a {Vote.APPROVE}."
+)
+_REPLANNED_STEP: Final = (
+    "There is no plan to approve for {stacks} yet. If the apply job can plan changes there after "
+    f"the merge, a new comment shows them, and asks for a {Vote.APPROVE}."
+)
+_REFUSED_STEP: Final = (
+    "The apply job will refuse {stacks} and fail, unless the cause of the Unknown result is "
+    "resolved by then. Once there is a plan, it needs a new approval."
+)
+_SKIPPED_STEP: Final = (
+    "The apply job will skip {stacks}. If anything should change there, apply it yourself."
+)
 
 
 class SignedPlans(Frozen):
@@ -91,7 +109,7 @@ async def sign_plans(
     if not passed:
         return SignedPlans(attach, [])
 
-    steps = await _list_steps(record, _list_removed(stacks), conversation)
+    steps = await _list_steps(record, stacks, conversation)
     changing_environments = {
         stack.target.environment_name
         for name, stack in stacks.items()
@@ -180,13 +198,16 @@ def continue_record(
 
 
 async def _list_steps(
-    record: PlanRecord, removed: Sequence[str], conversation: Conversation
+    record: PlanRecord, stacks: Mapping[str, _PlannedStack], conversation: Conversation
 ) -> list[str]:
-    """Explain which approvals the apply will need."""
-    needs_reaction = [
-        name for name, plan in record.stacks.items() if plan is None or name in removed
-    ]
-    reviewable = [plan for name, plan in record.stacks.items() if name not in needs_reaction]
+    """Explain what the apply job will do, and which approvals it will need."""
+    reviewable = []
+    labels_by_step = defaultdict[str, list[str]](list)
+    for name, plan in record.stacks.items():
+        if template := _choose_step(stacks[name], plan):
+            labels_by_step[template].append(format_stack_name(name, conversation.signer.repository))
+        else:
+            reviewable.append(plan)
 
     steps = []
     if any(plan != NO_CHANGES for plan in reviewable):
@@ -202,14 +223,27 @@ async def _list_steps(
             step += f" The plans are the same as for {first}, so a review of those still counts."
         steps.append(step)
 
-    if needs_reaction:
-        repository = conversation.signer.repository
-        labels = [format_stack_name(name, repository) for name in needs_reaction]
-        steps.append(
-            f"A review isn't enough for {escape_inline(join_names(labels, _MAX_NAMES))}. After the "
-            f"merge, a new comment shows what is planned there, and asks for a {Vote.APPROVE}."
-        )
+    for template, labels in labels_by_step.items():
+        steps.append(template.format(stacks=escape_inline(join_names(labels, _MAX_NAMES))))
     return steps
+
+
+def _choose_step(stack: _PlannedStack, plan: PlanDigests | None) -> str | None:
+    """Return the template that describes a stack's apply, or None if a review is enough.
+
+    This predicts the decisions of `StackApplier.apply`, and of `_list_skipped` in `finder`.
+    """
+    is_removed = stack.target.change == "removed"
+    if plan is not None:
+        return _DESTROY_STEP if is_removed and plan != NO_CHANGES else None
+
+    reasons = {diagnostic.reason for diagnostic in stack.invocation.evidence.diagnostics}
+    if Reason.MISSING_SETTING in reasons:
+        return _REFUSED_STEP
+    # A removed stack has no upstreams, so the other stack is one that may take over its state.
+    if Reason.UNSUPPORTED in reasons or (is_removed and Reason.OTHER_STACK in reasons):
+        return _SKIPPED_STEP
+    return _REPLANNED_STEP
 
 
 async def _describe_void_reviews(record: PlanRecord, conversation: Conversation) -> str:

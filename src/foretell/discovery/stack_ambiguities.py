@@ -97,9 +97,10 @@ def list_stack_ambiguities(target: DiscoveredTarget, settings: DiscoveryModel) -
 
     if is_denied_credentials(target, settings):
         yield (
-            f"{directory} would get the credentials of {target.environment}, but the target branch "
-            "doesn't have this directory in that environment. So it's planned only after the "
-            "merge. To allow it now, first add a glob for it to `discovery.stacks.paths` there."
+            f"{directory} would get the credentials of {target.environment}, but the target "
+            "branch doesn't have this directory in that environment. Merging resolves this, so "
+            "the apply job can plan it.  To see a plan before the merge, first add a glob for "
+            "the directory to `discovery.stacks.paths` on the target branch."
         )
 
 

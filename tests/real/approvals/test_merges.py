@@ -216,6 +216,7 @@ def test_one_job_catches_up_and_unknown_or_removed_stacks_wait_for_an_approval(
     stacks.replace(NETWORK_MODULE, "value = local.subnet", "value = terraform_data.vpc.id")
     stacks.replace(NETWORK_MODULE, PASSWORD, "canary-Zq81-new")
     github.open(2)
+    assert "no plan to approve for app / dev / main, database / dev / main" in github.read(2)[0]
     first = github.merge(1, "--squash")
     github.merge(2)
 
@@ -254,6 +255,7 @@ def check_removal(shop: Shop, github: GithubShop) -> None:
     stacks.replace("foretell.yaml", "{name: database}, {name: app}, ", "")
     stacks.commit()  # after a rebase, the parent of the last commit lacks the stacks too
     github.open(3)
+    assert "A review isn't enough to destroy app / dev / main" in github.read(3)[0]
     github.merge(3, "--ff-only")
     stacks.replace(DNS, '"second"', '"third"')
     github.open(4, is_planned=False)
@@ -383,6 +385,7 @@ def test_terragrunt_units_are_applied_in_order(
     github.merge(1)
     assert re.findall(r"(\w+): Creation complete", shop.run("apply")) == ["vpc", "database"]
     assert "**3 stacks: 2 applied, 1 skipped.**" in github.read(1)[1]
+    assert "The apply job will skip more" in github.read(1)[0]
     assert "terragrunt.stack.hcl: apply it yourself" in github.read(1)[1]
     assert "10.0.2." in (stacks.states / "shop/dev/database.tfstate").read_text()
 
@@ -444,7 +447,7 @@ def use_only_dns(shop: Shop, inventory: str, code: str) -> None:
     stacks.write(DNS, backend + code)
 
 
-def test_a_guess_never_creates_anything(shop: Shop, github: GithubShop) -> None:
+def test_a_guessed_stack_without_a_state_is_not_created(shop: Shop, github: GithubShop) -> None:
     stacks = shop.stacks
     use_only_dns(shop, GUESSES, BY_WORKSPACE)
     for arguments in (["init"], ["workspace", "new", "live"], ["apply", "-auto-approve"]):
@@ -453,9 +456,26 @@ def test_a_guess_never_creates_anything(shop: Shop, github: GithubShop) -> None:
     stacks.replace(DNS, "= 1", "= 2")
     github.open(1)
     assert github.read(1)[0].count("found no state for it") >= 2
+    assert "The apply job will refuse dns" in github.read(1)[0]
     github.merge(1)
     assert "1 applied, 2 skipped as a guess" in shop.run("apply", 1)
     assert sorted(path.name for path in stacks.states.glob("[a-z]*")) == ["live"]
+
+
+def test_a_stack_that_may_be_renamed_is_skipped_as_announced(
+    shop: Shop, github: GithubShop
+) -> None:
+    stacks = shop.stacks
+    use_only_dns(shop, 'discovery: {stacks: {paths: {"live/dev/*": [dev]}}}', OLD_FIREWALL)
+    github.push()
+    stacks.git("mv", "live/dev/dns", "live/dev/names")
+    module = stacks.directory / "live/dev/names/main.tf"
+    # Foretell can't evaluate this path, so it can't prove that the state is the same.
+    module.write_text(re.sub(r'path *= *(".*")', r"path = strrev(strrev(\1))", module.read_text()))
+    github.open(1)
+    assert "The apply job will skip dns / dev." in github.read(1)[0]
+    github.merge(1)
+    assert "1 skipped" in shop.run("apply")
 
 
 def use_server_workflow(shop: Shop, inventory: str) -> None:
@@ -481,6 +501,8 @@ def test_a_stack_with_a_server_workflow_is_applied_only_with_declared_variables(
     assert "`custom`" in shop.run("apply", 1)
     assert state.read_text() == old_state
     assert "`custom`" in github.read(1)[0]
+    assert "The apply job will refuse dns / dev and fail" in github.read(1)[0]
+    assert "🚀" not in github.read(1)[0]
     assert "terraform_data.database" not in github.read(1)[0]
 
     declared = DISCOVERY.replace("workspace: blue", "vars: {replicas: '1'}")
@@ -562,6 +584,7 @@ def test_a_new_directory_cannot_get_the_role_of_production(
     github.open(1)
     (comment,) = github.read(1)
     assert "the credentials of prod" in comment
+    assert "Merging resolves this" in comment
     assert "stolen" not in comment
 
 
