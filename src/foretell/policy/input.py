@@ -179,7 +179,7 @@ def parse_manifests(text: str, source: str) -> list[Any]:
     documents = load_documents(text, source=source, unique_keys=True)
     for document in documents:
         if not isinstance(document.value, dict):
-            raise InvalidRequest(f"{source}: document {document.number} is not an object")
+            raise InvalidRequest(f"{source} (line {document.line}) is not an object")
     return [document.value for document in documents]
 
 

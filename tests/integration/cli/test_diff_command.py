@@ -245,7 +245,7 @@ def test_the_error_for_a_broken_file_has_no_checkout_path(
     run_git(repository, "add", ".")
     run_git(repository, "commit", "-qm", "bad")
     message = command.expect_error("--base", "first", "--head", "HEAD", repository / "app")
-    assert "document 1 of app/bad.yaml at HEAD, line 1" in message
+    assert "app/bad.yaml at HEAD, line 1" in message
     assert "cache" not in message
 
 
@@ -313,7 +313,7 @@ def test_broken_yaml_is_named_with_file_and_line(command: DiffCommand, write: Wr
     write("a/2.yaml", "apiVersion: v1\nkind: ConfigMap\ndata: [\n")
     write("a/3.yaml", CONFIG % 1)
     message = command.expect_error("a", "a")
-    assert "document 1 of a/2.yaml, line" in message
+    assert "a/2.yaml, line" in message
 
 
 def test_a_file_without_a_manifest_is_named_with_its_line(
@@ -322,7 +322,7 @@ def test_a_file_without_a_manifest_is_named_with_its_line(
     write("a/1.yaml", CONFIG % 1)
     write("a/values.yaml", "\n\nreplicas: 1\n")
     message = command.expect_error("a", "a")
-    assert "document 1 of a/values.yaml (line" in message
+    assert "a/values.yaml (line" in message
     assert "has no apiVersion and kind" in message
 
 
@@ -332,8 +332,8 @@ def test_a_warning_about_a_directory_names_file_and_line(
     write("a/1.yaml", CONFIG % 1)
     write("a/2.yaml", "# a comment\n---\n" + CONFIG % 1)
     assert command.json("a", "a")["warnings"][0] == (
-        "ConfigMap/ns/c is defined twice, in document 1 of a/1.yaml (line 1) and document 1 of"
-        " a/2.yaml (line 2); the last definition wins"
+        "ConfigMap/ns/c is defined twice, in a/1.yaml (line 1) and "
+        "a/2.yaml (line 2); the last definition wins"
     )
 
 
@@ -345,7 +345,7 @@ def test_a_name_that_yaml_reads_as_false_is_shown_with_a_warning(
     document = command.json("a.yaml", "b.yaml")
     assert [change["name"] for change in document["changes"]] == ["n"]
     assert document["warnings"][0] == (
-        "document 1 of a.yaml (line 1): metadata.name needs quotes: Kubernetes reads 'n' as true"
+        "a.yaml (line 1): metadata.name needs quotes: Kubernetes reads 'n' as true"
         " or false, and refuses the object"
     )
 

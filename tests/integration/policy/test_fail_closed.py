@@ -67,10 +67,10 @@ async def test_an_engine_that_keeps_raising_fails_the_check(harness: PolicyHarne
     ("text", "cause"),
     [
         ("kind: [A\n", "invalid YAML"),
-        ("- c4n4ry\n", "document 1 is not an object"),
-        ("c4n4ry", "document 1 is not an object"),
+        ("- c4n4ry\n", "(line 1) is not an object"),
+        ("c4n4ry", "(line 1) is not an object"),
         ("a: 1\na: 2\n", "is repeated"),
-        ('{"kind"', "document 1"),
+        ('{"kind"', "line "),
     ],
     ids=["unclosed list", "list", "string", "duplicate key", "truncated JSON"],
 )

@@ -164,7 +164,7 @@ async def test_results_keep_their_types(functions: FunctionSandbox) -> None:
 
 
 async def test_user_facing_errors_are_raised_unchanged(functions: FunctionSandbox) -> None:
-    with pytest.raises(InvalidRequest, match=r"document 1 of x\.yaml, line 2: invalid YAML"):
+    with pytest.raises(InvalidRequest, match=r"x\.yaml, line 2: invalid YAML"):
         await functions.run(load_documents, "a: [", source="x.yaml")
 
 

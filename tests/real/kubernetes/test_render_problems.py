@@ -241,3 +241,18 @@ async def test_ksops_is_read_if_it_only_decrypts_secrets(
     assert changes == ({("Secret", "hash" not in new)} if is_read else set())
     assert done.is_complete == is_read
     assert_absent(CANARY, f"{done.results[0].diff} {done.message}")
+
+
+async def test_a_duplicate_is_located_by_its_files(planner: Planner) -> None:
+    copy = {"base/copy.yaml": SCALED["base/web.yaml"]}
+    done = await planner.commit({"base/web.yaml": DEPLOYMENT}, copy, path="base")
+    assert "defined twice, in base/copy.yaml and base/web.yaml;" in "".join(done.notes)
+
+
+async def test_a_duplicate_in_two_templates_is_located_in_the_output(planner: Planner) -> None:
+    files = CHART | {"charts/web/templates/web.yaml": DEPLOYMENT}
+    copy = {"charts/web/templates/copy.yaml": SCALED["base/web.yaml"]}
+    done = await planner.commit(files, copy, path="charts/web", helm={"releaseName": "web"})
+    (note,) = (note for note in done.notes if "defined twice" in note)
+    assert "in the output of charts/web" in note
+    assert "line" not in note

@@ -260,6 +260,7 @@ def _add_render_options(
         implicit_namespaces=new.implicit_namespaces,
         current_source=old.name or "the current side",
         proposed_source=new.name or "the proposed side",
+        locations={**old.locations, **new.locations},
     )
 
 

@@ -47,6 +47,7 @@ class Manifests:
         is_partial: The side has more objects, which are compared elsewhere or not at all.
         parsed: The documents that are already parsed, by their text including its `---`.
         implicit_namespaces: The objects whose namespace was filled in after rendering.
+        locations: For messages, the file or output that a document comes from, keyed like `parsed`.
     """
 
     text: str = field(repr=False)
@@ -63,6 +64,7 @@ class Manifests:
     is_partial: bool = False
     parsed: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
     implicit_namespaces: frozenset[Identity] = field(default=frozenset(), repr=False)
+    locations: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     @property
     def has_random_values(self) -> bool:
@@ -75,7 +77,7 @@ class Manifests:
             return digest("manifests", self.cache_key, repr(self.releases), self.variants)
         content = self.text, self.second_render, self.values, self.related, self.variants
         deployers = encode((self.releases, self.deleted_scopes, sorted(self.implicit_namespaces)))
-        return digest("manifests", *content, deployers, self.is_partial)
+        return digest("manifests", *content, deployers, self.is_partial, self.locations)
 
     def without(self, keys: Collection[ObjectKey]) -> "Manifests":
         """Leave objects out of the diff, but keep them for masking and for policy rules."""

@@ -38,7 +38,7 @@ _MAX_LISTED_FIELD_LENGTH = 39
 
 
 class LocatedObject(Frozen):
-    """An object, and its location for messages, such as `document 2 of web.yaml (line 14)`."""
+    """An object, and its location for messages, such as `web.yaml (line 14)`."""
 
     value: KubeObject
     location: str
@@ -58,10 +58,12 @@ class ObjectParser:
         """Start with the `known` documents: their parsed values by their text."""
         self._cache = {text: [ParsedDocument(value, line=0)] for text, value in known.items()}
 
-    def parse(self, content: ManifestInput, default_source: str) -> ParsedObjects:
+    def parse(
+        self, content: ManifestInput, default_source: str, locations: Mapping[str, str]
+    ) -> ParsedObjects:
         """Parse the streams. In messages, a stream without a name is called `default_source`.
 
-        Raises InvalidRequest with the document, source and line.
+        `RawRender` describes `locations`. Raises InvalidRequest with the source and line.
         """
         streams = [(content, default_source)] if isinstance(content, str | bytes) else content
         objects: list[LocatedObject] = []
@@ -75,7 +77,7 @@ class ObjectParser:
                 warnings.append(f"{source}: ignored Helm's progress text (Pulled:, Digest:)")
 
             for document in load_plain_documents(text, source=source, cache=self._cache):
-                location = f"document {document.number} of {source} (line {document.line})"
+                location = locations.get(document.text, f"{source} (line {document.line})")
                 duplicate_warnings += _describe_duplicate_keys(document, source)
                 value, name_warnings = _restore_boolean_names(document, location)
                 quoting_warnings += name_warnings
@@ -95,8 +97,7 @@ class ObjectParser:
 
 def _describe_duplicate_keys(document: LoadedDocument, source: str) -> list[str]:
     return [
-        f"document {document.number} of {source}, line {key.line}: the key {key.path!r}"
-        " is repeated; the last value wins"
+        f"{source}, line {key.line}: the key {key.path!r} is repeated; the last value wins"
         for key in document.duplicate_keys
     ]
 

@@ -6,8 +6,10 @@ A *render* is the YAML output of a tool such as `helm template`. Start at `parse
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from msgspec import field
+
 from foretell.errors import InvalidRequest
-from foretell.frozen import Frozen, replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.diff.documents import (
     LocatedObject,
     ObjectParser,
@@ -29,11 +31,18 @@ from foretell.text.nested import describe_type
 
 
 class RawRender(Frozen):
-    """The output of a renderer. `source` names it in messages."""
+    """The output of a renderer.
+
+    Attributes:
+        source: Names the output in messages.
+        locations: The origin of each document, by its text. Messages use it in place of `source`
+            and a line number, which would mislead if Foretell has reformatted the documents.
+    """
 
     content: ManifestInput
     source: str
     default_namespace: str
+    locations: NoRepr[Mapping[str, str]] = field(default_factory=dict)
 
 
 class Manifest(Frozen):
@@ -90,10 +99,10 @@ def parse_renders(
     all renders. And a document that several renders share is parsed only once. `known` has the
     values of documents that are already parsed, by their text.
 
-    Raises InvalidRequest with the document, source and line, or AmbiguousYaml.
+    Raises InvalidRequest with the source and line, or AmbiguousYaml.
     """
     parser = ObjectParser(known or {})
-    renders = [parser.parse(raw.content, raw.source) for raw in raw_renders]
+    renders = [parser.parse(raw.content, raw.source, raw.locations) for raw in raw_renders]
     namespaces = _NamespaceResolver(
         [located.value for render in renders for located in render.objects]
     )
@@ -134,7 +143,7 @@ def _identify_objects(
 
 def _describe_override(first: Manifest, second: Manifest) -> str:
     locations = first.location
-    if second.location != first.location:  # the items of a List share their location
+    if second.location != first.location:
         locations += f" and {second.location}"
     return f"{first.identity.title} is defined twice, in {locations}; the last definition wins"
 

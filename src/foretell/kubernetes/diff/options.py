@@ -62,6 +62,7 @@ class CompareOptions(Frozen):
         unrendered_inputs: The titles of objects that pass values to a chart or directory that
             wasn't rendered. Any of these values could be secret, so unchanged ones are omitted.
         current_source, proposed_source: The names of the two inputs in messages.
+        locations: The origins of documents, by their text. Messages prefer them to line numbers.
     """
 
     default_namespace: str = ""
@@ -80,3 +81,4 @@ class CompareOptions(Frozen):
     unrendered_inputs: frozenset[str] = frozenset()
     current_source: str = "the current side"
     proposed_source: str = "the proposed side"
+    locations: NoRepr[Mapping[str, str]] = field(default_factory=dict)

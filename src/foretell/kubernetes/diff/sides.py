@@ -75,7 +75,7 @@ def read_sides(
 ) -> PreparedObjects:
     """Parse and normalize the current and proposed manifests. Add their secrets to `secrets`.
 
-    For an invalid manifest, raises InvalidRequest with its document, source and line.
+    For an invalid manifest, raises InvalidRequest with its source and line.
     """
     base, head = _read_revisions(current, proposed, options)
     warnings = [*base.as_written.warnings, *head.as_written.warnings]
@@ -170,8 +170,8 @@ def _make_raw_renders(
 ) -> tuple[RawRender, RawRender]:
     current_namespace = options.current_namespace or options.default_namespace
     return (
-        RawRender(current, options.current_source, current_namespace),
-        RawRender(proposed, options.proposed_source, options.default_namespace),
+        RawRender(current, options.current_source, current_namespace, options.locations),
+        RawRender(proposed, options.proposed_source, options.default_namespace, options.locations),
     )
 
 

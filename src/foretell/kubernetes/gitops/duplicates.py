@@ -8,6 +8,7 @@ The diff also lacks the removal of `web`'s copy, because `api` keeps the object.
 in different clusters, or `web` may prune it. So a note reports each change that merging drops.
 """
 
+import posixpath
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
@@ -190,6 +191,16 @@ def _name_deployer(chain: tuple[str, ...], all_chains: Set[tuple[str, ...]]) -> 
 def join_unique(objects: Iterable[RenderedObject]) -> str:
     """Return one YAML stream in which identical definitions occur only once."""
     return join_documents({obj.text: obj for obj in objects}.values())
+
+
+def locate_duplicates(objects: Iterable[RenderedObject], default: str) -> dict[str, str]:
+    """Map each definition of a repeated object to its file, or to `default` if that is unknown."""
+    return {
+        join_documents([obj]): posixpath.normpath(obj.file) if obj.file else default
+        for definitions in _group_definitions(objects).values()
+        if len(definitions) > 1
+        for obj in definitions
+    }
 
 
 def _has_edited_definition(

@@ -88,9 +88,13 @@ def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> 
 
 def _parse_documents(documents: Sequence[YamlDocument], namespace: str) -> list[ParsedRender]:
     """Return one render for each document. A document that has a `value` isn't parsed again."""
-    raw_renders = [
-        RawRender(document.text, document.file or "the render", namespace) for document in documents
-    ]
+    raw_renders = []
+    for document in documents:
+        source = document.file or "the rendered output"
+        # A parsed document has been reformatted, so its line numbers aren't those of its file.
+        locations = {document.text: source} if document.value else {}
+        raw_renders.append(RawRender(document.text, source, namespace, locations))
+
     already_parsed = {document.text: document.value for document in documents if document.value}
     return parse_renders(raw_renders, already_parsed)
 
@@ -102,7 +106,7 @@ def _split_documents(documents: Iterable[YamlDocument]) -> Iterator[YamlDocument
         if document.value or not ("$" in document.text or "\\" in document.text):
             yield document
         else:
-            for value in parse_objects(document.text, document.file or "the render"):
+            for value in parse_objects(document.text, document.file or "the rendered output"):
                 yield replace(document, text=dump(value), value=value)
 
 

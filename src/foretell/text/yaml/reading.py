@@ -100,7 +100,7 @@ def load_documents(
     for chunk in _split_stream(_normalize_text(text, source, limits)):
         parsed = cache.get(chunk.text) or _RECENT.get(chunk.text, limits)
         if not parsed:
-            parsed = _parse_chunk(chunk, source, limits, documents_before=number)
+            parsed = _parse_chunk(chunk, source, limits)
             _RECENT.add(chunk.text, limits, parsed)
         cache[chunk.text] = parsed
 
@@ -115,7 +115,7 @@ def load_documents(
             if unique_keys and loaded.duplicate_keys:
                 key = loaded.duplicate_keys[0]
                 raise InvalidRequest(
-                    f"document {number} of {source}, line {key.line}: the key {key.path!r}"
+                    f"{source}, line {key.line}: the key {key.path!r}"
                     " is repeated; remove one of the two"
                 )
             documents.append(loaded)
@@ -178,27 +178,16 @@ def _split_stream(text: str) -> Iterator[_Chunk]:
         line += chunk.count("\n")
 
 
-def _parse_chunk(
-    chunk: _Chunk, source: str, limits: YamlLimits, documents_before: int
-) -> list[ParsedDocument]:
+def _parse_chunk(chunk: _Chunk, source: str, limits: YamlLimits) -> list[ParsedDocument]:
     """Parse a chunk as JSON, or else as YAML. Raises InvalidRequest."""
-    # Collected one at a time, so that an error can name the number of the document that failed.
-    documents: list[ParsedDocument] = []
     try:
-        for document in parse_json_stream(chunk.text, limits):
-            documents.append(document)
-        is_json = bool(documents)
-        if not is_json:
-            for document in parse_yaml(chunk.text, limits):
-                documents.append(document)
+        return list(parse_json_stream(chunk.text, limits)) or list(parse_yaml(chunk.text, limits))
     except ParseError as error:
-        number = documents_before + len(documents) + 1
         line = chunk.line + error.line
-        message = f"document {number} of {source}, line {line}: {error.message}"
+        message = f"{source}, line {line}: {error.message}"
         if isinstance(error, MalformedText):
             raise YamlSyntaxError(message, line) from None
         raise InvalidRequest(message) from None
-    return documents
 
 
 def _locate_in_stream(

@@ -66,7 +66,7 @@ def test_one_side_may_have_several_files() -> None:
     assert not compare([], []).changes
     result = compare([], [(stream(config_map("c")), "a.yaml"), (stream(config_map("c")), "b.yaml")])
     assert result.warnings == (
-        "ConfigMap/n/c is defined twice, in document 1 of a.yaml (line 2) and document 1 of b.yaml"
+        "ConfigMap/n/c is defined twice, in a.yaml (line 2) and b.yaml"
         " (line 2); the last definition wins",
     )
 
@@ -93,8 +93,8 @@ def test_input_for_kustomize_is_left_out_with_a_warning() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("Saving 1 charts\n---\nkind: X", "document 1 of the proposed side (line 1) is a string"),
-        ("Pulled: a\nStatus: b\n", "document 1 of the proposed side (line 1) has no apiVersion"),
+        ("Saving 1 charts\n---\nkind: X", "the proposed side (line 1) is a string"),
+        ("Pulled: a\nStatus: b\n", "the proposed side (line 1) has no apiVersion"),
         ("---\n- a\n", "is a list, not an object"),
         ("5", "is a number, not an object"),
         ("apiVersion: v1\nkind: X\nmetadata: {}", "has no metadata.name"),
@@ -121,9 +121,7 @@ def test_name_must_be_text(field: str, value: str) -> None:
     with pytest.raises(InvalidRequest) as error:
         compare("", [("---\n# nothing\n", "a.yaml"), (text, "b.yaml")])
     message = str(error.value)
-    assert message.startswith(
-        f"document 1 of b.yaml (line 1), of kind ConfigMap: metadata.{field} is "
-    )
+    assert message.startswith(f"b.yaml (line 1), of kind ConfigMap: metadata.{field} is ")
     assert "expected a string" in message
     assert ("put it in quotes" in message) == (value[0] not in "[{")
 
@@ -141,8 +139,7 @@ def test_repeated_key_is_a_warning_without_its_value() -> None:
     result = compare(before, template % ("ConfigMap", "data", "fast"))
     assert "-  mode: calm\n+  mode: fast\n" in result.diff
     assert result.warnings == (
-        "document 1 of the current side, line 6: the key 'data.mode' is repeated; the last value"
-        " wins",
+        "the current side, line 6: the key 'data.mode' is repeated; the last value wins",
     )
     secret = template % ("Secret", "stringData", "s3cr3t") + "  mode: hunter\n" * 3
     result = compare("", secret)
@@ -155,16 +152,15 @@ def test_last_definition_of_an_object_wins() -> None:
     result = diff([config_map("c", k="1")], [config_map("c", k="1"), config_map("c", k="2")])
     assert list_changes(result) == [("modify", "n/c")]
     assert result.warnings == (
-        "ConfigMap/n/c is defined twice, in document 1 of the proposed side (line 2) and document 2"
-        " of the proposed side (line 4); the last definition wins",
+        "ConfigMap/n/c is defined twice, in the proposed side (line 2) and "
+        "the proposed side (line 4); the last definition wins",
     )
 
 
 def test_warning_names_the_document_of_a_list_with_repeated_objects() -> None:
     both = {"apiVersion": "v1", "kind": "List", "items": [config_map("c"), config_map("c", k="1")]}
     assert diff([], [both]).warnings == (
-        "ConfigMap/n/c is defined twice, in document 1 of the proposed side (line 2); the last"
-        " definition wins",
+        "ConfigMap/n/c is defined twice, in the proposed side (line 2); the last definition wins",
     )
 
 

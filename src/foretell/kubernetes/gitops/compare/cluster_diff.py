@@ -25,7 +25,11 @@ from foretell.kubernetes.gitops.compare.applications import (
 )
 from foretell.kubernetes.gitops.compare.failed_sources import FailedSources
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
-from foretell.kubernetes.gitops.duplicates import find_overwritten_objects, join_unique
+from foretell.kubernetes.gitops.duplicates import (
+    find_overwritten_objects,
+    join_unique,
+    locate_duplicates,
+)
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.managed_namespaces import changes_managed_namespace
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs
@@ -141,18 +145,22 @@ class ClusterComparer(Frozen):
     ) -> tuple[Manifests | None, Manifests | None]:
         """Return the base and the head. One is None if the whole target is new or removed."""
         base, head = application.base, application.head
-        name = self.target.name
+        name = f"the output of {self.target.name}"
         is_partial = self._is_partial(application, cluster)
 
         # The other revision decides which duplicate to show. Without one, the last is shown.
         old = new = None
         if base:
-            old = _select_objects(base, cluster, self.left_out.base, other_revision=head or base)
-            old = replace(old, name=name, is_partial=is_partial)
+            old = _select_objects(
+                base, cluster, self.left_out.base, other_revision=head or base, name=name
+            )
+            old = replace(old, is_partial=is_partial)
         if head:
-            new = _select_objects(head, cluster, self.left_out.head, other_revision=base or head)
+            new = _select_objects(
+                head, cluster, self.left_out.head, other_revision=base or head, name=name
+            )
             deleted_scopes = self.cascade.deleted_scopes.get(cluster, ())
-            new = replace(new, name=name, is_partial=is_partial, deleted_scopes=deleted_scopes)
+            new = replace(new, is_partial=is_partial, deleted_scopes=deleted_scopes)
         return old, new
 
     def _is_partial(self, application: ApplicationObjects, cluster: str) -> bool:
@@ -181,6 +189,7 @@ def _select_objects(
     left_out: Collection[RenderedObject],
     *,
     other_revision: ApplicationRevision,
+    name: str,
 ) -> Manifests:
     """Return a revision's objects in a cluster, except for `left_out` and overwritten duplicates.
 
@@ -208,6 +217,8 @@ def _select_objects(
         text,
         # Reuse the same string if both are equal, so that pickle serializes it only once.
         second_render=text if second_render == text else second_render,
+        name=name,
+        locations=locate_duplicates(comparable, default=name),
         values=revision.values,
         related=join_documents(omitted + revision.nested_objects),
         parsed={join_documents([obj]): obj.value for obj in both_renders + revision.nested_objects},
