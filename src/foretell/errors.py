@@ -198,4 +198,7 @@ class AmbiguousYaml(NotRenderable):
 
         Neither argument may quote the YAML text, because it can contain secrets.
         """
-        return cls(f"{location}: deployers differ in how they read {construct}. Remove it")
+        return cls(
+            f"{location}: Foretell doesn't accept {construct}, because Kubernetes tools disagree "
+            "on how to parse that"
+        )

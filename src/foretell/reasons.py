@@ -25,7 +25,7 @@ class Reason(StrEnum):
     NOT_ALLOWED = "not-allowed"
     """The files are at a URL that this plan isn't allowed to download from.
 
-    `its files are in https://example.com/platform.git`
+    `the files to deploy are in https://example.com/platform.git`
 
     [Add the URL to `allowedSources`](../guides/registries.md#allow-remote-charts-bases-and-files).
     If the URL refers to the repository that you're planning, add it to `repoAliases` instead."""
@@ -33,7 +33,7 @@ class Reason(StrEnum):
     """A Flux or Argo CD object deploys a tag or another branch of this repository, and not the
     branch that you're merging into.
 
-    `it tracks release-2`
+    `the source tracks release-2`
 
     If you do merge into that branch, set `discovery.branch` to its name. If you list the
     deployments yourself, set `branch` in the agent's config."""
@@ -41,7 +41,7 @@ class Reason(StrEnum):
     """Foretell can't find the files to render. They come from a bucket, a submodule, or a
     GitRepository that none of the planned files defines.
 
-    `it needs GitRepository/flux-system/platform, and none of the planned files defines it`
+    `GitRepository/flux-system/platform isn't defined in the planned files`
 
     Commit the definition of that source below the target's `path`, or refer to the files by their
     URL."""
@@ -50,7 +50,7 @@ class Reason(StrEnum):
     path in this repository. If your CI builds the artifact from this repository, the change will be
     deployed with the next artifact.
 
-    `it reads ./overlays/prod from an OCI artifact`
+    `Flux reads ./overlays/prod from an OCI artifact`
 
     To see the change, [list the path under
     `discovery.apps`](../guides/discovery.md#override-auto-detection)."""
@@ -71,7 +71,7 @@ class Reason(StrEnum):
     """A file uses YAML syntax that kubectl, Helm, Kustomize or helmfile may parse differently than
     Foretell.
 
-    `values.yaml, line 4: deployers differ in how they read a tag`
+    `values.yaml, line 4: Foretell doesn't accept a YAML tag`
 
     Rewrite that line as [plain YAML](#plain-yaml)."""
     ENCRYPTED = "encrypted"
@@ -83,7 +83,7 @@ class Reason(StrEnum):
     PLUGIN = "plugin"
     """A plug-in, a hook or another tool generates the objects, and Foretell doesn't run it.
 
-    `only Argo CD can run its plug-in vault`
+    `only Argo CD can run the plug-in vault`
 
     [Configure a tool that renders the same objects](../guides/argo-cd.md#plug-ins), or review the
     change on a machine where the plug-in can run."""
@@ -91,7 +91,7 @@ class Reason(StrEnum):
     """An ApplicationSet generates an Application for each cluster, but the list of clusters isn't
     in git.
 
-    `only Argo CD knows which clusters it has`
+    `the list of Argo CD's clusters isn't in git`
 
     [List the clusters](../guides/argo-cd.md#list-clusters-for-an-applicationset) in
     `foretell.yaml`."""
@@ -106,7 +106,7 @@ class Reason(StrEnum):
     MISSING_SETTING = "missing-setting"
     """The plan needs a setting, a library or a tool that isn't configured.
 
-    `it uses $KUBE_VERSION`
+    `the Application uses $KUBE_VERSION`
 
     Add the setting that the message names to the [deployment's
     config](../guides/discovery.md#change-a-deployments-config)."""
@@ -114,7 +114,7 @@ class Reason(StrEnum):
     """An object or a chart uses a secret value that may change. Foretell renders with a placeholder
     instead of the real value, so it can't show the effect.
 
-    `it uses a value from Secret/flux-system/settings that may change with this commit`
+    `the rendered output depends on a value from Secret/web/vars that may change with this commit`
 
     If the value isn't secret, move it to a ConfigMap in git. Otherwise, review its effect
     yourself."""
@@ -123,21 +123,21 @@ class Reason(StrEnum):
     real deployment, which has more information than the plan. For example, a chart may use a value
     only if the cluster has a certain API.
 
-    `the values of the chart web change, and no object does`
+    `the values of the chart web change, but the rendered objects don't`
 
     Review the templates that use the changed input."""
     NEW_USE = "new-use"
     """Your change starts to use a secret, a variable, `lookup` or `.Capabilities`. Policy rules
     can't see the resulting values. This reason only matters if a mandatory rule applies.
 
-    `its chart has a new use of lookup or .Capabilities`
+    `the chart has a new use of lookup or .Capabilities`
 
     Move that edit to a separate pull request, and ask someone who can override the rule to review
     it."""
     RANDOM = "random"
     """A template uses a random value or the current time, so its output differs on each render.
 
-    `its template uses the time or a random value`
+    `the ApplicationSet's template uses the time or a random value`
 
     Pass a fixed value to the template."""
     NOT_COMPARABLE = "not-comparable"
@@ -151,13 +151,13 @@ class Reason(StrEnum):
     """Several files or applications define the same object, and the diff can show only one
     definition.
 
-    `several applications change it, and only one of these changes is shown`
+    `several applications change this object, and only one of these changes is shown`
 
     Remove or rename one of the definitions."""
     ONE_SIDE = "one-side"
     """Foretell could render only one of the two revisions, so it can't compare them.
 
-    `may be deleted, but one side isn't fully rendered`
+    `the object may be deleted, but the old or the new version can't be fully rendered`
 
     Another message in the report explains why the render failed. Fix that problem."""
     UNREADABLE_BASE = "unreadable-base"
@@ -179,7 +179,7 @@ class Reason(StrEnum):
     change both a Flux Kustomization and its files, and Flux may deploy the new files with the old
     Kustomization.
 
-    `its old spec can still deploy apps/web/job.yaml`
+    `apps/web/job.yaml may be deployed with the old spec`
 
     Change the Flux or Argo CD object in one pull request, and its files in the next."""
     RESUMED = "resumed"
@@ -217,16 +217,17 @@ class Reason(StrEnum):
     """A chart, a kustomization or another source exceeds one of Foretell's limits on size or
     complexity.
 
-    `it has more than 50 remote repositories and files`
+    `the source uses more than 50 remote repositories and files`
 
     Split it into smaller parts."""
     OLD_ERROR = "old-error"
     """A source can't be rendered, and your change doesn't seem to be the cause. Either the base
     revision has the same error, or the error occurs only in a plan.
 
-    `it fails with or without this change: apps/web doesn't exist`
+    `rendering fails with or without this change: apps/web doesn't exist`
 
-    Correct the error in the message."""
+    Review this part of the change yourself. If your real deployment works, give Foretell the same
+    inputs in the [deployment's config](../guides/discovery.md#change-a-deployments-config)."""
     NEW_ERROR = "new-error"
     """A source renders without your change, and fails with it. This fails the check. The exception
     is a source that Foretell [rendered on an assumption](reports.md#assumptions), if a value, a
@@ -241,14 +242,14 @@ class Reason(StrEnum):
     PLACEHOLDER = "placeholder"
     """An input isn't in git, so Foretell rendered both revisions with a placeholder for it.
 
-    `overlays/prod/.env isn't in git, so the plan uses an empty file`
+    `overlays/prod/.env isn't in git, so the plan uses a placeholder`
 
     Check that your real deployment provides that input."""
     ASSUMED_SOURCE = "assumed-source"
     """Foretell assumed that a Flux or Argo CD object deploys this branch of this repository. The
     object tracks another revision, or Foretell couldn't identify its repository.
 
-    `it is deployed when this reaches release-2`
+    `the application gets this change only once it reaches release-2`
 
     If you merge into that branch, set `discovery.branch`. If the object's source is this
     repository, add the source to `discovery.repoAliases`."""
@@ -257,7 +258,7 @@ class Reason(StrEnum):
     Flux or Argo CD object that deploys it. This also happens to a Kustomize base if all of its
     overlays hide your change.
 
-    `apps/web/prod was rendered on its own, because nothing is known to deploy it`
+    `apps/web/prod was rendered on its own, because Foretell found nothing that deploys it`
 
     [List the path under `discovery.apps`](../guides/discovery.md#override-auto-detection), with the
     environments that you deploy it to."""
@@ -275,7 +276,7 @@ class Reason(StrEnum):
     """The base revision can't be rendered, and your change repairs it. Objects that are missing
     from the base's render appear as added, although they may already exist in the cluster.
 
-    `it renders again`
+    `this change fixes a render error`
 
     Check that the cluster has no old objects that this version would delete."""
 
@@ -308,7 +309,7 @@ class Reason(StrEnum):
     """Foretell found no values for a chart, or none for production. Your real values may enable
     templates that the plan didn't render.
 
-    `the plan knows only the default values of charts/web`
+    `the plan uses only the default values of charts/web`
 
     [List the chart and its values files under
     `discovery.apps`](../guides/discovery.md#override-auto-detection)."""

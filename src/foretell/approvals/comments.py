@@ -170,9 +170,9 @@ def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str
     steps = []
     if any(outcome.has_failed for outcome in outcomes.values()):
         steps.append(
-            "If the cause of a failure is outside of the repository, remove it and continue. That "
-            "applies only the approved changes that didn't complete. Otherwise, fix or revert the "
-            "change in a new pull request, which then takes over the stack."
+            "If the cause of a failure is outside of the repository, fix it and run the job "
+            "again. That applies only the approved changes that didn't complete. Otherwise, fix "
+            "or revert the change in a new pull request, which then takes over the stack."
         )
         steps.append(
             "To cancel all that is left, for example after a manual rollback, react to this "
@@ -188,7 +188,7 @@ def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str
             "that list."
         )
     if states == {StackState.HELD}:
-        steps.append("Finish the other pull request that changes the stacks that these wait for.")
+        steps.append("These stacks wait for those of another pull request. Finish its apply first.")
     return [*steps, f"To continue, {_describe_rerun(job_url)}"]
 
 

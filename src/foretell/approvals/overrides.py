@@ -110,7 +110,10 @@ async def read_overrides(
     if comment is None:
         body = signer.attach(offer, _format_offer(blockers, conversation))
         if len(body) > COMMENT_LIMIT:  # nobody may override what they can't read
-            step = "Fix this and push. It's too much to override at once: split the pull request."
+            step = (
+                "Fix this and push. The blocking problems don't fit into one comment. To "
+                "override them, split the pull request."
+            )
             return OverrideDecision(report, [step], outdated_offers=outdated)
         return OverrideDecision(report, [step], new_offer=body, outdated_offers=outdated)
 
@@ -234,9 +237,9 @@ async def _select_allowed(
     if is_admin:
         return blockers, None
 
-    refusal = "a policy asks for an administrator of the repository"
+    refusal = "a policy requires an administrator of the repository"
     if is_admin is None:
-        refusal += f", and the forge doesn't tell this job who is one. {_TOKEN_HINT}"
+        refusal += f", and this job can't check who is one. {_TOKEN_HINT}"
     return for_writers, refusal
 
 

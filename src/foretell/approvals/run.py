@@ -284,7 +284,7 @@ def _explain_missing_approval(stack: GuardedStack, needed: Approval) -> str:
     if permit.begun and not permit.begun_patterns:
         return "it's unknown which changes the failed apply has completed"
     if permit.begun:
-        return "its plan has other changes than those that the failed apply didn't complete"
+        return "its plan has changes that aren't left over from the failed apply"
 
     approvals = stack.merge.approvals
     overtaker = stack.merge.overtaken_by.get(stack.name)

@@ -36,7 +36,7 @@ class StackState(StrEnum):
     APPLIED = "Applied"
     UP_TO_DATE = "Up to date"
     SKIPPED = "Skipped"
-    GUESSED = "Skipped as a guess"
+    GUESSED = "Not listed"
 
 
 class StackProgress(Frozen):

@@ -25,5 +25,7 @@ class Ambiguity(Frozen):
 def guess_not_deployed(path: str, reason: str) -> Ambiguity:
     """Return the ambiguity for something that looks deployable, but isn't planned."""
     return Ambiguity(
-        f"Do you deploy {path}? The guess is no, because {reason}.", (path,), source=path
+        f"Do you deploy {path}? Foretell assumes that you don't, because {reason}.",
+        (path,),
+        source=path,
     )

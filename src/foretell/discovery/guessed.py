@@ -132,8 +132,9 @@ def _list_new_clusters(
         ]
         if cluster.label and files and layout.files.sides.earliest.files.isdisjoint(files):
             text = (
-                f"Is {files[0]} for a cluster of its own? The guess is yes, because another file "
-                "has an object of the same name. In one cluster, they would overwrite each other."
+                f"Is {files[0]} for a cluster of its own? Foretell assumes so, because another "
+                "file has an object of the same name. In one cluster, they would overwrite each "
+                "other."
             )
             yield Ambiguity(text, (files[0],), source=files[0])
 

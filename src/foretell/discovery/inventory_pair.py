@@ -194,7 +194,7 @@ def _describe_defaults(target: DiscoveredTarget) -> str:
     chart = target.path or "the chart"
     if target.is_beside_values_files:
         return f"{chart} may also be deployed without values, so its defaults are planned too"
-    return f"the plan knows only the default values of {chart}"
+    return f"the plan uses only the default values of {chart}"
 
 
 def _map_guessed_defaults(targets: Sequence[DiscoveredTarget]) -> dict[str, frozenset[str]]:

@@ -301,8 +301,8 @@ def _list_removal_ambiguities(
 
     for path in sorted(removed_paths):
         text = (
-            f"Was {path} deployed? The guess is yes, so its objects show as deleted. If it "
-            "wasn't, removing it deletes nothing."
+            f"Was {path} deployed? Foretell assumes that it was, so its objects show as deleted. "
+            "If it wasn't, removing it deletes nothing."
         )
         yield Ambiguity(text, (path,), source=path)
 

@@ -238,7 +238,9 @@ def _select_leaves(
         if is_base_of_other_environment(graph, path):  # overrides both guesses below
             roots.append(path)
         elif is_within(path, managed):
-            reason = "Flux, Argo CD or helmfile deploys its neighbors, but not this"
+            reason = (
+                "Flux, Argo CD or helmfile deploys the directories next to it, but not this one"
+            )
             ambiguities.append(guess_not_deployed(path, reason))
         elif path in overlays and is_unused_base(layout, path, overlays):
             ambiguities.append(guess_not_deployed(path, "it looks like an unused base"))

@@ -71,7 +71,7 @@ def _offer_to_enable(
         advice = "list your stacks in the inventory. `foretell init` proposes the list"
         suggestion = Suggestion(stacks={"paths": finder.entries})
 
-    text = "Do you want to plan Terraform? A plan runs code with your credentials."
+    text = "Terraform planning is off, because a plan runs code with your credentials."
     paths = _list_input_paths(stacks, finder)
     return Ambiguity(f"{text} To turn it on, {advice}.", paths, suggestion)
 
@@ -110,8 +110,9 @@ def explain_missing_state(target: DiscoveredTarget, settings: DiscoveryModel) ->
     if name := target.variant.name or target.variant.workspace:
         stack += f" ({name})"
     return (
-        f"Does the stack {stack} exist? Foretell guessed so, but found no state for it, and a "
-        f"guess never creates anything. {_explain_how_to_resolve(target, settings)}"
+        f"Foretell auto-detected the stack {stack}, but found no state for it. If the detected "
+        "workspace or backend is wrong, an apply could duplicate existing resources. "
+        f"{_explain_how_to_resolve(target, settings)}"
     )
 
 
@@ -120,5 +121,5 @@ def _explain_how_to_resolve(target: DiscoveredTarget, settings: DiscoveryModel) 
         return "To resolve this, correct its line in `discovery.stacks.paths`."
     return (
         "To resolve this, add the list that `foretell inventory discover` prints to the "
-        f"inventory, and correct this line: `{target.list_line}`"
+        f"inventory, and check this line: `{target.list_line}`"
     )

@@ -135,7 +135,7 @@ def _make_source_without_deployer(target: DiscoveredTarget, file: str) -> Standa
 
 
 def describe_missing_deployer(path: str) -> str:
-    return f"{path or '.'} was rendered on its own, because nothing is known to deploy it"
+    return f"{path or '.'} was rendered on its own, because Foretell found nothing that deploys it"
 
 
 def _may_be_unused_values_file(
@@ -165,7 +165,7 @@ def _list_with_values_file(
         guess = replace(target, environment=environment, files=(file,))
         assumption = (
             f"{target.path or 'the chart'} was rendered with {file} as its values, because "
-            "nothing else is known to use that file"
+            "Foretell found no other use of that file"
         )
         entry = make_entry([*other_environments, guess])
         suggestion = make_suggestion(**declare_path(target.path, entry))

@@ -140,10 +140,10 @@ class EnvironmentFiles:
         title = self._chart or "the chart"
         for file in candidates:
             if file not in used:
-                text = f"Do you deploy {title} with {file}? The guess is no."
+                text = f"Do you deploy {title} with {file}? Foretell assumes that you don't."
                 yield Ambiguity(text, (file,), source=self._chart)
             elif not self._is_clearly_related(file):  # such as `envs/prod.yaml`
-                text = f"Does {file} have values for {title}? The guess is yes."
+                text = f"Does {file} have values for {title}? Foretell assumes so."
                 yield Ambiguity(text, (file,), source=self._chart)
 
     def _is_clearly_related(self, file: str) -> bool:
@@ -204,8 +204,8 @@ def _guess_shared_files(
         if is_loaded:
             shared.append(file)
         text = (
-            f"Do other environments of {chart or 'the chart'}, such as {min(possible_users)}, also "
-            f"load {file.path}? The guess is {'yes' if is_loaded else 'no'}."
+            f"Do other environments of {chart or 'the chart'}, such as {min(possible_users)}, "
+            f"also load {file.path}? Foretell assumes {'so' if is_loaded else 'not'}."
         )
         ambiguities.append(Ambiguity(text, (file.path,), source=chart))
     return sorted(shared, key=lambda file: file.name), ambiguities

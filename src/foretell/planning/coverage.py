@@ -72,7 +72,9 @@ def _mark_files_of_helm_commands(
             note = "your CI passes it to helm, but no plan has that release: review it yourself"
             file = replace(uncovered, note=note, is_unread=True, input_type=str(InputType.HELM))
         elif file.path in edited and not matches_any(file.path, change.undeployed_globs):
-            note = "it changes helm's `--set` values, which a plan lacks: review it yourself"
+            note = (
+                "it changes helm's `--set` values, which the plan doesn't use: review it yourself"
+            )
             file = replace(uncovered, note=note)
         marked.append(file)
     return tuple(marked)

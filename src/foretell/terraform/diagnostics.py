@@ -66,7 +66,11 @@ _ADVICE: Final[tuple[tuple[str, str], ...]] = (
         "check the provider's source and version, and the network. To use a mirror, add HOME or "
         "TF_CLI_CONFIG_FILE to env",
     ),
-    ("no file exists at", "Terraform gets only files in git, in its module or named by its code"),
+    (
+        "no file exists at",
+        "Terraform gets only files that are in git, and that are in its module's directory or "
+        "referenced in its code",
+    ),
     ("Provider registry", "check the provider's source and version, and the network"),
     ("Could not retrieve the list of available", "check the provider's source and version"),
     ("Inconsistent dependency lock file", "run init in the repository and commit the lock file"),

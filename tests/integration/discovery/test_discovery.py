@@ -176,7 +176,7 @@ def test_a_moved_target_keeps_its_names(discover: Discover) -> None:
 def test_a_removed_root_may_never_have_been_deployed(discover: Discover) -> None:
     files = dict.fromkeys(("old/a.yaml", "web/a.yaml"), DEPLOYMENT)
     (ambiguity,) = discover(files, {"old/a.yaml": None}).ambiguities
-    assert ambiguity.text.startswith("Was old deployed? The guess is yes")
+    assert ambiguity.text.startswith("Was old deployed? Foretell assumes that it was")
 
 
 def test_a_directory_of_manifests_leaves_out_other_targets(discover: Discover) -> None:
@@ -385,7 +385,7 @@ def test_terraform_workspaces(discover: Discover, name: str, expected: str | Non
     resources = found.head.inventory.resources
     workspaces = {item.metadata["environment"]: item.config["workspace"] for item in resources}
     assert workspaces == {"prod": expected, "dev": expected and "dev"}
-    is_asked = any("have its state" in item.text for item in found.ambiguities)
+    is_asked = any("may share a state" in item.text for item in found.ambiguities)
     assert is_asked is (expected is None)
     files["foretell.yaml"] = files["foretell.yaml"].replace(
         "{plan:", "{jobAgentConfig: {workspace: default}, plan:"

@@ -109,7 +109,7 @@ def test_missing_paths_are_warnings(discover: Discover) -> None:
 def test_environments_with_one_state_are_an_ambiguity(discover: Discover) -> None:
     inventory = LIST.replace("{{ environment.name }}/{{", "{{")
     guesses = read_guesses(discover(FILES | {"foretell.yaml": inventory}).head)
-    assert "Where does each of dev, prod have its state?" in guesses["gateway/dev"].ambiguity
+    assert "dev, prod may share a state" in guesses["gateway/dev"].ambiguity
 
 
 def test_a_root_module_that_the_list_lacks_is_reported_when_it_changes(discover: Discover) -> None:
@@ -186,7 +186,7 @@ def test_an_ambiguity_shows_the_line_that_resolves_it(discover: Discover) -> Non
     code = BACKEND + 'locals { a = terraform.workspace == "prod" }'
     files = {"db/main.tf": code, "foretell.yaml": GUESSES_WITH_ROLE}
     text = join_ambiguities(discover(files, {"db/new.tf": "# new"}))
-    line = text.rpartition("correct this line: ")[2].strip("`")
+    line = text.rpartition("check this line: ")[2].strip("`")
     files["foretell.yaml"] = f"discovery: {{stacks: {{paths: {{{line}}}}}}}"
     answered = discover(files, {"db/new.tf": "# new"})
     assert not answered.ambiguities
@@ -248,7 +248,7 @@ def test_a_generated_inventory_leaves_out_ambiguous_stacks(
     output = capsys.readouterr()
     generated = parse_inventory({"generated.yaml": output.out})
     assert read_configs(generated).keys() == {"shutter/dev"}
-    assert "Where does each of dev, prod have its state?" in output.err
+    assert "dev, prod may share a state" in output.err
 
 
 def test_the_old_variable_for_the_directory_works_with_a_warning(discover: Discover) -> None:

@@ -298,11 +298,11 @@ def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> N
     assert "The cloud is down." in shop.run("apply", 1)
     assert re.search(r"Done before the error: .*first \(creation\)", github.read(1)[1])
     admin = broken.rename(directory / "admin")
-    assert "its plan has other changes than those" in shop.run("apply", 2)
+    assert "its plan has changes that aren't left over" in shop.run("apply", 2)
     admin.unlink()
     partly_applied = state.read_text()
     state.write_text(before)  # a rollback restores `old`
-    assert "its plan has other changes than those" in shop.run("apply", 2)
+    assert "its plan has changes that aren't left over" in shop.run("apply", 2)
     assert state.read_text() == before
     state.write_text(partly_applied)
     assert "Applied: 1 added, 0 changed, 0 destroyed" in shop.run("apply")
@@ -458,7 +458,7 @@ def test_a_guessed_stack_without_a_state_is_not_created(shop: Shop, github: Gith
     assert github.read(1)[0].count("found no state for it") >= 2
     assert "The apply job will refuse dns" in github.read(1)[0]
     github.merge(1)
-    assert "1 applied, 2 skipped as a guess" in shop.run("apply", 1)
+    assert "1 applied, 2 not listed" in shop.run("apply", 1)
     assert sorted(path.name for path in stacks.states.glob("[a-z]*")) == ["live"]
 
 

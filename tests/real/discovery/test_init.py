@@ -34,10 +34,8 @@ def test_init_writes_ambiguities_that_can_be_resolved_by_removing_comment_signs(
     assert "web    helm             base, defaults, harbor, summit" in capsys.readouterr().out
     write_files(Path(), {"charts/web/values-base.yaml": "a: c"})
     report = plan(capsys)
-    assert ("3 other environments are unaffected" in report, "The guess is no" in report) == (
-        True,
-        True,
-    )
+    assert "3 other environments are unaffected" in report
+    assert "Foretell assumes not" in report
     inventory = Path("foretell.yaml")
     modeline, _, schema = inventory.read_text().splitlines()[0].partition("=")
     assert modeline == "# yaml-language-server: $schema"

@@ -210,7 +210,7 @@ async def test_the_changed_one_of_two_definitions_is_shown(planner: Planner, pat
     assert [change.summary for change in done.results[0].resources] == ["mode slow → fast"]
     assert done.message == (
         "ConfigMap/default/settings: Application/default/a and Application/default/b both deploy "
-        "this, and overwrite each other"
+        "this object, and overwrite each other"
     )
 
 

@@ -191,10 +191,13 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
         ],
         [],
     ),
-    "API call": ([policy(rule(context=API_CALL))], ["note needs the cluster"]),
+    "API call": ([policy(rule(context=API_CALL))], ["note needs data from the cluster"]),
     "one rule of two": ([policy(rule("a", context=API_CALL), rule())], [REFUSED, "note cluster"]),
     "user": ([policy(rule(exclude=FOR_ADMINS))], ["note needs the requesting user"]),
-    "signature": ([policy(rule(verifyImages=[{"imageReferences": ["*"]}]))], ["note a registry"]),
+    "signature": (
+        [policy(rule(verifyImages=[{"imageReferences": ["*"]}]))],
+        ["note an image registry"],
+    ),
     "old object": ([cel_policy("oldObject == null")], ["note needs the live object"]),
     "error": ([cel_policy("object.spec.missing == 1")], ["note ends in an error"]),
     "unknown field": (

@@ -215,7 +215,7 @@ async def test_the_note_is_folded_and_appears_once(shop: Shop) -> None:
 
     opening, _, about = run.comment.partition("About this plan")
     assert ("Gatekeeper" in opening, about.count("Gatekeeper")) == (False, 1)
-    assert "a registry (policy-not-evaluated)" in about
+    assert "an image registry (policy-not-evaluated)" in about
 
 
 @pytest.mark.parametrize(("objects", "expected"), [([], ["routine"]), ([policy()], BLOCKED)])

@@ -220,7 +220,7 @@ def test_a_directory_that_no_deployer_names_is_an_assumption(
 @pytest.mark.parametrize(
     ("edits", "reason"),
     [
-        ({"setup/job.yaml": f"# a comment\n{JOB}"}, "On its own, no object changes"),
+        ({"setup/job.yaml": f"# a comment\n{JOB}"}, "on its own shows no change"),
         ({"apps/web/prod/new.yaml": DEPLOYMENT}, "no kustomization lists it"),
     ],
 )

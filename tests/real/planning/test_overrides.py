@@ -191,7 +191,7 @@ async def test_the_policy_of_the_target_branch_says_who_can_override(review: Rev
     review.react("kim", "ada")
     assert await review.plan() == "blocked"
     assert "1 of 2 required overrides" in review.report
-    assert "kim isn't enough: a policy asks for an administrator" in review.report
+    assert "kim isn't enough: a policy requires an administrator" in review.report
     review.react("eve")
     assert await review.plan() == "review"
 

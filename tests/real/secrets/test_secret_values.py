@@ -196,5 +196,5 @@ async def test_only_the_objects_of_another_release_show_that_a_value_is_public(
     output = await print_all_formats(shop)
 
     assert "GREETING: pg16-primary" in output
-    assert "a secret is readable" not in output
+    assert "looks like a secret" not in output
     assert_absent("Tr0ub4dor", output)

@@ -27,7 +27,10 @@ spec: {replicas: 1}
 """
 AFTER = BEFORE.replace("replicas: 1", "replicas: 2").replace("-old", "-new")
 ONLY_REPLICAS = BEFORE.replace("replicas: 1", "replicas: 2")
-LEAK_WARNING = "a secret is readable in ConfigMap/web; it is masked in this report"
+LEAK_WARNING = (
+    "a value in ConfigMap/web looks like a secret, so this report masks it. Keep real secrets in "
+    "a Secret"
+)
 IGNORE_REPLICAS = IgnoreEntry(pointers=("/spec/replicas",), kind="Deployment")
 
 

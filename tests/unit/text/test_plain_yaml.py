@@ -12,11 +12,11 @@ from foretell.text.yaml import load_plain_documents, load_plain_values
     ("text", "line", "construct"),
     [
         ("a: []\n!!merge <<: {a: [s3cr3t]}", 2, "a merge key that overrides"),
-        ("!!merge a: {b: 1}", 1, "a tag"),
-        ("a: 1\n---\n! <<: {a: 2}", 3, "a tag"),
-        ("a: !!binary czNjcjN0", 1, "a tag"),
-        ("a:\n  !!str b: 1", 2, "a tag"),
-        ("a: !own {b: 1}", 1, "a tag"),
+        ("!!merge a: {b: 1}", 1, "a YAML tag"),
+        ("a: 1\n---\n! <<: {a: 2}", 3, "a YAML tag"),
+        ("a: !!binary czNjcjN0", 1, "a YAML tag"),
+        ("a:\n  !!str b: 1", 2, "a YAML tag"),
+        ("a: !own {b: 1}", 1, "a YAML tag"),
         ("a: 1\n---#: s3cr3t\nb: 1", 2, "text after ---"),
         ("--- {a: s3cr3t}", 1, "text after ---"),
         ("a: 'x\n----\n'", 2, "text after ---"),
@@ -39,7 +39,7 @@ from foretell.text.yaml import load_plain_documents, load_plain_values
 def test_ambiguous_text_is_refused(text: str | bytes, line: int, construct: str) -> None:
     with pytest.raises(AmbiguousYaml) as raised:
         load_plain_values(text, source="here")
-    start = f"here, line {line}: deployers differ in how they read {construct}"
+    start = f"here, line {line}: Foretell doesn't accept {construct}"
     assert raised.value.message.startswith(start)
     assert "s3cr3t" not in raised.value.message
 

@@ -132,10 +132,13 @@ class AtlantisProject(Frozen):
         """Add a question for the user if the workflow has, for example, `-target` or `$REGION`."""
         if self.unsupported_settings:
             settings = join_names(self.unsupported_settings)
-            text = f"Its workflow in {ATLANTIS_FILE} uses {settings}. What should Terraform get?"
+            text = (
+                f"Its workflow in {ATLANTIS_FILE} uses {settings}, which Foretell can't "
+                "reproduce. Declare the stack's variables in `vars`."
+            )
             return variant.with_ambiguity(text, resolved_by=("vars",))
         if any("$" in flag.argument for flag in self.flags):
-            text = f"Which values does its workflow in {ATLANTIS_FILE} compute?"
+            text = f"Its workflow in {ATLANTIS_FILE} computes Terraform's options at run time."
             return variant.with_ambiguity(text, resolved_by=("varFiles", "vars", "backendConfig"))
         return variant
 

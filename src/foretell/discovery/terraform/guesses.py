@@ -57,7 +57,7 @@ class VariantGuesser:
         if len(states) == len(variants):
             return variants
         names = join_names([variant.name for variant in variants])
-        text = f"Where does each of {names} have its state?"
+        text = f"Without separate workspaces or backend settings, {names} may share a state."
         return [variant.with_ambiguity(text, resolved_by=STATE_OPTIONS) for variant in variants]
 
     @cached_property

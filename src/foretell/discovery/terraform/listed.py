@@ -98,7 +98,7 @@ class StackList:
             return stacks
 
         names = join_names([environment.name for environment in entry.environments])
-        text = f"Where does each of {names} have its state?"
+        text = f"Without separate workspaces or backend settings, {names} may share a state."
         return [
             replace(stack, variant=stack.variant.with_ambiguity(text, resolved_by=STATE_OPTIONS))
             for stack in stacks

@@ -172,9 +172,10 @@ class RepositoryStackFinder:
                 yield self._suggest_listing(directory, paths)
             else:
                 text = (
-                    f"Do you deploy the Terraform code in {directory}? The guess is no, because of "
-                    "the directory's name. To plan it, add it to `discovery.include` in the "
-                    "inventory. Otherwise, add it to `discovery.exclude`."
+                    f"Do you deploy the Terraform code in {directory}? Foretell assumes that you "
+                    "don't, because of the directory's name. To plan it, add it to "
+                    "`discovery.include` in the inventory. Otherwise, add it to "
+                    "`discovery.exclude`."
                 )
                 yield Ambiguity(text, paths, {"include": [directory]})
 

@@ -124,7 +124,7 @@ class CoverageCalculator:
         return ChangedFile(
             path,
             Coverage.NOT_COVERED,
-            note=f"{input_type}; nothing that Foretell knows reads it: review it yourself",
+            note=f"{input_type}; no planned deployment reads it: review it yourself",
             is_unread=True,
             input_type=str(input_type),
             may_have_objects=may_have_objects(input_type),

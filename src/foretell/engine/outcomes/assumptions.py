@@ -136,7 +136,9 @@ def _exempt_failure(done: Done) -> Done:
     """Turn a failure into an unknown result: the real deployer may provide a missing value."""
     diagnostics = done.diagnostics
     if not is_unknown(diagnostics):
-        diagnostics += (Diagnostic(Reason.OLD_ERROR, f"it fails on its own: {done.failure}"),)
+        diagnostics += (
+            Diagnostic(Reason.OLD_ERROR, f"rendering with guessed settings fails: {done.failure}"),
+        )
 
     results = _make_unchanged_unknown(done.results)  # a failed render can't prove "No changes"
     return replace(done, results=results, diagnostics=diagnostics, failure="", notes=())

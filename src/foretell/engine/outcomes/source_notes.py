@@ -20,18 +20,18 @@ from foretell.text.wording import join_names
 def describe_sources(deployers: Sequence[SourceUse]) -> str:
     """Return the note that states which repository or revision was assumed."""
     if names := sorted({f"`{use.missing_source}`" for use in deployers if use.missing_source}):
-        return f"it is planned as if the GitRepository {join_names(names)} were this repository"
+        return f"the plan assumes that the GitRepository {join_names(names)} is this repository"
 
-    # If no deployer reads a changed file, "is deployed when this reaches `prod`" would be wrong.
+    # If no deployer reads a changed file, "gets this change" would be wrong.
     # An entry without a deployer's name records only a revision, so its files are unknown.
     reads_no_changed_file = all(use.deployer and not use.files for use in deployers)
     if reads_no_changed_file:
         revisions = join_names(sorted({f"`{use.revision}`" for use in deployers}))
         return (
-            f"it is planned with the files of this revision, but deploys those of {revisions}. "
-            "If you merge into that branch, set `discovery.branch`"
+            "the plan uses the files of this revision, but the application deploys those of "
+            f"{revisions}. If you merge into that branch, set `discovery.branch`"
         )
-    return f"it {describe_revisions(deployers)}"
+    return f"the application {describe_revisions(deployers)}"
 
 
 def confirm_sources(deployers: Sequence[SourceUse]) -> str:
@@ -49,8 +49,8 @@ def describe_revisions(deployers: Sequence[SourceUse]) -> str:
     revisions = sorted({use.revision.removeprefix("refs/heads/") for use in deployers})
     names = join_names([f"`{revision.removeprefix('refs/tags/')}`" for revision in revisions])
     if all(map(is_pinned, revisions)):
-        return f"is pinned to {names}, and is deployed when this reaches a revision that it tracks"
+        return f"is pinned to {names}, so it gets this change only with a revision that includes it"
     return (
-        f"is deployed when this reaches {names}. If you merge into that branch, set "
+        f"gets this change only once it reaches {names}. If you merge into that branch, set "
         "`discovery.branch`"
     )

@@ -125,8 +125,9 @@ class Authority:
 def make_refusal(subject: str) -> InvalidRequest:
     """Return the error for a config that the target branch doesn't allow."""
     return InvalidRequest(
-        f"the target branch's inventory doesn't allow this use of {subject}. A pull request gets "
-        "no new secret, URL or tool, so this configuration is planned only after the merge"
+        f"the target branch's inventory doesn't allow this use of {subject}. A pull request can't "
+        "give its own plan a new secret, URL or tool, so this configuration is planned only "
+        "after the merge"
     )
 
 

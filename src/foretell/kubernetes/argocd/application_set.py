@@ -175,7 +175,8 @@ def _drop_duplicate_names(
     names = [Fields(manifest).get_map("metadata").get_str("name") for manifest in applications]
     problems = [
         RenderProblem(
-            f"it generates several Applications named {name}. Only the first one is deployed",
+            f"the ApplicationSet generates several Applications named {name}. Only the first one "
+            "is deployed",
             Reason.SEVERAL_DEFINITIONS,
             is_error=True,
             lacks_objects=False,
@@ -192,7 +193,7 @@ def _drop_duplicate_names(
 def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
     if source.clusters is None and source.uses_clusters:
         yield RenderProblem(
-            f"only Argo CD knows which clusters it has. {_HOW_TO_LIST_CLUSTERS}",
+            f"the list of Argo CD's clusters isn't in git. {_HOW_TO_LIST_CLUSTERS}",
             Reason.UNKNOWN_CLUSTERS,
             suggestion=make_suggestion(
                 clusters=[

@@ -190,5 +190,7 @@ def _flatten_element(element: Fields) -> Fields:
 def _collect_within_limit(parameters: Iterable[Parameters]) -> list[Parameters]:
     limited = list(islice(parameters, _MAX_APPLICATIONS + 1))
     if len(limited) > _MAX_APPLICATIONS:
-        raise AgentRejected(f"it generates more than {_MAX_APPLICATIONS:,} Applications: split it")
+        raise AgentRejected(
+            f"the ApplicationSet generates more than {_MAX_APPLICATIONS:,} Applications: split it"
+        )
     return limited

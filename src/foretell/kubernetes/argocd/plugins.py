@@ -31,8 +31,8 @@ def find_equivalent(source: ArgoSource, plugin: Fields) -> Fields:
     key = name if name in source.plugins else next(matching_keys, None)
     if key is None:
         raise NotRenderable(
-            f"only Argo CD can run its plug-in {name}".rstrip()
-            + ". If that works like kustomize or helm, say so under `plugins` in the inventory",
+            f"only Argo CD can run the plug-in {name}".rstrip()
+            + ". If it only wraps kustomize or helm, add it to `plugins` in the inventory",
             Reason.PLUGIN,
             suggestion=make_suggestion(plugins={name or "*": {}}),
         )
@@ -58,7 +58,7 @@ def check_plugin_inputs(plugin: Fields, environment: BuildEnvironment) -> list[R
     """
     if "KUBE_VERSION" in environment.used and not environment.values.get("KUBE_VERSION"):
         raise NotRenderable(
-            "it uses $KUBE_VERSION. Set `kubeVersion` in the agent's config",
+            "the Application uses $KUBE_VERSION. Set `kubeVersion` in the agent's config",
             Reason.MISSING_SETTING,
             suggestion=KUBE_VERSION_SUGGESTION,
         )
@@ -69,7 +69,8 @@ def check_plugin_inputs(plugin: Fields, environment: BuildEnvironment) -> list[R
         ignored.append("parameters")
     return [
         RenderProblem(
-            f"its plug-in gets {plugin.prefix}{name}, which the entry in `plugins` ignores",
+            f"the Application sets {plugin.prefix}{name}, but the inventory's entry in `plugins` "
+            "doesn't use it",
             Reason.PLUGIN,
             lacks_objects=False,
         )

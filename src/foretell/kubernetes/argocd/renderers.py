@@ -120,5 +120,7 @@ async def _render_templates(
 
     # `second_render` is the output of running helm again on the same input, if there is one.
     if rendered.second_render not in (None, rendered.text):
-        raise NotRenderable("its template uses the time or a random value", Reason.RANDOM)
+        raise NotRenderable(
+            "the ApplicationSet's template uses the time or a random value", Reason.RANDOM
+        )
     return await context.tools.isolation.run(go_templates.read_chart_output, rendered.text)

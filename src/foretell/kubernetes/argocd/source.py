@@ -41,8 +41,8 @@ from foretell.reasons import Reason
 TOOLS = ("kustomize", "helm", "directory", "plugin")
 """The fields of a source that select a tool."""
 _UNKNOWN_REVISION_PROBLEM = RenderProblem(
-    "it uses $ARGOCD_APP_REVISION, which is known only after the merge. The diff has "
-    f"`{UNKNOWN_REVISION}` in its place",
+    "the Application uses $ARGOCD_APP_REVISION, which is known only after the merge. The diff "
+    f"has `{UNKNOWN_REVISION}` in its place",
     Reason.CLUSTER_DATA,
     lacks_objects=False,
 )

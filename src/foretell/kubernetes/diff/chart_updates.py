@@ -144,8 +144,9 @@ def _diagnose_ci_values(
             continue
 
         detail = (
-            f"{cause}. It depends on {join_names(dependency.keys)}, which your CI passes with "
-            "`--set`. To plan with the real value, add it to `values` in the inventory"
+            f"{cause}. The real output depends on {join_names(dependency.keys)}, which your CI "
+            "passes with `--set`. To plan with the real value, add it to `values` in the "
+            "inventory"
         )
         yield Diagnostic(Reason.HIDDEN_VALUE, detail)
 
@@ -195,8 +196,8 @@ def _diagnose_empty_diff(
     # A HelmRelease or Application has its values in git, so only other releases can lack them.
     if lacks_values and release.is_direct and old.code_digest != new.code_digest:
         detail = (
-            f"the templates of the chart {new.name} change, and no object does. But the "
-            "plan knows only its default values, and yours may turn those templates on"
+            f"the templates of the chart {new.name} change, but the rendered objects don't. The "
+            "plan uses only the chart's default values, and yours may enable those templates"
         )
         return Diagnostic(Reason.UNSEEN_CHANGE, detail)
 
@@ -209,19 +210,21 @@ def _diagnose_empty_diff(
 
     suggestion = ""
     if "lookup" in new.cluster_reads:
-        reason = "it calls `lookup`, which returns nothing in a plan"
+        reason = "the chart calls `lookup`, which returns nothing in a plan"
     elif "APIs" in new.cluster_reads:
-        reason = "it asks which APIs the cluster has. To tell it, set `apiVersions`"
+        reason = "the chart checks which APIs the cluster has. List them in `apiVersions`"
         suggestion = APIS_SUGGESTION
     elif "version" in new.cluster_reads:
-        reason = "it asks for the version of Kubernetes. To tell it, set `kubeVersion`"
+        reason = "the chart checks the Kubernetes version. Set `kubeVersion`"
         suggestion = KUBE_VERSION_SUGGESTION
     elif new.is_random and _changes_values(old, new):
-        reason = "a value may go into one of its random fields"
+        reason = "a changed value may be part of a field that differs on each render"
     else:
         return None
 
-    detail = f"{subject}, and no object does. But {reason}"
+    detail = (
+        f"{subject}, but the rendered objects don't. The deployed ones still may, because {reason}"
+    )
     title = format_title(release.deployer)
     return Diagnostic(Reason.UNSEEN_CHANGE, detail, title, suggestion=suggestion)
 

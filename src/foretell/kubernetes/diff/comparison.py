@@ -256,13 +256,16 @@ def _describe_missing_namespaces(pairs: list[Pair]) -> Iterator[str]:
 def _describe_exposed_secrets(diffs: list[ObjectDiff]) -> Iterator[str]:
     identities = [diff.identity for diff in diffs if diff.exposes_secret]
     if identities:
-        yield f"a secret is readable in {summarize_titles(identities)}; it is masked in this report"
+        yield (
+            f"a value in {summarize_titles(identities)} looks like a secret, so this report masks "
+            "it. Keep real secrets in a Secret"
+        )
 
 
 def _describe_approximate_diffs(diffs: list[ObjectDiff]) -> Iterator[str]:
     for diff in diffs:
         if diff.is_approximate:
-            yield f"{diff.identity.title}: a smaller diff than the one shown may exist"
+            yield f"{diff.identity.title}: the diff may show unchanged lines as changed"
 
 
 def make_kind_result(

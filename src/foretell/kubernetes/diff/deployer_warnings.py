@@ -123,8 +123,8 @@ def _describe_move(old_deployer: ObjectKey | None, new_claims: Sequence[Claim]) 
     old = format_title(old_deployer) or "the old deployer"
     new = join_names(_list_titles(new_claims)) or "the new deployer"
     return (
-        f"{old} can delete this before {new} adopts it. "
-        "Protect it from deletion in an earlier commit"
+        f"{old} can delete this object before {new} adopts it. Protect it from deletion in an "
+        "earlier commit"
     )
 
 
@@ -136,7 +136,10 @@ def _describe_existing_conflict(case: ObjectCase) -> str | None:
     is_affected = case.is_changed or old != new
     is_hook = case.new is not None and read_hook_phases(case.new)
     if stays_shared and is_affected and not is_hook:
-        return f"{join_names(new[:-1])} and {new[-1]} both deploy this, and overwrite each other"
+        return (
+            f"{join_names(new[:-1])} and {new[-1]} both deploy this object, and overwrite each "
+            "other"
+        )
     return None
 
 

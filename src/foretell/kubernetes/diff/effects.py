@@ -234,7 +234,7 @@ def _find_skip_reason(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
     assert case.new is not None
     deployer = claim.deployer
     if deployer.is_direct and len(case.new_claims) > 1:
-        return "another deployer deploys the configured path"
+        return "Flux or Argo CD deploys this path"
 
     # Flux also skips a live object that has `reconcile: disabled`, which isn't predicted.
     rules = claim.read_rules(deployer.rules, case.new)

@@ -55,8 +55,8 @@ class ReferenceResolver(Frozen):
         if (kind, name) == ("GitRepository", BOOTSTRAP_REPOSITORY):
             return _PLANNED_REPOSITORY_SPEC
         raise NotRenderable(
-            f"it needs {kind}/{resolver.namespace}/{name}, and none of the planned files "
-            "defines it",
+            f"{kind}/{resolver.namespace}/{name} isn't defined in the planned files. To see the "
+            "change, commit its manifest in the cluster's directory",
             Reason.MISSING_SOURCE,
         )
 
@@ -87,7 +87,8 @@ class ReferenceResolver(Frozen):
             )
         if kind != "GitRepository":
             raise NotRenderable(
-                f"its files come from a source of kind {kind}, not from git", Reason.MISSING_SOURCE
+                f"the files to deploy come from a source of kind {kind}, not from git",
+                Reason.MISSING_SOURCE,
             )
 
         spec = self.read_source(reference)

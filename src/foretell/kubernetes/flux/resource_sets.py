@@ -78,7 +78,9 @@ def read_resource_set(deployer: RenderedObject, objects: Sequence[RenderedObject
 
     inputs = _read_inputs(deployer, spec)
     if len(templates) * len(inputs) > _MAX_RENDERS:
-        raise NotRenderable(f"it has more than {_MAX_RENDERS:,} resources. Split it", Reason.LIMIT)
+        raise NotRenderable(
+            f"the ResourceSet has more than {_MAX_RENDERS:,} resources. Split it", Reason.LIMIT
+        )
     if not inputs:  # each template is still rendered once
         inputs = [{}]
     source = ResourceSet(tuple(templates), tuple(inputs))
@@ -145,7 +147,7 @@ def translate_error(message: str) -> AgentRejected:
     if reason := _OPERATOR_ERROR.search(message):
         return AgentRejected(f"failed to execute template: {reason[0]}")
     return NotRenderable(
-        "its template is invalid, or needs more than Foretell can evaluate", Reason.LIMIT
+        "the ResourceSet's template is invalid, or too complex for Foretell", Reason.LIMIT
     )
 
 

@@ -140,7 +140,7 @@ def _read_values_file(data: ObjectData, key: str) -> tuple[dict[str, Any], list[
 def _describe_unreadable(data: ObjectData, key: str) -> RenderProblem:
     reason = "Foretell can't read it" if data.is_in_git else "no planned file defines it"
     return RenderProblem(
-        f"it takes values from {data.source}, and {reason}",
+        f"the release takes values from {data.source}, and {reason}",
         Reason.HIDDEN_VALUE,
         lacks_objects=False,
         has_placeholder=True,
@@ -216,7 +216,7 @@ def _hide_values(
             return value
         if str(value).startswith(UNREADABLE_PREFIX) and str(value).endswith("type:bool]"):
             raise NotRenderable(
-                f"it takes an encrypted boolean from {data.source}", Reason.HIDDEN_VALUE
+                f"the release takes an encrypted boolean from {data.source}", Reason.HIDDEN_VALUE
             )
 
         text = _name_placeholder(path)

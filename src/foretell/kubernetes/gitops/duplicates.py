@@ -75,10 +75,13 @@ def _diagnose_definitions(
         has_several_changes = len(texts - other_texts) > 1
         has_switch = texts == other_texts and _has_edited_definition(definitions, others)
         hides_change = has_several_changes or has_switch
-        detail = "several applications change it, and only one of these changes is shown"
+        detail = "several applications change this object, and only one of these changes is shown"
     else:
         hides_change = texts != other_texts
-        detail = "it has several definitions. Plan each cluster as its own target"
+        detail = (
+            "this object is defined several times. If the definitions are for different "
+            "clusters, plan each cluster's directory separately"
+        )
 
     if not hides_change:
         return None

@@ -119,7 +119,9 @@ def _describe_objects(
     other_keys = {obj.key for obj in list_objects(other_revision)}
     for obj in sorted(objects, key=lambda obj: obj.key):
         action = "modified" if obj.key in other_keys else action_if_missing
-        detail = f"may be {action}, but one side isn't fully rendered"
+        detail = (
+            f"the object may be {action}, but the old or the new version can't be fully rendered"
+        )
         yield Diagnostic(reason, detail, obj.title)
 
 

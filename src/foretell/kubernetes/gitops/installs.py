@@ -65,6 +65,6 @@ async def _render_install(context: RenderContext, pair: SourcePair) -> Render:
     assert isinstance(source.spec, DeploySpec)
 
     spec = replace(source.spec, sources=(replace(release, is_install=True),))
-    with explain_tools("a new release may render otherwise as an install"):
+    with explain_tools("a new release may render differently as an install"):
         render = await render_source(context, replace(source, spec=spec))
     return replace(render, source=source)

@@ -41,7 +41,10 @@ def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs
         value = _restore_names(old.value, new.value, same_build)
         text = dump(value)
         if text != new.text:
-            detail = "references to objects that only one side can render aren't compared"
+            detail = (
+                "references to some objects aren't compared, because only their old or their new "
+                "version can be rendered"
+            )
             diagnostics.append(Diagnostic(Reason.ONE_SIDE, detail, new.title))
         return replace(new, text=text, value=value)
 

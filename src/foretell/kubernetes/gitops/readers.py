@@ -55,7 +55,7 @@ _UNSUPPORTED_DEPLOYERS = {
 
 
 def _reject_unsupported(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
-    raise NotRenderable("Foretell can't see what it deploys")
+    raise NotRenderable(f"Foretell can't render the objects that this {deployer.kind} deploys")
 
 
 _SpecReader = Callable[[RenderedObject, Sequence[RenderedObject]], DeploySpec]

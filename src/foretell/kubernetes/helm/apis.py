@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from foretell.text.versions import read_minor_version
 
-APIS_NOTE = "the chart asks which APIs the cluster has. To tell it, set `apiVersions`"
+APIS_NOTE = "the chart checks which APIs the cluster has. List them in `apiVersions`"
 _BUILT_IN = (
     (0, "v1", "ConfigMap Namespace PersistentVolumeClaim Pod Secret Service ServiceAccount"),
     (0, "apps/v1", "DaemonSet Deployment ReplicaSet StatefulSet"),

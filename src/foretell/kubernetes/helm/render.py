@@ -51,7 +51,8 @@ _EARLY_UPGRADE_REVISION = 2
 _LATE_UPGRADE_REVISION = 1001
 """Differs from the early revision in parity and in length, as well as in value."""
 FIRST_UPGRADE_NOTE = (
-    "the chart tells an install from an upgrade, so its first upgrade may deploy other objects"
+    "the chart's templates distinguish installs from upgrades, so its first upgrade may deploy "
+    "different objects"
 )
 _RENDERED_AS_INSTALL_NOTE = (
     "the chart is rendered as an install, because it fails as an upgrade if `lookup` finds nothing"

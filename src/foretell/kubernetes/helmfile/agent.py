@@ -40,7 +40,8 @@ from foretell.system.tool_log import explain_tools
 from foretell.text.wording import join_names
 
 _NEW_USE = RenderProblem(
-    "it has a new use of a variable, a secret or `tpl`, whose value rules can't see",
+    "the helmfile has a new use of a variable, a secret or `tpl`, whose value policy rules can't "
+    "check",
     Reason.NEW_USE,
     lacks_objects=False,
 )

@@ -95,7 +95,7 @@ class HelmfileSources(Frozen):
         notes = []
         if self.release_set.features:
             names = join_names(sorted(self.release_set.features), limit=6)
-            detail = f"a plan doesn't evaluate {names}, so changes that depend on that aren't shown"
+            detail = f"a plan doesn't evaluate {names} in a helmfile, so the diff may be incomplete"
             notes.append(Diagnostic(Reason.NOT_EVALUATED, detail))
         if self.release_set.is_version_0 and not self.release_set.failure:
             detail = (

@@ -189,7 +189,7 @@ class _Translator(Frozen):
 
         steps = list(self.read_hooks(with_defaults))
         if secrets := with_defaults.value.get("secrets"):
-            message = "its `secrets` changed, and a plan never decrypts them"
+            message = "the release's `secrets` changed, and a plan never decrypts them"
             steps.append(_make_step(message, Reason.ENCRYPTED, secrets))
 
         settings = {key: value for key, value in entry.value.items() if key not in _NOT_IN_SETTINGS}
@@ -321,7 +321,9 @@ class _Translator(Frozen):
                 url = repository.get_str("url")
                 is_oci = repository.get_bool("oci") and "://" not in url
                 return RemoteChart(f"oci://{url}" if is_oci else url, name, version)
-        raise NotRenderable("its chart isn't in this repository or in one of `repositories`")
+        raise NotRenderable(
+            "the release's chart isn't in this repository or in one of `repositories`"
+        )
 
 
 def _merge_release_values(release: Fields, read_file: Callable[[str], bytes]) -> dict[str, Any]:

@@ -84,7 +84,7 @@ class ReleaseRenderer(Renderer[Release]):
         run_isolated = context.tools.isolation.run
         if len(source.post_renderers) > _MAX_POST_RENDERERS:
             raise NotRenderable(
-                f"it has more than {_MAX_POST_RENDERERS} post-renderers", Reason.LIMIT
+                f"the release has more than {_MAX_POST_RENDERERS} post-renderers", Reason.LIMIT
             )
         if source.post_renderers:
             return await run_build(context, await run_isolated(prepare_post_renderer, source))

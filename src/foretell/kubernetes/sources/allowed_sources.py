@@ -74,8 +74,8 @@ def _require_pin(location: GitPath) -> None:
     """Refuse another branch of the planned repository. A commit or tag is allowed."""
     if not find_pin(location):
         raise NotRenderable(
-            f"it tracks {location.revision}. If you merge into that branch, set `branch` in the "
-            "agent's config to its name",
+            f"the source tracks {location.revision}. If you merge into that branch, set `branch` "
+            "in the agent's config to its name",
             Reason.OTHER_REVISION,
             suggestion=make_suggestion(branch=location.revision.removeprefix("refs/heads/")),
         )
@@ -93,8 +93,8 @@ def _check_unlisted(
 
     key = "allowedSources" if _is_other_repository(location, config, root) else "repoAliases"
     raise NotRenderable(
-        f"its files are in {url}. If that is the repository being planned, add the URL to "
-        "repoAliases. Otherwise, add it to allowedSources",
+        f"the files to deploy are in {url}. If that is the repository being planned, add the URL "
+        "to repoAliases. Otherwise, add it to allowedSources",
         Reason.NOT_ALLOWED,
         suggestion=make_suggestion(**{key: [str(url)]}),
     )
@@ -117,7 +117,8 @@ def authorize_file(file: RemoteFile, config: DirectoryConfig, *, allows_unlisted
     """Return the URL to download. An unlisted one must contain a commit or tag."""
     if file.url not in config.allowed_sources and not (allows_unlisted and find_pin(file)):
         raise NotRenderable(
-            f"it uses {file.url}. To download that, add it to allowedSources",
+            f"this plan isn't allowed to download {file.url}. To allow it, add the URL to "
+            "allowedSources",
             Reason.NOT_ALLOWED,
             suggestion=make_suggestion(allowedSources=[file.url]),
         )

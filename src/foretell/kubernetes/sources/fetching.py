@@ -118,7 +118,7 @@ class SourceFetcher:
         root = await self.tools.isolation.run(unpack_artifact, archive)
         if not (root / path).exists() and (self.root / path).exists():
             raise NotRenderable(
-                f"its artifact lacks {path}, unless it's built from this change",
+                f"{path} exists in this repository, but not in the published OCI artifact",
                 Reason.MISSING_SOURCE,
             )
         return root

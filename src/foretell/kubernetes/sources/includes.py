@@ -46,7 +46,7 @@ def copy_with_includes(
         size_bytes += source.stat().st_size
         if count > _MAX_COPIED_FILES or size_bytes > _MAX_COPIED_BYTES:
             raise NotRenderable(
-                "its GitRepository has `include`, and too many files to combine", Reason.LIMIT
+                "the GitRepository and its `include` entries have too many files", Reason.LIMIT
             )
 
         try:

@@ -226,4 +226,4 @@ def require_url(text: str) -> Url:
     """Parse the URL of a source. Raises NotRenderable if it's invalid or a local path."""
     if url := parse_source_url(text):
         return url
-    raise NotRenderable("its source isn't the URL of a server")
+    raise NotRenderable("the source's URL is invalid, or is a local path")

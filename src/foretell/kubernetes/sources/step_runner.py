@@ -138,7 +138,7 @@ async def _repeat(
             answers += zip(jobs, await render_templates(context, jobs), strict=True)
 
     raise NotRenderable(
-        f"it has more than {MAX_REMOTES} remote repositories and files", Reason.LIMIT
+        f"the source uses more than {MAX_REMOTES} remote repositories and files", Reason.LIMIT
     )
 
 

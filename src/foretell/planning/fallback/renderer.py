@@ -62,9 +62,14 @@ from foretell.reasons import Reason
 from foretell.report.changes.sentences import reword_titles
 from foretell.text.globs import matches_any
 
-_TOO_MANY_SOURCES = "too many unplanned overlays or charts read it to render them on their own"
+_TOO_MANY_SOURCES = (
+    "the overlays or charts that read it aren't planned, and are too many to render separately"
+)
 
-_STRAY_NOTE = "nothing is known to deploy it. If you have applied it by hand, its objects stay"
+_STRAY_NOTE = (
+    "Foretell found nothing that deploys it. If you applied it by hand, its objects stay in the "
+    "cluster"
+)
 _UNLISTED_ADVICE = "no kustomization lists it: add it to one, if it should be deployed"
 
 _UsesByFile = Mapping[str, Sequence[SourceUse]]
@@ -310,7 +315,10 @@ def _explain_unread(
     readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
     if readers:
         source = readers[0].resource_name
-        advice = f"nothing is known to deploy {source}. On its own, no object changes"
+        advice = (
+            f"Foretell found nothing that deploys {source}, and rendering it on its own shows no "
+            "change"
+        )
     elif file.path in sources.unlisted:
         advice = _UNLISTED_ADVICE
     else:

@@ -18,39 +18,41 @@ class Explanation(NamedTuple):
 
     Attributes:
         cause: Completes the headline "Can't tell what changes in web: ...".
-        advice: The action to take, which follows the diagnostic's detail in an alert. May be empty.
+        advice: The action to take, which follows the diagnostic's detail in an alert. It's empty
+            if the details have their own advice, or if none fits all of them. For example, nobody
+            needs to fix an error in a file that the change deletes.
     """
 
     cause: str
     advice: str
 
 
-_REVIEW = "Review its effect yourself"
+_REVIEW = "Review this part of the change yourself"
 _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.NOT_FETCHED: Explanation(
         "a chart or file can't be downloaded", "Check the URL and the credentials, and plan again"
     ),
-    Reason.NOT_ALLOWED: Explanation(
-        "a source isn't allowed", "Add its URL to `allowedSources`, or to `repoAliases`"
-    ),
+    Reason.NOT_ALLOWED: Explanation("a source isn't allowed", ""),
     Reason.OTHER_REVISION: Explanation(
         "another branch or tag is deployed", "If you merge into that branch, set `branch`"
     ),
-    Reason.MISSING_SOURCE: Explanation("a source isn't in git", "Commit that source"),
+    Reason.MISSING_SOURCE: Explanation("a source isn't in git", _REVIEW),
     Reason.UNSUPPORTED: Explanation("Foretell lacks a feature that is used", _REVIEW),
     Reason.UNKNOWN_FIELD: Explanation("a field is unknown", "Check the field's spelling"),
-    Reason.MALFORMED_YAML: Explanation("its YAML is ambiguous", "Rewrite that line as plain YAML"),
+    Reason.MALFORMED_YAML: Explanation("its YAML is ambiguous", ""),
     Reason.ENCRYPTED: Explanation("an input is encrypted", "Decrypt it locally, and compare it"),
     Reason.PLUGIN: Explanation("it needs a plug-in", _REVIEW),
     Reason.UNKNOWN_CLUSTERS: Explanation(
         "the clusters of Argo CD aren't in git", "List them under `clusters` in the inventory"
     ),
     Reason.CLUSTER_DATA: Explanation("it depends on the cluster", _REVIEW),
-    Reason.MISSING_SETTING: Explanation("a setting is missing", "Add it to the inventory"),
-    Reason.HIDDEN_VALUE: Explanation("a value isn't in git", "Check what that value does"),
+    Reason.MISSING_SETTING: Explanation("a setting is missing", ""),
+    Reason.HIDDEN_VALUE: Explanation(
+        "a value isn't in git", "Check the effect of the real value yourself"
+    ),
     Reason.UNSEEN_CHANGE: Explanation("its inputs change, but no rendered object does", _REVIEW),
     Reason.NEW_USE: Explanation("it has a value that rules can't see", _REVIEW),
-    Reason.RANDOM: Explanation("it renders random values", "Give those values a fixed source"),
+    Reason.RANDOM: Explanation("it renders random values", "Pass a fixed value to the template"),
     Reason.NOT_COMPARABLE: Explanation("an object can't be compared", _REVIEW),
     Reason.SEVERAL_DEFINITIONS: Explanation("an object is defined twice", "Keep one definition"),
     Reason.ONE_SIDE: Explanation("only one side can be rendered", _REVIEW),
@@ -64,11 +66,9 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     ),
     Reason.OTHER_STACK: Explanation("it depends on another stack", ""),
     Reason.INCOMPLETE_PLAN: Explanation("Terraform's plan is incomplete", _REVIEW),
-    Reason.LIMIT: Explanation("it's too large", "Split the source"),
-    Reason.OLD_ERROR: Explanation(
-        "it fails to render with or without this change", "Fix that error first"
-    ),
-    Reason.NEW_ERROR: Explanation("it fails to render", "Fix that error"),
+    Reason.LIMIT: Explanation("it's too large", _REVIEW),
+    Reason.OLD_ERROR: Explanation("it fails to render with or without this change", ""),
+    Reason.NEW_ERROR: Explanation("it fails to render", ""),
 }
 
 
@@ -81,8 +81,8 @@ def name_cause(rollup: TargetRollup) -> str:
 def explain_diagnostic(diagnostic: Diagnostic) -> str:
     """Return the diagnostic's detail, followed by advice.
 
-    >>> explain_diagnostic(Diagnostic(Reason.LIMIT, "it has too many files"))
-    'it has too many files. Split the source.'
+    >>> explain_diagnostic(Diagnostic(Reason.RANDOM, "a template uses the time"))
+    'a template uses the time. Pass a fixed value to the template.'
     """
     detail = reword_titles(diagnostic.detail).rstrip(".")
     explanation = _EXPLANATIONS.get(diagnostic.reason)

@@ -148,16 +148,19 @@ def _find_problem(link: StackLink, outputs: PlannedOutputs) -> str | None:
     may_read_outputs = link.outputs is None or bool(link.outputs)
     if outputs.problem and may_read_outputs:
         verb = "depends on" if link.is_certain else "may depend on"
-        return f"{verb} {link.upstream}, which {outputs.problem}"
+        return f"this stack {verb} {link.upstream}, which {outputs.problem}"
 
     if unknown := _select_read(link, outputs.unknown):
-        return f"{_describe_read(link, unknown)}, known only after that stack is applied"
+        return f"this stack {_describe_read(link, unknown)}, known only after that stack is applied"
 
     # Without the address, the reader can't be redirected to the planned state.
     changed = _select_read(link, outputs.changed)
     if changed and not is_known(outputs.address):
         read = _describe_read(link, changed)
-        return f"{read}, which will change. Foretell doesn't know its backend"
+        return (
+            f"this stack {read}, which will change. Foretell can't pass on the new values, "
+            "because it can't determine where that stack stores its state"
+        )
     return None
 
 

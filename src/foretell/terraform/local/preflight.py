@@ -61,14 +61,15 @@ def _find_job_options(config: TerraformConfig, environment: SecretResolver) -> s
     """Describe a variable of the job with which Terraform would plan something else, if any."""
     if environment.is_set("TF_WORKSPACE") and config.workspace is None:
         return (
-            "TF_WORKSPACE is set here, but Terraform doesn't get it. Set `workspace`, or unset it"
+            "TF_WORKSPACE is set, but Foretell doesn't pass it to Terraform. Set `workspace` in "
+            "the inventory, or unset the variable"
         )
     for name in ("TF_CLI_ARGS", "TF_CLI_ARGS_init", "TF_CLI_ARGS_plan"):
         options = environment.resolve({"env": name}).value if environment.is_set(name) else ""
         if "-var" in options or "-backend-config" in options:
             return (
-                f"{name} is set here, but Terraform doesn't get it. Move its options to `vars`, "
-                "`varFiles` or `backendConfig` in the inventory, and unset it"
+                f"{name} is set, but Foretell doesn't pass it to Terraform. Move its options to "
+                "`vars`, `varFiles` or `backendConfig` in the inventory, and unset it"
             )
     return None
 
@@ -83,8 +84,8 @@ def _list_problems(
     problems = [] if stack.unit else list(_find_missing_keys(stack, config_keys))
     if names := _find_read_variables(stack, withheld_variables):
         problems.append(
-            f"the stack reads {join_names(names)} from the environment, which is set here, but "
-            "which `env` doesn't pass to Terraform. Add it to `env` in the inventory, or unset it"
+            f"the stack reads {join_names(names)} from the environment, but Foretell passes only "
+            "listed variables to Terraform. Add each to `env` in the inventory, or unset it"
         )
     if needed := [path for path in ignored_files if _is_input(stack, path)]:
         problems.append(
@@ -124,13 +125,16 @@ def _list_unassigned_inputs(stack: Stack) -> set[str]:
 
 
 def _find_missing_keys(stack: Stack, config_keys: Collection[str]) -> Iterator[str]:
-    """Yield a question if the code suggests `workspace` or `varFiles`, but the config lacks it."""
+    """Yield a message if the code suggests `workspace` or `varFiles`, but the config lacks it."""
     if "workspace" not in config_keys:
         modules = {
             posixpath.dirname(path) for path in stack.files if path.endswith(CONFIGURATION_SUFFIXES)
         }
         if any(find_workspace_use(stack.read_directory(directory)) for directory in modules):
-            yield "the code uses `terraform.workspace`. Which is it? Set `workspace`"
+            yield (
+                "the code uses `terraform.workspace`, but no workspace is configured. Set "
+                "`workspace` in the inventory, even if it's `default`"
+            )
 
     unused = [
         path
@@ -140,7 +144,10 @@ def _find_missing_keys(stack: Stack, config_keys: Collection[str]) -> Iterator[s
         and not stack.loads_automatically(path)
     ]
     if unused and "varFiles" not in config_keys:
-        yield f"nothing passes {join_names(unused)}. Is that right? Set `varFiles`, even to []"
+        yield (
+            f"Terraform doesn't automatically load {join_names(unused)}. List the files that you "
+            "use under `varFiles` in the inventory, or set `varFiles: []`"
+        )
 
 
 def _is_input(stack: Stack, path: str) -> bool:

@@ -48,7 +48,9 @@ from foretell.terraform.terragrunt.copy import EXCLUDED
 RunStack = Callable[[DispatchContext, UpstreamEffect], Awaitable[StackRun]]
 _UNCHANGED_OUTPUTS = PlannedOutputs()
 _UNKNOWN_OUTPUTS = PlannedOutputs(problem="has an unknown result")
-_UNPLANNED_OUTPUTS = PlannedOutputs(problem="may change, but isn't planned by this agent")
+_UNPLANNED_OUTPUTS = PlannedOutputs(
+    problem="may change, but isn't planned together with this stack"
+)
 
 
 class UpstreamUnavailableError(AgentUnavailable):
@@ -210,8 +212,8 @@ class StackSchedule:
         links = self._graph.links[name]
         effect = assess_upstreams(await asyncio.gather(*map(self._read_upstream, links)))
         unordered = (
-            f"may read the state of {link.upstream}, and that stack may read this one's. Set "
-            "`dependsOn` for the stack that does"
+            f"this stack may read the state of {link.upstream}, and that stack may read this "
+            "one's. Set `dependsOn` for the one that reads the other"
             for link in self._graph.unordered[name]
             if self._graph.may_change(link.upstream, without=name)
         )
@@ -225,7 +227,7 @@ class StackSchedule:
         except (AgentRejected, MachineFailure):
             return link, PlannedOutputs(problem="failed to plan")
         except AgentUnavailable as error:
-            message = f"depends on {link.upstream}, which failed to plan"
+            message = f"this stack depends on {link.upstream}, which failed to plan"
             raise UpstreamUnavailableError(message) from error
 
     def _describe_outdated_reads(
@@ -251,7 +253,10 @@ class StackSchedule:
         for other in graph.nodes.keys() - links.keys() - {name}:
             is_read = graph.nodes[other].interface.address in read_addresses
             if is_read and graph.may_change(other, without=name):
-                yield f"reads the state of {other} as it is before this change: set `dependsOn`"
+                yield (
+                    f"this stack reads the state of {other} as it is before this change: set "
+                    "`dependsOn`"
+                )
 
 
 def _diagnose_before_plan(
@@ -263,7 +268,11 @@ def _diagnose_before_plan(
     if stack.problems:
         return tuple(Diagnostic(Reason.MISSING_SETTING, detail) for detail in stack.problems)
 
-    heir_problems = [f"cannot tell whether {heir} takes over this state" for heir in heirs]
+    heir_problems = [
+        f"this stack is removed, and Foretell can't tell whether {heir} takes over this state. If "
+        "the two are unrelated, change them in separate pull requests"
+        for heir in heirs
+    ]
     details = heir_problems or effect.problems
     return tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in details)
 

@@ -50,6 +50,10 @@ from foretell.text.diff.unified import diff_texts
 from foretell.text.exact_json import dumps
 from foretell.text.wording import join_names, pluralize
 
+_INCOMPLETE_CAUSES: Final = {
+    "deferred": "Terraform deferred some changes to a later plan",
+    "targeted": "it covers only some resources, as with `-target`",
+}
 _MAX_IN_NOTES: Final = 5
 _RESULT_ACTIONS: Final = {
     ("create",): Action.ADD,
@@ -136,7 +140,7 @@ def make_plan_result(
 
 def _list_diagnostics(verdict: PlanVerdict) -> Iterator[Diagnostic]:
     if verdict.incomplete_because:
-        causes = ", ".join(verdict.incomplete_because)
+        causes = ", ".join(_INCOMPLETE_CAUSES[cause] for cause in verdict.incomplete_because)
         yield Diagnostic(Reason.INCOMPLETE_PLAN, f"the plan is incomplete: {causes}")
     if verdict.category is PlanCategory.NEEDS_ATTENTION:
         detail = "the plan has unknown actions, or does not prove that nothing changes"

@@ -148,7 +148,7 @@ class DocumentBuilder:
             raise ParseError(line, f"nested deeper than {self._limits.depth} levels")
         if tag is not None:
             _reject_python_tag(tag, line)
-            self._record_ambiguity("a tag", line)
+            self._record_ambiguity("a YAML tag", line)
         if self._get_mapping_awaiting_key():
             raise ParseError(line, _KEY_IS_COLLECTION)
 
@@ -227,7 +227,7 @@ class DocumentBuilder:
         is_key = self._get_mapping_awaiting_key() is not None
         is_unambiguous = _is_tagged_merge_key(event) if is_key else tag == _STRING_TAG
         if not is_unambiguous:
-            self._record_ambiguity("a tag", line)
+            self._record_ambiguity("a YAML tag", line)
         return _convert_tagged(tag, event.value, line)
 
     # Filling the innermost collection

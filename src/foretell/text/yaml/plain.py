@@ -68,7 +68,7 @@ def check_key_case(mapping: Mapping[str, Any], names: Collection[str], location:
     other_keys = {key.casefold() for key in mapping if key not in names}
     for name in names:
         if name.casefold() in other_keys:
-            raise AmbiguousYaml.at(location, f"the key {name} in another case")
+            raise AmbiguousYaml.at(location, f"the key {name} with different capitalization")
 
 
 def _is_json_stream(text: str) -> bool:

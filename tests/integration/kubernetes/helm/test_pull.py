@@ -230,7 +230,7 @@ async def test_in_a_pipeline_credentials_serve_only_what_the_base_names(
     server.requests.clear()
     (base / "README.md").write_text(str(chart.url))
     (base / "a.yaml").write_text(f"[{chart.url}-2, {{image: {chart.url.server}/team/web}}]")
-    with pytest.raises(AgentRejected, match="credentials serve only what that branch names"):
+    with pytest.raises(AgentRejected, match="only to repositories that appear in that branch"):
         await pull(start_run(tools, trusted=False, in_pipeline=True), chart, base)
     assert {credentials for _, credentials in server.requests} == {""}
     (base / "a.yaml").write_text(f"repoURL: {f'{chart.url.server}/team' if is_oci else chart.url}")

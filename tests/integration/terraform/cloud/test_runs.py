@@ -659,7 +659,7 @@ async def test_a_part_of_a_failed_plan_is_shown_as_failed(harness: TerraformClou
 
 async def test_an_incomplete_plan_has_a_note(harness: TerraformCloudHarness) -> None:
     harness.update_script(plan={**UPDATE_PLAN, "complete": False})
-    assert "the plan is incomplete: targeted" in (await harness.plan()).message
+    assert "the plan is incomplete: it covers only some" in (await harness.plan()).message
 
 
 async def test_a_run_that_waits_for_a_decision_is_shown_and_ended(

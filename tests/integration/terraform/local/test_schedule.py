@@ -29,7 +29,7 @@ from tests.support.terraform.stack_repository import NETWORK_MODULE, STACKS, Sta
 NETWORK, DATABASE = "live/dev/network", "live/dev/database"
 CHANGED = {"actions": ["update"], "before": "a", "after": "b", "after_unknown": False}
 UNKNOWN = {"actions": ["update"], "before": "a", "after_unknown": True}
-UNPLANNED = "may change, but isn't planned by this agent"
+UNPLANNED = "may change, but isn't planned together with this stack"
 
 
 @dataclass
@@ -130,9 +130,9 @@ async def test_an_unknown_output_is_named_down_the_chain(change: Change) -> None
     change.plans["network"] = {"subnet": UNKNOWN}
     assert await change.plan() == {
         "network": "planned",
-        "database": f"unknown: reads the output `subnet` of {NETWORK}, known only after that "
-        "stack is applied",
-        "app": f"unknown: depends on {DATABASE}, which has an unknown result",
+        "database": f"unknown: this stack reads the output `subnet` of {NETWORK}, known only "
+        "after that stack is applied",
+        "app": f"unknown: this stack depends on {DATABASE}, which has an unknown result",
     }
 
 
@@ -140,7 +140,7 @@ async def test_the_reader_of_a_failed_stack_is_unknown(change: Change) -> None:
     change.plans["network"] = AgentRejected("no")
     assert (await change.plan())[
         "database"
-    ] == f"unknown: depends on {NETWORK}, which failed to plan"
+    ] == f"unknown: this stack depends on {NETWORK}, which failed to plan"
 
 
 async def test_the_next_attempt_plans_an_unavailable_upstream_again(change: Change) -> None:
@@ -178,7 +178,9 @@ async def test_a_plan_that_misses_a_change_is_unknown(change: Change) -> None:
     assert summary["dns"].startswith(f"unknown: may read the output `owner` of {NETWORK}")
     change.configs["dns"], change.hidden_reads["dns"] = {}, "network"
     summary = await change.plan(plans_all=True)
-    assert summary["dns"].startswith(f"unknown: reads the state of {NETWORK} as it is before")
+    assert summary["dns"].startswith(
+        f"unknown: this stack reads the state of {NETWORK} as it is before"
+    )
 
 
 async def test_independent_upstreams_are_planned_at_the_same_time(change: Change) -> None:
@@ -206,8 +208,8 @@ async def test_the_reader_of_a_changed_stack_that_is_no_target_is_unknown(change
     change.targets = ["app", "dns"]
     change.configs["dns"] = {"dependsOn": ["../network"]}
     assert await change.plan() == {
-        "app": f"unknown: depends on {DATABASE}, which {UNPLANNED}",
-        "dns": f"unknown: depends on {NETWORK}, which {UNPLANNED}",
+        "app": f"unknown: this stack depends on {DATABASE}, which {UNPLANNED}",
+        "dns": f"unknown: this stack depends on {NETWORK}, which {UNPLANNED}",
     }
     change.head.replace(NETWORK_MODULE, "infra", "platform")
     assert await change.plan() == {}
@@ -235,7 +237,9 @@ async def test_the_reader_of_a_changed_hcp_workspace_is_unknown(
     change.head.write("other/dev.tfvars", "")
     assert "dns" not in await change.plan()
     change.head.write("vpc/dev.tfvars", "")
-    assert (await change.plan())["dns"] == f"unknown: may depend on vpc, which {UNPLANNED}"
+    assert (await change.plan())[
+        "dns"
+    ] == f"unknown: this stack may depend on vpc, which {UNPLANNED}"
 
 
 async def test_readers_get_no_outputs_of_a_plan_with_the_config_of_the_base(change: Change) -> None:

@@ -122,7 +122,7 @@ def test_warns_if_a_smaller_diff_may_exist() -> None:
         for seed in (1, 2)
     )
     result = diff([before], [after])
-    assert result.warnings == ("ConfigMap/n/c: a smaller diff than the one shown may exist",)
+    assert result.warnings == ("ConfigMap/n/c: the diff may show unchanged lines as changed",)
 
 
 def test_secret_with_values_hidden_by_the_server_is_unknown() -> None:

@@ -454,7 +454,9 @@ def test_a_move_gets_a_warning_unless_it_is_a_finding() -> None:
     def move(*objects: Json) -> tuple[str, ...]:
         return plan([(flux("a"), [*objects])], [(flux("b"), [*objects])]).warnings
 
-    assert "ci/a can delete this before Kustomization/ci/b adopts" in move(settings("slow"))[0]
+    assert (
+        "ci/a can delete this object before Kustomization/ci/b adopts" in move(settings("slow"))[0]
+    )
     assert move(settings("slow"), claim()) == ()
 
 

@@ -36,14 +36,17 @@ TEST_HOOK = {"metadata": {"name": "a", "annotations": {"helm.sh/hook": "test"}}}
         (config_map("a") | {"items": None}, "`items` on an object"),
         (config_map("a") | {"items": [config_map("b")]}, "`items` on an object"),
         (config_map("a") | {"kind": "AllowList", "items": [], "spec": {}}, "`items` on an object"),
-        (config_map("a") | {"Items": []}, "the key items in another case"),
-        (config_map("a") | {"Metadata": TEST_HOOK["metadata"]}, "the key metadata in another case"),
+        (config_map("a") | {"Items": []}, "the key items with different capitalization"),
+        (
+            config_map("a") | {"Metadata": TEST_HOOK["metadata"]},
+            "the key metadata with different capitalization",
+        ),
         (LIST | {"items": [LIST | {"items": []}]}, "a List in a List"),
         (LIST | {"items": [config_map("a") | TEST_HOOK]}, "a Helm hook in a List"),
     ],
 )
 def test_object_that_deployers_read_differently_is_refused(value: Any, construct: str) -> None:
-    with pytest.raises(AmbiguousYaml, match=rf"proposed side \(line 2\): .* read {construct}"):
+    with pytest.raises(AmbiguousYaml, match=rf"proposed side \(line 2\): .* accept {construct}"):
         diff([], [value])
 
 

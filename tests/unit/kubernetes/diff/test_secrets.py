@@ -291,7 +291,8 @@ def test_copy_of_a_value_is_masked_in_other_objects(copy: str) -> None:
     assert base64.b64encode(b"s3cr3t").decode()[:7] not in repr(result)
     assert "other: seen" in result.proposed
     assert result.warnings == (
-        "a secret is readable in ConfigMap/n/c; it is masked in this report",
+        "a value in ConfigMap/n/c looks like a secret, so this report masks it. Keep real "
+        "secrets in a Secret",
     )
 
 
@@ -478,7 +479,10 @@ def test_passwords_in_the_values_of_a_chart_are_masked(
     result = diff(sides[:1], sides[1:])
     assert_absent("s3cr3t", repr(result))
     assert (result.additions, result.deletions) == (1, 1)
-    assert result.warnings == (f"a secret is readable in {kind}/n/x; it is masked in this report",)
+    assert result.warnings == (
+        f"a value in {kind}/n/x looks like a secret, so this report masks it. Keep real secrets "
+        "in a Secret",
+    )
 
 
 def test_settings_about_secrets_in_the_values_of_a_chart_are_readable() -> None:

@@ -39,8 +39,8 @@ from foretell.text.nested import (
 from foretell.text.patterns import matches_glob
 
 KYVERNO_GROUPS = ("kyverno.io", "policies.kyverno.io")
-_NEEDS_CLUSTER = "a rule needs the cluster"
-_NEEDS_REGISTRY = "a rule needs a registry"
+_NEEDS_CLUSTER = "a rule needs data from the cluster"
+_NEEDS_REGISTRY = "a rule needs an image registry"
 _NEEDS_USER = "a rule needs the requesting user"
 _CONTEXT_NEEDS = {
     **dict.fromkeys(("apiCall", "configMap", "globalReference"), _NEEDS_CLUSTER),

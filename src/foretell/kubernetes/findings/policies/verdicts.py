@@ -100,7 +100,7 @@ class _OutcomeReader:
         if self._cluster.changes and (sources := self._cluster.input.unrendered_policies.sources):
             parts.append(f"{join_names(sources)} may enforce policies that this plan can't see")
         if parts:
-            message = ". ".join(parts)
+            message = "; ".join(parts)
             yield RawFinding(
                 Severity.NOTE,
                 Check.POLICY_NOT_EVALUATED,

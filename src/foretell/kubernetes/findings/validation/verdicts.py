@@ -183,10 +183,12 @@ class _ResultReader:
     def list_limitations(self) -> Iterator[RawFinding]:
         """Yield the "not checked" notes that apply to the whole cluster."""
         if policies := list(filter(depends_on_user, self.cluster.head.list_kind(POLICY))):
-            yield report_unchecked(f"{join_objects(policies)}: it's unknown who applies the change")
+            yield report_unchecked(
+                f"{join_objects(policies)}: the result depends on the user who applies the change"
+            )
         if self._version_skew is not _Skew.NONE_KNOWN:
             yield report_unchecked(
-                f"what differs in Kubernetes {self.cluster.input.kube_version}, because "
+                f"behavior specific to Kubernetes {self.cluster.input.kube_version}, because "
                 f"kube-apiserver {self.result.version} validated the change"
             )
 

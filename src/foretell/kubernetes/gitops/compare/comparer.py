@@ -71,8 +71,8 @@ _SKIPPED_RELATED_SOURCES = Diagnostic(
 )
 _ADMISSION_POLICIES = Diagnostic(
     Reason.NOT_CHECKED,
-    "the cluster's Kyverno or Gatekeeper policies weren't evaluated. To test them, pass them the "
-    "output of `foretell render`",
+    "the cluster's Kyverno or Gatekeeper policies weren't evaluated. To test them, run them on "
+    "the output of `foretell render`",
     is_preexisting=True,
 )
 

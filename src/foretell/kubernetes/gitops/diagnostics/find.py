@@ -47,8 +47,8 @@ def _diagnose_toggled_namespaces(pair: SourcePair) -> Iterator[Diagnostic]:
     """Report the objects that gain or lose a namespace, if the scope of their kind is unknown."""
     for _, new in list_toggled_namespaces(pair):
         detail = (
-            f"{new.kind}/{new.name} has a namespace on only one side. Unless its kind is "
-            "cluster-scoped, Flux refuses it without one: namespace not specified"
+            f"{new.kind}/{new.name} gains or loses its namespace. Check whether its kind is "
+            "namespaced, because Flux then requires a namespace"
         )
         yield Diagnostic(Reason.CLUSTER_DATA, detail, pair.source.title)
 
@@ -63,7 +63,10 @@ def _diagnose_new_root_kustomization(pair: SourcePair) -> Iterator[Diagnostic]:
     if base is None or head is None or pair.source.deployer:
         return
     if head.replaced_by and not base.replaced_by:
-        detail = "it now deploys the planned path, so files that Flux skips aren't compared"
+        detail = (
+            "the Kustomization now deploys the planned directory, so files that Flux skips "
+            "aren't compared"
+        )
         yield Diagnostic(Reason.TIMING, detail, head.replaced_by)
 
 

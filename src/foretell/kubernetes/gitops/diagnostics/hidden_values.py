@@ -117,7 +117,7 @@ def _diagnose_suppliers(
     for supplier in sorted(changed_suppliers | unverified_suppliers):
         is_changed = supplier in changed_suppliers
         state = "may change with this commit" if is_changed else "only the cluster has"
-        detail = f"it uses a value from {supplier} that {state}"
+        detail = f"the rendered output depends on a value from {supplier} that {state}"
         yield Diagnostic(Reason.HIDDEN_VALUE, detail, subject)
 
 
@@ -132,7 +132,10 @@ def _diagnose_new_cluster_queries(
         old_charts = tuple(replace(chart, value_queries=()) for chart in head.charts)
 
     if has_new_queries(old_charts, head.charts):
-        detail = "its chart has a new use of `lookup` or .Capabilities, which rules can't see"
+        detail = (
+            "the chart has a new use of `lookup` or `.Capabilities`, whose result policy rules "
+            "can't check"
+        )
         yield Diagnostic(Reason.NEW_USE, detail, head.source.title)
 
 
@@ -146,5 +149,8 @@ def _diagnose_new_placeholder_uses(head: Render, change: TargetChange) -> Iterat
         added = "\n".join(set(new.text.split("\n")).difference(old_lines))
         placeholders = find_placeholders(new.placeholders, added)
         for supplier in sorted({placeholder.source for placeholder in placeholders}):
-            detail = f"it has a new use of a value from {supplier}, which rules can't see"
+            detail = (
+                f"the object has a new use of a value from {supplier}, which policy rules can't "
+                "check"
+            )
             yield Diagnostic(Reason.NEW_USE, detail, new.title)

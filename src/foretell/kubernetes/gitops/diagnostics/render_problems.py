@@ -184,7 +184,7 @@ def _diagnose_remaining_problems(
             case _Remaining.UNCHANGED_PLACEHOLDER:
                 yield replace(_describe_placeholder(problem, pair), is_preexisting=True)
             case _Remaining.MAY_HIDE_CHANGES:
-                prefix = "it fails with or without this change: " if problem.is_error else ""
+                prefix = "rendering fails with or without this change: " if problem.is_error else ""
                 is_untouched = _is_untouched(problem, pair, change)
                 yield Diagnostic(
                     _get_blameless_reason(problem),
@@ -253,7 +253,7 @@ def _diagnose_removed_problems(pair: SourcePair) -> Iterator[Diagnostic]:
     problems = list_removed_problems(pair)
     if is_repaired(pair):
         error = next(problem.message for problem in problems if problem.is_undeployable)
-        yield Diagnostic(Reason.REPAIRED, f"it renders again. Before, it failed: {error}", title)
+        yield Diagnostic(Reason.REPAIRED, f"this change fixes a render error: {error}", title)
         return
 
     is_yaml_repair = only_repairs_yaml(pair)
@@ -263,7 +263,7 @@ def _diagnose_removed_problems(pair: SourcePair) -> Iterator[Diagnostic]:
         elif problem.missing_input:
             yield _describe_placeholder(problem, pair)
         elif problem.lacks_objects or not problem.flux_check:  # a Flux check alone hides nothing
-            prefix = "the current side: " if problem.is_error else ""
+            prefix = "the old version fails to render: " if problem.is_error else ""
             yield Diagnostic(_get_blameless_reason(problem), prefix + problem.message, title)
 
 

@@ -38,7 +38,10 @@ def diagnose_assumed_repositories(pair: SourcePair, change: TargetChange) -> Ite
             yield _describe_assumption(name, title)
         else:
             # With a new `repoURL`, both revisions would render the same files and hide the change.
-            detail = f"its source changes. Say in the inventory whether `{name}` is this repository"
+            detail = (
+                f"the source repository changes, and `{name}` may be this one. If it is, add it "
+                "to `discovery.repoAliases`"
+            )
             suggestion = make_suggestion(repoAliases=[name])
             yield Diagnostic(Reason.MISSING_SETTING, detail, title, suggestion=suggestion)
 
@@ -59,8 +62,8 @@ def diagnose_oci_artifacts(pair: SourcePair) -> Iterator[Diagnostic]:
     for entry in spec.sources:
         if isinstance(entry, Directory) and entry.location.archive:
             detail = (
-                f"it reads {entry.location.path} from an OCI artifact. If that is built from this "
-                "repository, it gets this change"
+                f"Flux reads {entry.location.path} from an OCI artifact. If your CI builds it "
+                "from this repository, the next artifact has this change"
             )
             yield Diagnostic(Reason.OWN_ARTIFACT, detail, pair.source.title)
 
@@ -84,7 +87,10 @@ def _find_assumed_names(repositories: Iterable[_Repository], change: TargetChang
 
 
 def _describe_assumption(name: str, title: str) -> Diagnostic:
-    detail = f"the plan assumes that `{name}` is this repository, because its paths are here"
+    detail = (
+        f"the plan assumes that `{name}` is this repository, because paths that are deployed from "
+        "it exist here"
+    )
     suggestion = make_suggestion(repoAliases=[name])
     return Diagnostic(
         Reason.ASSUMED_SOURCE, detail, title, is_preexisting=True, suggestion=suggestion

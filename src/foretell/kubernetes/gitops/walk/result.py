@@ -32,11 +32,12 @@ from foretell.system.reads import Changes
 from foretell.text.paths import list_parents
 
 _UNSETTLED = RenderProblem(
-    "its ApplicationSets keep adding and removing clusters", Reason.UNKNOWN_CLUSTERS
+    "Foretell can't determine the clusters, because ApplicationSets add and remove them in a cycle",
+    Reason.UNKNOWN_CLUSTERS,
 )
 """Names the likely cause, although it's also reported if the APIs of CRDs never settle."""
 _OUTDATED_VARIABLES = RenderProblem(
-    "its Flux variables depend on each other in a way that Foretell can't follow",
+    "the Flux variables depend on each other in a way that Foretell can't follow",
     lacks_objects=False,
 )
 
@@ -200,7 +201,10 @@ def _find_old_spec_problems(state: WalkState, changes: Changes) -> dict[Node, li
     for node in old_nodes:
         for path in sorted(unread_files):
             if _would_deploy(node.inputs, path):
-                message = f"its old spec can still deploy {path}. Change that file separately"
+                message = (
+                    f"{path} may be deployed with the old spec, before the new spec takes effect. "
+                    "Change that file in a separate pull request"
+                )
                 problems[node].append(RenderProblem(message, Reason.TIMING, lacks_objects=False))
     return problems
 

@@ -163,4 +163,4 @@ def _read_json(response: Response) -> object:
     _check_status(response)
     with suppress(InvalidRequest):
         return response.json()
-    raise AgentRejected("the server doesn't answer as a registry does: check the URL")
+    raise AgentRejected("the response isn't that of an OCI registry: check the URL")

@@ -240,7 +240,7 @@ class _Puller(Frozen):
         if not self.uses_credentials:
             return (
                 "If it's private, add its repository to allowedSources in the target branch: "
-                "credentials serve only what that branch names"
+                "Foretell sends credentials only to repositories that appear in that branch"
             )
         command = (
             f"registry login {url.server}" if self.reference.is_oci else f"repo add NAME {url}"
