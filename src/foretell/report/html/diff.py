@@ -1,14 +1,13 @@
 """Render a diff as HTML, unified or side by side.
 
 A Jinja template is too slow for 40,000 lines, so this module builds the markup itself. Nothing is
-escaped automatically: all text from the diff must go through `_escape`.
+escaped automatically: all text from the diff must go through `render_code`.
 """
 
-import html
 import re
 from collections.abc import Iterable, Iterator
 from itertools import count, groupby, repeat
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from markupsafe import Markup
 
@@ -18,7 +17,10 @@ from foretell.report.diffs.lines import (
     format_full_diff_lines,
     pair_changed_lines,
 )
-from foretell.text.invisible import escape_invisible
+from foretell.report.html.syntax import render_code
+
+if TYPE_CHECKING:
+    from pygments.lexer import Lexer
 
 _BLOCK_LINES = 200
 """A diff is split into blocks of this many lines, so that browsers lay out only the visible blocks.
@@ -36,6 +38,7 @@ class _NumberedLine(NamedTuple):
     """A diff line with its old and new line number. For an added line, `old` is None."""
 
     line: DiffLine
+    markup: str
     old: int | None
     new: int | None
 
@@ -44,7 +47,9 @@ class _NumberedLine(NamedTuple):
         return self.line.text[:1]
 
 
-def render_diff(diff: str, *, is_split: bool = False, limit: int | None = None) -> Markup:
+def render_diff(
+    diff: str, lexer: "Lexer | None" = None, *, is_split: bool = False, limit: int | None = None
+) -> Markup:
     """Return a diff as HTML. `limit` caps the number of lines, and also shortens long lines."""
     if limit:
         lines, omitted_count = format_diff_lines(diff, limit)
@@ -52,7 +57,7 @@ def render_diff(diff: str, *, is_split: bool = False, limit: int | None = None) 
         lines = format_full_diff_lines(diff)
         omitted_count = 0
 
-    numbered_lines = _number_lines(lines)
+    numbered_lines = _number_lines(lines, lexer)
     if is_split:
         layout = "split"
         rows = list(_render_side_by_side(numbered_lines))
@@ -72,7 +77,7 @@ def _render_blocks(rows: list[str]) -> Iterator[str]:
         yield f'<div class="{css_class}">{"".join(block)}</div>'
 
 
-def _number_lines(lines: Iterable[DiffLine]) -> Iterator[_NumberedLine]:
+def _number_lines(lines: Iterable[DiffLine], lexer: "Lexer | None") -> Iterator[_NumberedLine]:
     """Number the lines, restarting at each hunk header. Lines before the first get no numbers."""
     old_numbers: Iterator[int | None] = repeat(None)
     new_numbers: Iterator[int | None] = repeat(None)
@@ -86,7 +91,18 @@ def _number_lines(lines: Iterable[DiffLine]) -> Iterator[_NumberedLine]:
         is_context = sign in (" ", "")
         old = next(old_numbers) if is_context or sign == "-" else None
         new = next(new_numbers) if is_context or sign == "+" else None
-        yield _NumberedLine(line, old, new)
+        yield _NumberedLine(line, _render_content(line, lexer), old, new)
+
+
+def _render_content(line: DiffLine, lexer: "Lexer | None") -> str:
+    if hunk := _HUNK_HEADER.match(line.text):
+        return render_code(hunk["path"].strip("@ "), lexer=None)
+
+    sign = line.text[:1]
+    if sign not in _HTML_TAGS:
+        return render_code(line.text, lexer)
+    # A lexer would take `-` for a list item, so a space stands in for the sign.
+    return sign + str(render_code(f" {line.text[1:]}", lexer, line.changed))[1:]
 
 
 def _render_side_by_side(lines: Iterable[_NumberedLine]) -> Iterator[str]:
@@ -113,21 +129,10 @@ def _render_context_row(row: _NumberedLine) -> str:
 
 
 def _render_line(row: _NumberedLine) -> str:
-    text = row.line.text
-    if hunk := _HUNK_HEADER.match(text):
-        return f'<div class="hunk">{_escape(hunk["path"].strip("@ "))}</div>'
-
-    if span := row.line.changed:
-        parts = text[: span.start], text[span.start : span.stop], text[span.stop :]
-        content = "{}<mark>{}</mark>{}".format(*map(_escape, parts))
-    else:
-        content = _escape(text)
+    if _HUNK_HEADER.match(row.line.text):
+        return f'<div class="hunk">{row.markup}</div>'
 
     old = "" if row.old is None else row.old
     new = "" if row.new is None else row.new
     opening, closing = _HTML_TAGS.get(row.sign, ("<div", "</div>"))
-    return f'{opening} data-old="{old}" data-new="{new}">{content}{closing}'
-
-
-def _escape(text: str) -> str:
-    return html.escape(escape_invisible(text), quote=False)
+    return f'{opening} data-old="{old}" data-new="{new}">{row.markup}{closing}'

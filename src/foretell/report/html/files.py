@@ -9,6 +9,7 @@ from foretell.report.html.plan_rows import GroupRow
 from foretell.report.html.plan_view import TargetsView
 from foretell.report.html.query import Query
 from foretell.report.html.render import make_environment
+from foretell.report.html.syntax import ColorBudget
 from foretell.report.sections.files import describe_files
 from foretell.report.sections.highlights import list_highlights
 from foretell.report.sections.object_table import CHANGE_COLUMNS
@@ -42,7 +43,7 @@ def render_comparison_file(report: TargetReport, old_name: str, new_name: str) -
 def render_file(template: str, **values: object) -> str:
     """Render a template in `templates/file/` as a complete HTML document."""
     page = make_environment().get_template(f"file/{template}")
-    return page.render(values, is_file=True, line_limit=MAX_DIFF_LINES)
+    return page.render(values, is_file=True, line_limit=MAX_DIFF_LINES, colors=ColorBudget())
 
 
 class _CommitView(TargetsView):

@@ -20,6 +20,7 @@ from foretell.model.plan import make_page_path
 from foretell.model.summary_text import describe_unaffected, format_denial_note
 from foretell.report.html.diff import render_diff
 from foretell.report.html.paging import TablePage, select_page
+from foretell.report.html.syntax import render_code
 from foretell.report.sections import object_table, target_tables
 from foretell.report.sections.approvals import list_approvals
 from foretell.report.sections.cells import Cell, Column
@@ -88,6 +89,7 @@ def make_environment(*packages: str) -> Environment:
         list_target_columns=_list_target_columns,
         load_assets=load_assets,
         make_page_path=make_page_path,
+        render_code=render_code,
         render_diff=render_diff,
         # The defaults for the web UI. `files.render_file` overrides them.
         is_file=False,

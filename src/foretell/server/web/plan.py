@@ -20,6 +20,7 @@ from foretell.report.html.group_view import GroupView, find_inline_diff
 from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query
+from foretell.report.html.syntax import ColorBudget
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.server.api.approvals import find_terraform_plans
 from foretell.server.api.bodies import OverrideBody
@@ -134,6 +135,7 @@ async def _render_plan(request: Request, template: str, *, shows_approvals: bool
             path=_make_path(access, plan),
             query=query,
             link=query.link,
+            colors=ColorBudget(),
             reviewed=reviewed & view.reviewable_digests,
             newer_plan=newer_plan,
             outdated_note=OUTDATED_NOTE if plan.is_outdated else None,
