@@ -22,6 +22,7 @@ from foretell.model.impact import DENIAL_RANK, RANKS, rank_by_risk
 from foretell.model.plan import TargetId
 from foretell.model.result import UNRENDERED, VALUES, KindChanges
 from foretell.model.rollup import TargetRollup, is_blocked
+from foretell.model.state import ResultState
 from foretell.model.summary import ChangeKey, ChangeKeys, TargetCategory, classify_target
 from foretell.model.summary_text import describe_changes, explain_missing_result
 from foretell.report.changes.digests import (
@@ -62,10 +63,15 @@ def group_by_changes(targets: Sequence[TargetRollup]) -> tuple["ChangeGroup", ..
 
 
 class ChangeVariant(NamedTuple):
-    """One target's copy of a change, and the kind of result that lists it, such as `manifest`."""
+    """One target's copy of a change, and the result that lists it.
+
+    Attributes:
+        position: The index in the result's `resources`, or None if the change isn't an object.
+    """
 
     change: ResourceChange
-    result_kind: str  # an agent may leave `change.result_kind` empty
+    result: ResultState
+    position: int | None = None
 
 
 @dataclass(eq=False)
@@ -230,12 +236,12 @@ def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[Share
 def _list_variants(rollup: TargetRollup) -> Iterator[ChangeVariant]:
     """Yield a target's changed objects. A diff that lists no objects counts as one change."""
     for result in rollup.deciding_results:
-        for change in result.resources:
-            yield ChangeVariant(change, result.kind)
+        for position, change in enumerate(result.resources):
+            yield ChangeVariant(change, result, position)
 
         if result.kind == UNRENDERED:  # there are no objects, so show the changed input files
             for change in _list_input_changes(result):
-                yield ChangeVariant(change, result.kind)
+                yield ChangeVariant(change, result)
         # Skip a diff that is known to change nothing. `has_changes` is None if that is unknown.
         elif result.diff and not result.resources and result.has_changes is not False:
             # Helm values only repeat the changes of the objects that are rendered from them.
@@ -253,7 +259,7 @@ def _list_variants(rollup: TargetRollup) -> Iterator[ChangeVariant]:
                 result_kind=result.kind,
                 impact=Impact.NONE if is_redundant else Impact.CONFIGURATION,
             )
-            yield ChangeVariant(whole_diff, result.kind)
+            yield ChangeVariant(whole_diff, result)
 
 
 def _list_input_changes(result: KindChanges) -> Iterator[ResourceChange]:

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
 from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
+from foretell.model.plan import ResultId
 from foretell.model.rollup import aggregate_has_changes
 from foretell.model.summary import LineCounts
 from foretell.model.versions import NewVersions
@@ -29,6 +30,7 @@ from foretell.report.diffs.versions import (
 from foretell.report.html.plan_rows import TargetRow, get_kind_label, sum_lines
 from foretell.report.html.plan_view import TargetsView
 from foretell.report.html.query import Query
+from foretell.report.html.stored_text import StoredResults, StoredText
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.invisible import escape_invisible
@@ -40,6 +42,7 @@ The diffs of the first object and of the selected object are always included.
 """
 MAX_INLINE_LINES = 60
 """The longest diff that a plan's page shows without the dialog."""
+MAX_TARGET_CHOICES = 200
 
 
 class GroupView:
@@ -50,19 +53,50 @@ class GroupView:
         kind: The selected kind, or "" if the target has no results.
         objects: All of the target's changed objects.
         diffs: The changed objects of the selected kind.
+        unchanged: The ids of the results of that kind that change nothing.
+        is_whole: Whether to show all lines. `diffs` then has only the selected object.
     """
 
     def __init__(self, plan: TargetsView, target: TargetRow, query: Query) -> None:
         self.target = target
         self.kinds = {kind: _summarize_result_kind(target, kind) for kind in target.kinds}
         self.objects = list_objects(plan, target)
-        for view in self.objects:
-            # `Query.link` escapes invisible characters, so compare the escaped names.
-            view.is_selected = escape_invisible(view.change.title) == query.object
+        for view in _find_objects(self.objects, query.object):
+            view.is_selected = True
 
         self.kind = self._choose_kind(query)
         self.diffs = [view for view in self.objects if view.kind == self.kind]
+        selected = [view for view in self.diffs if view.is_selected]
+        self.is_whole = bool(query.whole and (selected or not self.diffs))
+        if self.is_whole:
+            self.diffs = selected
         _limit_preloading(self.diffs)
+
+        self.unchanged = [
+            result.id
+            for result in target.rollup.results
+            if result.is_only_information and get_kind_label(result.kind) == self.kind
+        ]
+
+    @property
+    def result_ids(self) -> set[ResultId]:
+        """The results whose stored texts the dialog needs."""
+        return {view.result_id for view in self.diffs} or set(self.unchanged)
+
+    def read_unchanged(self, results: StoredResults) -> list[StoredText]:
+        """Return texts such as that of an Argo CD Application that only gets a new revision."""
+        texts = [StoredText.read(id, results[id], None) for id in self.unchanged if id in results]
+        # A diff without hunks, such as Terraform's "No changes", is only a message.
+        texts = [text if has_hunks(text.diff) else text._replace(diff="") for text in texts]
+        return [text for text in texts if text.diff or text.exceeds_diff]
+
+    @property
+    def target_choices(self) -> list[TargetRow]:
+        """The targets of the change group. If there are too many, those around the selected one."""
+        targets = self.target.group_row.targets
+        centered = targets.index(self.target) - MAX_TARGET_CHOICES // 2
+        start = max(min(centered, len(targets) - MAX_TARGET_CHOICES), 0)
+        return targets[start : start + MAX_TARGET_CHOICES]
 
     def _choose_kind(self, query: Query) -> str:
         """Prefer the requested kind, then the selected object's, then the first object's."""
@@ -82,13 +116,10 @@ class KindSummary(NamedTuple):
 
     Attributes:
         has_changes: None if unknown.
-        other_diff: A difference that doesn't count as a change, such as an Argo CD Application
-            that only gets a new revision.
     """
 
     lines: LineCounts
     has_changes: bool | None
-    other_diff: str
 
 
 class Hunks(NamedTuple):
@@ -111,6 +142,7 @@ class ObjectView:
     Attributes:
         shared_change: The change across all targets that get it.
         change: This target's copy, whose namespace and context lines may differ from the others.
+        position: The index in its result's `resources`, or None if it isn't an object.
         versions: The image and chart updates of the whole plan.
         is_preloaded: If False, the dialog shows a link in place of the diff.
     """
@@ -118,9 +150,19 @@ class ObjectView:
     shared_change: SharedChange
     change: ResourceChange
     kind: str
+    result_id: ResultId
+    position: int | None
     versions: NewVersions
     is_selected: bool = False
     is_preloaded: bool = True
+
+    def read_text(self, results: StoredResults) -> StoredText | None:
+        """Return the object's stored text, or None if it has none or its result isn't loaded."""
+        if self.result_id not in results:
+            return None
+        text = StoredText.read(self.result_id, results[self.result_id], self.position)
+        # The diff of a changed input file is only a part of its result's diff.
+        return text if text.diff == self.change.diff else None
 
     @cached_property
     def hunks(self) -> Hunks:
@@ -173,9 +215,32 @@ def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:
     """Return a target's diffs, minor ones last."""
     objects = []
     for shared_change in target.group_row.group.changes:
-        change, kind = shared_change.variants[target.id]
-        objects.append(ObjectView(shared_change, change, get_kind_label(kind), plan.versions))
+        change, result, position = shared_change.variants[target.id]
+        view = ObjectView(
+            shared_change,
+            change,
+            kind=get_kind_label(result.kind),
+            result_id=result.id,
+            position=position,
+            versions=plan.versions,
+        )
+        objects.append(view)
     return sorted(objects, key=lambda view: view.is_minor)
+
+
+def _find_objects(views: Sequence[ObjectView], title: str) -> list[ObjectView]:
+    """Return the objects with a title. It can be another target's, whose namespace differs."""
+    if not title:
+        return []
+
+    def has_title(change: ResourceChange) -> bool:
+        return escape_invisible(change.title) == title  # as `Query.link` escapes it
+
+    def has_title_elsewhere(view: ObjectView) -> bool:
+        return any(has_title(variant.change) for variant in view.shared_change.variants.values())
+
+    exact = [view for view in views if has_title(view.change)]
+    return exact or list(filter(has_title_elsewhere, views))
 
 
 def _limit_preloading(views: Sequence[ObjectView]) -> None:
@@ -192,5 +257,4 @@ def _limit_preloading(views: Sequence[ObjectView]) -> None:
 def _summarize_result_kind(target: TargetRow, kind: str) -> KindSummary:
     results = [result for result in target.rollup.results if get_kind_label(result.kind) == kind]
     has_changes = aggregate_has_changes(result.has_changes for result in results)
-    diffs = [result.diff or "" for result in results if result.is_only_information]
-    return KindSummary(sum_lines(results), has_changes, "".join(filter(has_hunks, diffs)))
+    return KindSummary(sum_lines(results), has_changes)

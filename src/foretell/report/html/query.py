@@ -17,6 +17,7 @@ class Query(NamedTuple):
         group: A target's id. Opens the dialog with the diffs of that target's group.
         kind: The kind of result that the dialog shows, such as `manifest` or `values`.
         object: The title of the object that is selected in the dialog.
+        whole: If set, the dialog shows all lines of the selected object, and no other object.
         layout: `split` for side-by-side diffs. The default is unified diffs.
         page: The page number in a long table.
     """
@@ -28,6 +29,7 @@ class Query(NamedTuple):
     group: str = ""
     kind: str = ""
     object: str = ""
+    whole: str = ""
     layout: str = ""
     page: str = ""
 
@@ -45,8 +47,13 @@ class Query(NamedTuple):
         >>> Query(view="targets", group="42", page="3").link(show="blocked")
         '?view=targets&show=blocked'
         """
-        values = self._asdict() | {"group": "", "kind": "", "object": ""} | params
+        values = self._asdict() | {"group": "", "kind": "", "object": "", "whole": ""} | params
         if params.keys() & {"view", "show", "environment", "q"}:
             values["page"] = ""
         pairs = [(name, escape_invisible(value)) for name, value in values.items() if value]
         return f"?{urlencode(pairs, safe='/')}"
+
+    def link_to_object(self, *, is_whole: bool) -> str:
+        """Return a link to the selected object's diff, or to all of its lines."""
+        whole = "true" if is_whole else ""
+        return self.link(group=self.group, kind=self.kind, object=self.object, whole=whole)

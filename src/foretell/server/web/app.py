@@ -12,6 +12,7 @@ _PLAN = "/w/{workspace}/{deployment}/plans/{plan}"
 _ROUTES = (
     PageRoute("GET", _PLAN, plan.show_plan),
     PageRoute("GET", f"{_PLAN}/dialog", plan.show_dialog),
+    PageRoute("GET", f"{_PLAN}/lines", plan.show_lines),
     PageRoute("GET", f"{_PLAN}/events", live.follow_plan),
     PageRoute("POST", f"{_PLAN}/reviews", plan.save_review),
     PageRoute("POST", f"{_PLAN}/overrides", plan.override_rule),

@@ -5,13 +5,16 @@ targets.
 """
 
 import asyncio
+from collections.abc import Iterable
+from uuid import UUID
 
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
+from pydantic import BaseModel, NonNegativeInt
 
 from foretell.errors import Conflict, InvalidRequest, NotFound
 from foretell.model.override import normalize_token_name
-from foretell.model.plan import Plan, PlanStatus, make_page_path
+from foretell.model.plan import Plan, PlanStatus, ResultId, make_page_path
 from foretell.model.plan_report import OUTDATED_NOTE
 from foretell.model.roles import Role
 from foretell.model.target import explain_no_targets
@@ -20,6 +23,7 @@ from foretell.report.html.group_view import GroupView, find_inline_diff
 from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query
+from foretell.report.html.stored_text import StoredResults, StoredText
 from foretell.report.html.syntax import ColorBudget
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.server.api.approvals import find_terraform_plans
@@ -36,14 +40,49 @@ from foretell.server.web.plan_views import authorize_plan, load_view
 from foretell.server.web.render import render
 
 
+class _LinesQuery(BaseModel):
+    """A range of rows in the listing of a `StoredText`."""
+
+    result: UUID
+    position: NonNegativeInt | None = None
+    start: NonNegativeInt
+    stop: NonNegativeInt
+
+
 async def show_plan(request: Request) -> Response:
     """Show a plan's page. The query parameter `group` opens the dialog."""
-    return await _render_plan(request, "plan.html", shows_approvals=True)
+    return await _render_plan(request, "plan.html", is_page=True)
 
 
 async def show_dialog(request: Request) -> Response:
     """Return the dialog's HTML without the rest of the page."""
-    return await _render_plan(request, "plan/dialog.html", shows_approvals=False)
+    return await _render_plan(request, "plan/dialog.html", is_page=False)
+
+
+async def show_lines(request: Request) -> Response:
+    """Return the HTML that replaces a gap between the hunks of a diff."""
+    access, plan = await authorize_plan(request)
+    lines = validate(dict(request.query_params), _LinesQuery)
+    result_id = ResultId(str(lines.result))
+    result = (await _load_results(get_services(request), plan, [result_id])).get(result_id)
+    if result is None or (lines.position is not None and lines.position >= len(result.resources)):
+        raise NotFound("this plan has no such object. Reload the page")
+    text = StoredText.read(result_id, result, lines.position)
+
+    def render_lines() -> str:
+        listing = text.make_listing()
+        if not lines.start < lines.stop <= len(listing.rows):
+            raise NotFound("this object has no such lines. Reload the page")
+        return render(
+            "plan/lines.html",
+            path=_make_path(access, plan),
+            query=Query.parse(request.query_params),
+            colors=ColorBudget(),
+            text=text,
+            sections=listing.expand(range(lines.start, lines.stop)),
+        )
+
+    return HTMLResponse(await asyncio.to_thread(render_lines))
 
 
 async def save_review(request: Request) -> Response:
@@ -104,11 +143,11 @@ async def retry_plan(request: Request) -> Response:
     return redirect(_make_path(access, new_plan))
 
 
-async def _render_plan(request: Request, template: str, *, shows_approvals: bool) -> Response:
+async def _render_plan(request: Request, template: str, *, is_page: bool) -> Response:
     """Render the whole page or only its dialog. Both templates get the same variables.
 
     Args:
-        shows_approvals: Query Kubernetes for the matching Terraform plans that wait for approval.
+        is_page: Also load the inline diff, and the Terraform plans that wait for approval.
     """
     services = get_services(request)
     access, plan = await authorize_plan(request)
@@ -120,11 +159,19 @@ async def _render_plan(request: Request, template: str, *, shows_approvals: bool
     view = await load_view(request, access, plan)
 
     terraform_plans: list[StoredPlan] | None = []
-    if shows_approvals:
+    if is_page:
         terraform_plans = await find_terraform_plans(request, access, view.report)
 
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.report.targets
     empty_reason = await _explain_empty_plan(services, plan) if is_empty else ""
+
+    inline_diff = await asyncio.to_thread(find_inline_diff, view) if is_page else None
+    result_ids = {shown.result_id for shown in inline_diff.objects} if inline_diff else set()
+    dialog = None
+    if query.group:
+        dialog = await asyncio.to_thread(GroupView, view, _find_target(view, query.group), query)
+        result_ids |= dialog.result_ids
+    results = await _load_results(services, plan, result_ids)
 
     def render_page() -> str:
         return render(
@@ -142,11 +189,22 @@ async def _render_plan(request: Request, template: str, *, shows_approvals: bool
             approvals=terraform_plans,
             empty_reason=empty_reason,
             retry_of=plan.request.retry_of,
-            inline_diff=find_inline_diff(view),
-            dialog=GroupView(view, _find_target(view, query.group), query) if query.group else None,
+            inline_diff=inline_diff,
+            dialog=dialog,
+            results=results,
         )
 
     return HTMLResponse(await asyncio.to_thread(render_page))
+
+
+async def _load_results(services: Services, plan: Plan, ids: Iterable[ResultId]) -> StoredResults:
+    """Return the results with their texts. Ids that don't belong to the plan are left out."""
+    results = {}
+    for id in ids:
+        async with services.store.begin() as tx:
+            if status_and_result := await tx.get_result(plan.id, id):
+                _, results[id] = status_and_result
+    return results
 
 
 async def _explain_empty_plan(services: Services, plan: Plan) -> str:

@@ -36,7 +36,7 @@ def sort_hunks_by_line(diff: str) -> str:
     """Sort the hunks by their first line. A diff of several files is returned unchanged."""
     header, hunks = split_hunks(diff)
     is_one_file = not any("\n+++ " in hunk for hunk in hunks)
-    return header + "".join(sorted(hunks, key=_read_starts)) if is_one_file else diff
+    return header + "".join(sorted(hunks, key=read_starts)) if is_one_file else diff
 
 
 def has_hunks(diff: str) -> bool:
@@ -58,7 +58,7 @@ def assign_fields(hunks: Sequence[str], fields: Iterable[FieldChange]) -> list[H
     if len(hunks) < 2:
         return [Hunk(text, tuple(fields)) for text in hunks]
 
-    old_starts, new_starts = zip(*map(_read_starts, hunks), strict=True)
+    old_starts, new_starts = zip(*map(read_starts, hunks), strict=True)
     fields_by_hunk: list[list[FieldChange]] = [[] for _ in hunks]
     for field in fields:
         indexes = set()
@@ -75,7 +75,7 @@ def _find_hunk_index(hunk_starts: Sequence[int], line: int) -> int:
     return max(bisect_right(hunk_starts, line) - 1, 0)
 
 
-def _read_starts(hunk: str) -> tuple[int, int]:
+def read_starts(hunk: str) -> tuple[int, int]:
     """Return a hunk's first old line and first new line, or zeros if its header is malformed."""
     header = _HUNK_HEADER.match(hunk)
     if header is None:

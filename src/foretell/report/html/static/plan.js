@@ -1,9 +1,9 @@
-// For the page of a plan: dialog, filters, reviewed marks and the live connection.
+// For the page of a plan: dialog, gaps in diffs, filters, reviewed marks and the live connection.
 // The URL holds all state. Each action updates the URL, then loads the content for it.
 
 const SEARCH_DELAY_MS = 150;
 const RECONNECT_DELAY_MS = 2000;
-const DIALOG_PARAMETERS = { group: "", kind: "", object: "" };
+const DIALOG_PARAMETERS = { group: "", kind: "", object: "", whole: "" };
 const dialog = document.getElementById("dialog");
 const results = document.getElementById("results");
 const toast = document.getElementById("toast");
@@ -58,12 +58,28 @@ function closeDialog() {
 }
 
 dialog.addEventListener("cancel", closeDialog);
-onFailure(dialog, () => {
+onFailure(dialog, ({ target }) => {
+  if (target !== dialog) return;
   dialog.replaceChildren(document.getElementById("dialog-error").content.cloneNode(true));
 });
 if (dialog.open) {
   dialog.open = false;
   revealDialog();
+}
+
+// Gaps in diffs
+
+async function expandGap(link) {
+  if (link.ariaBusy) return;
+  link.ariaBusy = "true";
+  await htmx.ajax("GET", link.dataset.lines, { source: link, target: link, swap: "afterend" });
+  link.ariaBusy = null;
+
+  const lines = link.nextElementSibling;
+  if (!lines?.matches(".expanded")) return showToast("Cannot load the lines. Try again.");
+  showToast("");
+  lines.focus({ preventScroll: true });
+  link.remove();
 }
 
 // Filters
@@ -143,9 +159,10 @@ document.addEventListener("click", (event) => {
   const link = event.target.closest("a[href^='?']");
   if (event.target.matches("[data-close]")) closeDialog();
   else if (event.target.matches("[data-retry]")) loadDialog();
+  else if (link?.dataset.lines) expandGap(link);
   else if (link && hasGroup(link)) {
-    const { group, kind, object } = Object.fromEntries(new URLSearchParams(link.search));
-    openDialog(buildUrl({ group, kind, object }));
+    const { group, kind, object, whole } = Object.fromEntries(new URLSearchParams(link.search));
+    openDialog(buildUrl({ group, kind, object, whole }));
   } else return;
   event.preventDefault();
 });

@@ -1,0 +1,130 @@
+"""The context of a diff, the whole object, and the links to a diff."""
+
+import re
+from html import unescape
+
+import pytest
+from httpx import URL, AsyncClient
+
+from foretell.frozen import replace
+from foretell.kubernetes.diff import compare, make_kind_result
+from foretell.model.digest import Key
+from foretell.model.result import Done, Kind, KindResult
+from foretell.report.html import group_view
+from tests.support.server.api_harness import CANARY
+from tests.support.server.fleet import Fleet, make_results
+from tests.support.server.pages import find_target, read_page
+
+MARKUP = "<img src=x>"
+MANIFESTS = f"""\
+apiVersion: v1
+kind: Secret
+metadata: {{name: web, namespace: REGION}}
+stringData: {{motto: {CANARY}}}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{name: web, namespace: REGION}}
+data: {{a: {CANARY}, b: in-REGION, c: {MARKUP}, d: x, e: x, f: x, level: LEVEL}}
+"""
+
+
+def compare_manifests(old: str, new: str) -> KindResult:
+    return make_kind_result(Kind("manifest"), compare(old, new), Key(b"k" * 32))
+
+
+def render_region(region: str) -> tuple[KindResult, ...]:
+    text = MANIFESTS.replace("REGION", region)
+    return (compare_manifests(text.replace("LEVEL", "info"), text.replace("LEVEL", "debug")),)
+
+
+async def open_dialog(fleet: Fleet, name: str = "edge-west") -> tuple[AsyncClient, str]:
+    """Plan one change group of two targets, and return the URL of a target's dialog."""
+    fleet.render = render_region
+    await fleet.put_clusters({"edge-east": "east", "edge-west": "west"})
+    client = await fleet.sign_in("viewer")
+    path = await fleet.plan(resource_selector='resource.name.startsWith("edge")')
+    return client, f"{path}/dialog?group={await find_target(client, path, name)}"
+
+
+async def list_gaps(client: AsyncClient, url: str) -> list[str]:
+    return list(map(unescape, re.findall('data-lines="(.*?)"', (await client.get(url)).text)))
+
+
+async def follow(client: AsyncClient, url: str, label: str) -> str:
+    """Return the URL of the first link with a label."""
+    query = re.findall(rf'href="([^"]*)">{label}<', (await client.get(url)).text)[0]
+    return url.partition("?")[0] + unescape(query)
+
+
+@pytest.mark.parametrize("region", ["east", "west"])
+async def test_all_lines_come_masked_from_the_selected_target(fleet: Fleet, region: str) -> None:
+    client, dialog = await open_dialog(fleet, f"edge-{region}")
+    text = await read_page(client, dialog)
+    assert "2 targets" in text
+    assert f"On production / edge-{region} Whole object Show 5 unchanged lines" in text
+    assert "b: in-" not in text
+
+    above, _ = await list_gaps(client, dialog)
+    whole = await follow(client, dialog, "Whole object")
+    from_other_target = f"{dialog}&object=ConfigMap/east/web&whole=true"
+    for url in (above, whole, from_other_target):
+        assert f"(sensitive value) b: in-{region} c: {MARKUP}" in await read_page(client, url)
+        assert (await read_page(client, f"{url}&layout=split")).count(f"in-{region}") == 2
+        assert "<img" not in (await client.get(url)).text
+
+
+async def test_lines_need_access_to_their_plan_and_a_valid_range(fleet: Fleet) -> None:
+    client, dialog = await open_dialog(fleet)
+    url = URL((await list_gaps(client, dialog))[0])
+
+    for name, value, status in (
+        ("start", "-1", 422),
+        ("position", "-1", 422),
+        ("result", "x", 422),
+        ("stop", "0", 404),
+        ("stop", "9" * 30, 404),
+        ("position", "1", 404),
+    ):
+        assert (await client.get(url.copy_set_param(name, value))).status_code == status
+    other_plan = await fleet.plan(resource_selector="false")
+    assert (await client.get(url.copy_with(path=f"{other_plan}/lines"))).status_code == 404
+    assert (await fleet.api.client("").get(url)).status_code == 303
+
+
+async def test_a_diff_of_decoded_data_has_no_gaps(fleet: Fleet) -> None:
+    start = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\nbinaryData:\n  a: "
+    old, new = (start + data for data in ("bGV2ZWw6IGluZm8K", "bGV2ZWw6IHdhcm4K"))
+    fleet.outcome = Done((compare_manifests(old, new),))
+    client, dialog = await open_dialog(fleet)
+
+    assert "level: warn" in await read_page(client, dialog)
+    assert not await list_gaps(client, dialog)
+    whole = await read_page(client, await follow(client, dialog, "Whole object"))
+    assert "This is the proposed object" in whole
+    assert "bGV2ZWw6IHdhcm4K" in whole
+
+
+@pytest.mark.parametrize(
+    ("variant", "has_changes"), [("common", True), ("common", False), ("unchanged", False)]
+)
+async def test_a_result_without_objects_is_one_document(
+    fleet: Fleet, variant: str, has_changes: bool
+) -> None:
+    _, result = make_results(variant)
+    fleet.outcome = Done((replace(result, resources=(), has_changes=has_changes, unmasked=None),))
+    client, dialog = await open_dialog(fleet)
+
+    gaps = await list_gaps(client, dialog)
+    assert bool(gaps) == bool(result.diff)
+    assert "kind: Application" not in await read_page(client, dialog)
+    for url in (*gaps, await follow(client, dialog, "Whole document")):
+        assert "kind: Application" in await read_page(client, url)
+
+
+async def test_the_choice_of_targets_is_limited(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(group_view, "MAX_TARGET_CHOICES", 1)
+    client, dialog = await open_dialog(fleet)
+    assert "2 targets production / edge-west 1 listed. Find" in await read_page(client, dialog)
