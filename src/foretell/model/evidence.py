@@ -143,6 +143,9 @@ class Evidence:
     """Added by the engine for an auto-discovered target and its applications."""
     apply_command: str = ""
     """The command that applies the target without a pull request, if there is one."""
+    run_url: str = ""
+    """The page of the run in another system, such as HCP Terraform. The web UI links to it, so the
+    planned files must not control it."""
     enforces_policies: bool = False
     """For `planning/peer_policies.py`: a source seems to have an enforced admission policy."""
 

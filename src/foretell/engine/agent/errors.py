@@ -147,6 +147,7 @@ def _mask_done(done: Done, mask: Callable[[str], str]) -> Done:
     return replace(
         done,
         failure=done.failure and mask(done.failure),
+        run_url=done.run_url if mask(done.run_url) == done.run_url else "",
         notes=tuple(map(mask, done.notes)),
         diagnostics=diagnostics,
         applications={

@@ -143,7 +143,8 @@ def _make_done(
     failure: str,
 ) -> Done:
     """Return the final outcome, with `notes` and a link to the run joined into one note."""
-    run_link = invocation.secrets.mask(_describe_run(invocation, progress, run))
+    url = _make_run_url(invocation, run)
+    run_link = invocation.secrets.mask(_describe_run(url, progress))
     diagnostics = plan_result.diagnostics
     masked_notes: tuple[str, ...] = ()
     if plan_result.result.has_changes is False and not notes and not failure:
@@ -155,6 +156,7 @@ def _make_done(
     return Done(
         results=(plan_result.result,),
         notes=masked_notes,
+        run_url=url if url in run_link else "",  # a partly masked URL leads nowhere
         diagnostics=diagnostics,
         phases=_make_phases(invocation, progress),
         failure=failure or (_PLAN_FAILED_MESSAGE if plan_result.errored else ""),
@@ -164,13 +166,16 @@ def _make_done(
     )
 
 
-def _describe_run(invocation: CloudInvocation, progress: Progress, run: Run) -> str:
-    """Return the run's commit, configuration version and URL, for the report."""
+def _make_run_url(invocation: CloudInvocation, run: Run) -> str:
     config = invocation.config
-    url = (
+    return (
         f"{config.address}/app/{config.organization}/workspaces/"
         f"{config.template.workspace}/runs/{run.id}"
     )
+
+
+def _describe_run(url: str, progress: Progress) -> str:
+    """Return the run's commit, configuration version and URL, for the report."""
     commit = progress.commit[:12] or "uncommitted"
     return f"the run is {url} (commit {commit}, {progress.configuration_version})"
 

@@ -299,6 +299,7 @@ async def test_the_result_is_the_plan_with_its_hash(harness: TerraformCloudHarne
     assert harness.sha[:12] in outcome.message
     assert "cv-0000000000000001" in outcome.message
     assert "/app/acme/workspaces/web-production/runs/run-0000000000000001" in outcome.message
+    assert f"the run is {outcome.run_url} " in outcome.message
 
 
 async def test_the_hash_depends_on_the_key_in_the_config(harness: TerraformCloudHarness) -> None:
