@@ -20,6 +20,7 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.result import Done, Kind, KindResult
 from foretell.operator.decisions.crd import StoredPlan, parse_plan
 from foretell.report.html.files import render_comparison_file, render_plan_file
+from foretell.report.html.render import load_assets
 from foretell.server.api.approvals import ApprovalReader
 from foretell.server.auth.dependencies import Access
 from foretell.server.auth.sessions import SESSION_TTL
@@ -42,6 +43,7 @@ from tests.support.terraform import plan_samples
 
 TIMEOUT_MS = 60_000
 ONE_TARGET = 'resource.name == "stage-02"'
+SYNTAX_CLASSES = ("key", "value", "constant", "comment")
 COLOR_RULES = ["color-contrast", "link-in-text-block"]
 """The axe rules whose result can differ between light and dark."""
 expect.set_options(timeout=TIMEOUT_MS)
@@ -82,6 +84,8 @@ def make_change(name: str, before: str, after: str) -> ResourceChange:
         "ConfigMap",
         name,
         Action.MODIFY,
+        before=before,
+        after=after,
         diff=diff.text,
         additions=diff.additions,
         deletions=diff.deletions,
@@ -195,6 +199,62 @@ async def test_a_review_by_keyboard(fleet: Fleet, page: Page) -> None:
     await expect(page.get_by_role("searchbox")).to_have_value("us-east")
     await keys.press("?")
     await expect(page.get_by_text("Mark as reviewed")).to_be_visible()
+
+
+async def test_from_a_change_to_its_context_and_the_whole_object(fleet: Fleet, page: Page) -> None:
+    await page.goto(await fleet.plan())
+    await page.locator(".changes tr", has_text="checkout").get_by_text("Diff").first.click()
+    selected = page.locator(".selected")
+    await expect(selected.locator("summary").first).to_be_in_viewport()
+
+    await page.route(re.compile("/lines"), lambda route: route.fulfill(status=503), times=1)
+    await selected.locator(".expand").first.press("Enter")
+    await expect(page.get_by_text("Cannot load the lines")).to_be_visible()
+    await page.keyboard.press("Enter")
+    await expect(selected.locator(".expanded")).to_be_focused()
+    await expect(selected.locator(".expanded")).to_contain_text("replicas: 3")
+    await page.keyboard.press("Tab")
+    await expect(selected.locator(".expand")).to_be_focused()
+    assert not (await Axe().run(page, options={"preload": False})).violations_count
+
+    await page.goto(page.url.partition("?")[0])
+    await page.get_by_role("link", name="stage-02", exact=True).click()
+    await page.get_by_text("Whole object").first.click()
+    await expect(page.get_by_text("Only changes")).to_be_visible()
+    await expect(page.get_by_text("3 more changes of kind manifest")).to_be_visible()
+    await page.locator("#target").select_option(label="production / eu-west-01")
+    await expect(selected).to_contain_text("On production / eu-west-01")
+    await page.locator("#diffs").press("s")
+    await expect(selected.locator(".split")).to_contain_text("namespace: shop")
+
+
+async def test_each_syntax_color_is_legible_on_each_background(page: Page, tmp_path: Path) -> None:
+    code = "".join(f'<span class="{name}">text</span>' for name in SYNTAX_CLASSES)
+    rows = "".join(f"<{tag}>{code}<mark>{code}</mark></{tag}>" for tag in ("ins", "del"))
+    file = tmp_path / "colors.html"
+    file.write_text(
+        f"<style>{load_assets()['page.css']}</style>"
+        f'<div class="object diff">{code}{rows}<div class="mod">{code}</div></div>'
+    )
+    await page.goto(file.as_uri())
+    for is_dark in (False, True):
+        await page.emulate_media(color_scheme="dark" if is_dark else "light")
+        result = (await Axe().run(page, options={"runOnly": COLOR_RULES})).response
+        assert result["violations"] == result["incomplete"] == []
+
+
+async def test_a_long_name_wraps_at_its_separators(fleet: Fleet, page: Page) -> None:
+    name = "module.authentication.aws_iam_role_policy_attachment.observability_collector"
+    changes = (make_change(name, "a: 1\n", "a: 2\n"),)
+    fleet.outcome = Done((KindResult(Kind("manifest"), "", "", True, resources=changes),))
+    await page.set_viewport_size({"width": 390, "height": 800})
+    await page.goto(await fleet.plan(resource_selector=ONE_TARGET))
+    assert await fits_screen(page)
+    assert await page.locator(".object b").evaluate("""name => [...name.childNodes].every(part => {
+        const range = new Range();
+        range.selectNodeContents(part);
+        return range.getClientRects().length <= 1;
+    })""")
 
 
 async def test_rows_fill_in_place_and_a_lost_connection_is_shown(fleet: Fleet, page: Page) -> None:
@@ -340,7 +400,8 @@ async def test_a_diff_of_forty_thousand_lines(fleet: Fleet, page: Page) -> None:
 async def test_hostile_text_is_escaped(fleet: Fleet, page: Page) -> None:
     markup = """"'></title></select></hx-partial><img class=attack src=x>{{7*7}}&amp;#?"""
     hostile = f"{markup}\u202e\r\nevent: end\n\n{'w' * 300}"
-    change = make_change(hostile, "a: 1\n", f"a: {hostile}\n")
+    context = f"b: 1\nc: 1\nd: 1\ne: {hostile}\n"
+    change = make_change(hostile, f"a: 1\n{context}", f"a: {hostile}\n{context}")
     results = (KindResult(Kind(kind), "", "", True, resources=(change,)) for kind in (markup, "b"))
     fleet.outcome = Done(tuple(results), notes=(hostile,))
     await fleet.put_clusters({f"edge{hostile}": "common"})
@@ -366,6 +427,12 @@ async def test_hostile_text_is_escaped(fleet: Fleet, page: Page) -> None:
         await check_text()
     await page.keyboard.type("j\n")
     await expect(page.locator(".selected ins").first).to_contain_text(markup)
+    await check_text()
+    await page.locator(".selected .expand").click()
+    await expect(page.locator(".expanded")).to_contain_text(markup)
+    await check_text()
+    await page.locator(".selected").get_by_text("Whole object").click()
+    await expect(page.get_by_text("Only changes")).to_be_visible()
     await check_text()
 
 
@@ -423,6 +490,7 @@ async def test_all_pages_are_accessible_in_light_and_dark_and_fit_a_phone(
     ids = {row.target.resource_name: row.target.id for row in report.targets}
     queries = ["view=groups", "view=targets", "view=objects", f"group={ids['eu-central-02']}"]
     queries += [f"group={ids['ap-south-01']}&layout=split"]
+    queries += [f"group={ids['us-east-01']}&object=Deployment/shop/checkout&whole=true"]
     paths = ["/", "/w/shop", "/w/shop/web", "/w/shop/storefront", "/w/shop/pulls/acme/shop/482"]
     paths += [
         "/w/none",

@@ -40,7 +40,7 @@ ALLOWED_TAG = re.compile(
 @example(1188)  # one of the few reports with a list
 def test_a_file_has_only_allowed_tags_and_working_links(seed: int) -> None:
     page = render_plan_file(CommitReport.from_plan(RandomValues(seed).report()))
-    body = page[page.index("<article>") : page.rindex("</main>")]
+    body = page[page.index("<article>") : page.rindex("</main>")].replace("<wbr>", "")
     tags = re.findall("<([^>]*)", body)
     assert [tag for tag in tags if not ALLOWED_TAG.fullmatch(tag)] == []
     names = [tag.split()[0] for tag in tags]

@@ -79,6 +79,12 @@ class GroupView:
         ]
 
     @property
+    def other_objects(self) -> list["ObjectView"]:
+        """The changed objects that aren't in `diffs`."""
+        shown = set(self.diffs)
+        return [view for view in self.objects if view not in shown]
+
+    @property
     def result_ids(self) -> set[ResultId]:
         """The results whose stored texts the dialog needs."""
         return {view.result_id for view in self.diffs} or set(self.unchanged)
@@ -135,7 +141,7 @@ class Hunks(NamedTuple):
     bumps_if_version_only: list[VersionBump]
 
 
-@dataclass
+@dataclass(eq=False)
 class ObjectView:
     """The diff of one object on one target.
 

@@ -133,6 +133,12 @@ class TargetRow:
         return list_alerts([self.rollup], Destinations([self.rollup]))
 
     @property
+    def run_urls(self) -> list[str]:
+        """The pages of its runs in other systems, such as HCP Terraform."""
+        urls = (invocation.evidence.run_url for invocation in self.rollup.target.invocations)
+        return [url for url in urls if url.startswith(("https://", "http://"))]
+
+    @property
     def seconds(self) -> float:
         """The duration of the slowest agent that planned this target, or 0 if it's unknown."""
         durations = []

@@ -97,6 +97,11 @@ class TargetsView:
         """The number of rows in the Objects view if no filter is set."""
         return len({_make_object_key(shared_change.change) for shared_change in self._changes})
 
+    @cached_property
+    def run_urls(self) -> set[str]:
+        """The only URLs that become links where a note mentions them."""
+        return {url for row in self.targets.values() for url in row.run_urls}
+
     def choose_view(self, query: Query) -> str:
         """Return the requested view. The default is `groups` for many targets, otherwise `targets`.
 

@@ -20,6 +20,7 @@ from foretell.model.plan import make_page_path
 from foretell.model.summary_text import describe_unaffected, format_denial_note
 from foretell.report.html.diff import render_diff
 from foretell.report.html.paging import TablePage, select_page
+from foretell.report.html.prose import render_prose
 from foretell.report.html.syntax import render_code
 from foretell.report.sections import object_table, target_tables
 from foretell.report.sections.approvals import list_approvals
@@ -73,6 +74,7 @@ def make_environment(*packages: str) -> Environment:
         abbreviate=abbreviate_hashes,
         pluralize=format_count,
         number="{:,}".format,
+        prose=render_prose,
         shell=shlex.quote,
     )
     environment.globals.update(

@@ -29,7 +29,7 @@ from foretell.report.changes.sentences import join_objects, reword_titles
 from foretell.report.changes.target_status import has_render_finding
 from foretell.report.sections.deletions import list_deletion_lines
 from foretell.report.sections.diagnostics import explain_diagnostic
-from foretell.report.sections.findings import FindingLine, list_finding_lines, sort_lines
+from foretell.report.sections.findings import DiffLink, FindingLine, list_finding_lines, sort_lines
 
 # An alert's severity sets its color and position. It doesn't block the pull request.
 _RED = Severity.FAILS  # planning ended in an error
@@ -69,24 +69,24 @@ def _list_verdict_lines(
     targets: Sequence[TargetRollup], destinations: Destinations
 ) -> Iterator[FindingLine]:
     """Yield the rules' denials, then their evaluation errors, and then their warnings."""
-    for denial, where in _group_rule_messages(_list_denials, targets, destinations):
+    for denial, where, link in _group_rule_messages(_list_denials, targets, destinations):
         text = f"{where} by {format_code(denial.rule)}: {denial.text}"
-        yield FindingLine(denial.severity, "Denied", text)
+        yield FindingLine(denial.severity, "Denied", text, link=link)
 
-    for error, where in _group_rule_messages(_list_rule_errors, targets, destinations):
+    for error, where, _ in _group_rule_messages(_list_rule_errors, targets, destinations):
         text = f"{where}: the rule {format_code(error.rule)} can't be evaluated: {error.text}"
         yield FindingLine(error.severity, "Error", text)
 
-    for warning, where in _group_rule_messages(_list_rule_warnings, targets, destinations):
+    for warning, where, link in _group_rule_messages(_list_rule_warnings, targets, destinations):
         text = f"{where} by {format_code(warning.rule)}: {warning.text}"
-        yield FindingLine(warning.severity, "Warning", text)
+        yield FindingLine(warning.severity, "Warning", text, link=link)
 
 
 def _group_rule_messages(
     list_messages: Callable[[Verdict], Iterable[_RuleMessage]],
     targets: Sequence[TargetRollup],
     destinations: Destinations,
-) -> Iterator[tuple[_RuleMessage, str]]:
+) -> Iterator[tuple[_RuleMessage, str, DiffLink]]:
     """Yield each distinct message, with a phrase for its targets such as " in web on prod"."""
     targets_by_message = defaultdict[_RuleMessage, list[TargetRollup]](list)
     for rollup in targets:
@@ -95,7 +95,7 @@ def _group_rule_messages(
                 targets_by_message[message].append(rollup)
 
     for message, affected in targets_by_message.items():
-        yield message, destinations.locate_applications(affected)
+        yield message, destinations.locate_applications(affected), DiffLink(affected[0].target.id)
 
 
 def _list_denials(verdict: Verdict) -> Iterator[_RuleMessage]:

@@ -27,6 +27,7 @@ from foretell.report.changes.sentences import (
 )
 from foretell.report.sections.cells import Cell, CellPart, Column, Style
 from foretell.report.sections.deletions import is_deleted_or_kept
+from foretell.report.sections.findings import DiffLink
 
 
 class ChangeAndDestination(NamedTuple):
@@ -35,6 +36,7 @@ class ChangeAndDestination(NamedTuple):
     sentence: str
     where: str
     targets: Sequence[TargetRollup]
+    link: DiffLink
 
 
 CHANGE_AND_DESTINATION_COLUMNS: tuple[Column[ChangeAndDestination], ...] = (
@@ -47,6 +49,7 @@ CHANGE_AND_DESTINATION_COLUMNS: tuple[Column[ChangeAndDestination], ...] = (
 class _RowDraft:
     predicate: Predicate
     targets: list[TargetRollup]
+    link: DiffLink
     subjects: list[str] = field(default_factory=list)
 
 
@@ -55,20 +58,25 @@ def list_distinct_changes(
 ) -> list[ChangeAndDestination]:
     """Return the rows: the most dangerous first, and then those with the most targets."""
     targets_by_fact = defaultdict[tuple[str, Predicate], list[TargetRollup]](list)
+    links: dict[tuple[str, Predicate], DiffLink] = {}
     ranks: dict[Predicate, float] = {}  # lower is more dangerous
     for group in groups:
         if group.category is not TargetCategory.CHANGED:
             continue
+        target_id = group.targets[0].target.id
         for shared, fact in group.facts:
             if is_deleted_or_kept(shared.change) or is_destructive(shared.change):
                 continue  # the alerts report these
             targets_by_fact[fact.subject, fact.predicate] += group.targets
+            link = DiffLink(target_id, shared.variants[target_id].change.title)
+            links.setdefault((fact.subject, fact.predicate), link)
             ranks[fact.predicate] = min(fact.rank, ranks.get(fact.predicate, fact.rank))
 
     drafts: dict[tuple[Predicate, Scopes], _RowDraft] = {}
     for (subject, predicate), targets in targets_by_fact.items():
         scopes = destinations.list_scopes(targets)
-        draft = drafts.setdefault((predicate, scopes), _RowDraft(predicate, targets))
+        link = links[subject, predicate]
+        draft = drafts.setdefault((predicate, scopes), _RowDraft(predicate, targets, link))
         draft.subjects.append(subject)
 
     ordered = sorted(drafts.values(), key=lambda row: (ranks[row.predicate], -len(row.targets)))
@@ -77,6 +85,7 @@ def list_distinct_changes(
             sentence=format_sentence(row.subjects, row.predicate),
             where=destinations.describe_scopes(row.targets),
             targets=row.targets,
+            link=row.link,
         )
         for row in ordered
     ]

@@ -21,7 +21,7 @@ from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code
 from foretell.report.changes.sentences import join_objects, name_objects
 from foretell.report.changes.target_status import list_unexplained_refusals
-from foretell.report.sections.findings import LOSES_DATA, FindingLine
+from foretell.report.sections.findings import LOSES_DATA, DiffLink, FindingLine
 from foretell.text.wording import join_with_and
 
 _OBJECTS_PER_LINE = 5
@@ -49,18 +49,22 @@ def list_deletion_lines(
 ) -> Iterator[FindingLine]:
     """Yield the alerts. Plain deletions in `removed_applications` are expected, and get none."""
     targets_by_alert = defaultdict[_ObjectAlert, list[TargetRollup]](list)
+    links: dict[_ObjectAlert, DiffLink] = {}
     for rollup in targets:
-        for alert in _list_object_alerts(rollup, destinations, removed_applications):
+        for alert, title in _list_object_alerts(rollup, destinations, removed_applications):
             targets_by_alert[alert].append(rollup)
+            links.setdefault(alert, DiffLink(rollup.target.id, title))
 
-    names_by_line = defaultdict[tuple[FindingLine, str], list[str]](list)
+    alerts_by_line = defaultdict[tuple[FindingLine, str], list[_ObjectAlert]](list)
     for alert, affected in targets_by_alert.items():
         where = destinations.locate_object(affected)
-        names_by_line[alert.template, where].append(alert.display_name)
+        alerts_by_line[alert.template, where].append(alert)
 
-    for (template, where), names in names_by_line.items():
-        for objects in _join_names_per_line(template, names):
-            yield template._replace(text=f"{where}: {objects}{template.text}")
+    for (template, where), alerts in alerts_by_line.items():
+        names = [alert.display_name for alert in alerts]
+        for first, objects in _join_names_per_line(template, names).items():
+            text = f"{where}: {objects}{template.text}"
+            yield template._replace(text=text, link=links[alerts[first]])
 
 
 def is_deleted_or_kept(change: ResourceChange) -> bool:
@@ -92,7 +96,8 @@ def _has_loss_finding(rollup: TargetRollup, change: ResourceChange) -> bool:
 
 def _list_object_alerts(
     rollup: TargetRollup, destinations: Destinations, removed_applications: Container[str]
-) -> Iterator[_ObjectAlert]:
+) -> Iterator[tuple[_ObjectAlert, str]]:
+    """Yield each alert with the title of its object on this target."""
     # Rare kinds come first: if the list is cut, 1,000 ConfigMaps must not hide one NetworkPolicy.
     kind_counts = Counter(change.kind for change in rollup.resources)
     changes = sorted(
@@ -108,7 +113,7 @@ def _list_object_alerts(
             rollup, change, is_refused=change in refused, is_expected=is_expected
         )
         if template is not None:
-            yield _ObjectAlert(template, display_name=name, full_name=change.name)
+            yield _ObjectAlert(template, display_name=name, full_name=change.name), change.title
 
 
 def _choose_template(
@@ -145,16 +150,21 @@ def _choose_template(
     return FindingLine(severity, "Replaces" if is_replaced else "Deletes", text="", note=note)
 
 
-def _join_names_per_line(template: FindingLine, names: Sequence[str]) -> list[str]:
-    """Return the object list of each line. A note may omit names, but a warning lists them all."""
+def _join_names_per_line(template: FindingLine, names: Sequence[str]) -> dict[int, str]:
+    """Return the object list of each line, by the index of its first name.
+
+    A note may omit names, but a warning lists them all.
+    """
     if template.severity is Severity.NOTE:
-        return [join_objects(names, _MAX_NAMES_PER_NOTE)]
+        return {0: join_objects(names, _MAX_NAMES_PER_NOTE)}
 
     # A line that is too long would be cut, and its last objects would be lost.
     has_long_name = max(map(len, names)) > _MAX_SHORT_NAME_LENGTH
     is_data_loss = template.severity is Severity.FAILS
     size = 1 if is_data_loss or has_long_name else _OBJECTS_PER_LINE
-    return [join_with_and(names[start : start + size]) for start in range(0, len(names), size)]
+    return {
+        start: join_with_and(names[start : start + size]) for start in range(0, len(names), size)
+    }
 
 
 def list_expected_deletions(

@@ -17,6 +17,7 @@ from typing import NamedTuple
 from foretell.model.changed_file import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity, is_preexisting_limit
 from foretell.model.impact import scales_to_zero
+from foretell.model.plan import TargetId
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary_text import format_denial_note
 from foretell.report.changes.destinations import Destinations, Scopes
@@ -38,6 +39,13 @@ _MAX_OBJECTS_PER_LINE = 6
 _STILL_USES = re.compile(r"\bstill (?:reads|mounts|uses)\b")
 """One deleted ConfigMap or Secret breaks its users alike, whichever way they use it."""
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
+
+
+class DiffLink(NamedTuple):
+    """The diff that a line links to on a page: its first target, and an object's title if any."""
+
+    target_id: TargetId
+    title: str = ""
 
 
 class FindingLine(NamedTuple):
@@ -65,6 +73,7 @@ class FindingLine(NamedTuple):
     causes: tuple[tuple[str, int], ...] = ()
     is_restart_note: bool = False
     is_preexisting: bool = False
+    link: DiffLink | None = None
 
     @property
     def tone(self) -> str:
@@ -91,6 +100,7 @@ def list_finding_lines(
     """Return a line for each distinct finding, the most urgent first. Restarts share one line."""
     causes_by_message = find_causes(files)
     targets_by_entry = defaultdict[_Entry, list[TargetRollup]](list)
+    links: dict[_Entry, DiffLink] = {}
     restarts = defaultdict[str, list[TargetRollup]](list)
     for rollup in targets:
         for finding in rollup.findings:
@@ -100,17 +110,19 @@ def list_finding_lines(
             elif not _repeats_scale_to_zero(finding, rollup):
                 causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
                 line = _make_line(finding, _describe_check(finding, rollup))._replace(causes=causes)
-                targets_by_entry[_Entry(line, identify_problem(finding), name)].append(rollup)
+                entry = _Entry(line, identify_problem(finding), name)
+                targets_by_entry[entry].append(rollup)
+                links.setdefault(entry, DiffLink(rollup.target.id, finding.object))
 
     entries_by_problem = defaultdict[tuple[Scopes, FindingLine], list[_Entry]](list)
     for entry, affected in targets_by_entry.items():
         scopes = destinations.list_scopes(affected)
         entries_by_problem[scopes, entry.line._replace(text=entry.problem)].append(entry)
 
-    lines = [
-        _merge_entries(entries, destinations.locate_object(targets_by_entry[entries[0]]))
-        for entries in entries_by_problem.values()
-    ]
+    lines = []
+    for entries in entries_by_problem.values():
+        where = destinations.locate_object(targets_by_entry[entries[0]])
+        lines.append(_merge_entries(entries, where)._replace(link=links[entries[0]]))
     if restarts:
         lines.append(_make_restart_line(restarts, destinations))
     return sort_lines(_limit_lines(lines))

@@ -9,6 +9,7 @@ from httpx import URL, AsyncClient
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare, make_kind_result
 from foretell.model.digest import Key
+from foretell.model.finding import Finding, Severity
 from foretell.model.result import Done, Kind, KindResult
 from foretell.report.html import group_view
 from tests.support.server.api_harness import CANARY
@@ -128,3 +129,37 @@ async def test_the_choice_of_targets_is_limited(
     monkeypatch.setattr(group_view, "MAX_TARGET_CHOICES", 1)
     client, dialog = await open_dialog(fleet)
     assert "2 targets production / edge-west 1 listed. Find" in await read_page(client, dialog)
+
+
+async def test_findings_and_changes_link_to_their_object(fleet: Fleet) -> None:
+    def render(variant: str) -> tuple[KindResult, ...]:
+        manifest, application = make_results(variant)
+        finding = Finding(Severity.BREAKS, "sync", "Application/argocd/storefront", "", "stalls")
+        return manifest, replace(application, findings=(finding,) if variant == "scaled" else ())
+
+    fleet.render = render
+    client, path = await fleet.sign_in(), await fleet.plan()
+    page = unescape((await client.get(path)).text)
+
+    for words, target, title in (
+        ("stalls", "us-east-01", "Application/argocd/storefront"),
+        ("<b>Deletes", "ap-south-01", "PersistentVolumeClaim/shop/sessions"),
+        ("limits.memory", "eu-central-02", "Deployment/shop/payments"),
+        ("<b>Denied", "eu-central-02", None),
+    ):
+        link = URL(re.findall(f'{words}.*href="(.*?)">Diff<', page)[0])
+        assert link.params["group"] == await find_target(client, path, target)
+        assert link.params.get("object") == title
+
+
+@pytest.mark.parametrize(
+    ("url", "link_count"), [("https://hcp.test/runs/1", 3), ("javascript:a()//hcp.test", 0)]
+)
+async def test_only_the_url_of_the_run_is_a_link(fleet: Fleet, url: str, link_count: int) -> None:
+    note = f"the run is {url} and not https://evil.test or {url}/../../evil"
+    fleet.outcome = Done(make_results("common"), notes=(note,), run_url=url)
+    client, dialog = await open_dialog(fleet)
+
+    page = (await client.get(dialog.replace("/dialog", ""))).text
+
+    assert re.findall(r'href="([^"]*\.test[^"]*)', page) == [url] * link_count
