@@ -26,7 +26,7 @@ VALUES_REFERENCE = re.compile(
 """Captures `.image.tag` in `.Values.image.tag`, but no method of `Values`, such as `AsMap`."""
 _REFERENCE = re.compile(VALUES_REFERENCE.pattern + rb'|\.Subcharts\b|"Values"')
 """`.Subcharts` and `index . "Values"` capture no keys, so they count as reading all values."""
-_PLAIN_CONDITION = re.compile(rb"if (?: |not |and |or |[$.][.\w]{0,200}+){1,50}+-?\}\}")
+_PLAIN_CONDITION = re.compile(rb"if (?> |not |and |or |[$.][.\w]{0,200}+){1,50}+-?\}\}")
 """An `if` that only tests whether values are empty, and so doesn't look into a map."""
 
 
