@@ -68,7 +68,7 @@ def make_workflow_with_checkout(depth: int, *, keeps_credentials: bool) -> str:
 async def test_a_revert_passes(runner: Runner, workflow: str) -> None:
     process = await plan_claim(runner, workflow, "old")
     assert process.returncode == 0, process.stdout
-    assert "gets back its value" in runner.summary.read_text()
+    assert "restores the value" in runner.summary.read_text()
 
 
 async def test_another_value_is_blocked_without_a_hint(runner: Runner) -> None:

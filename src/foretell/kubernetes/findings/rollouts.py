@@ -148,7 +148,7 @@ def _report_config_change(workload: ClusterObject, link: Link, config: ClusterOb
     # The kubelet updates mounted files in a running pod, except those with `subPath`.
     mounts = list_mounts(workload, link) if link.verb is LinkVerb.MOUNTS else []
     if mounts and not any("subPath" in mount for mount in mounts):
-        message += ". It has to read the new files by itself"
+        message += ". The change takes effect only if the application reloads its files"
     return workload.report(Severity.NOTE, Check.NO_RESTART, link.path, message, cause=config)
 
 

@@ -74,7 +74,7 @@ def check_chart_upgrades(cluster: Transition) -> Iterator[RawFinding]:
             message = f"{name} no longer has the value {join_names(lost)}"
             yield pair.report(Check.UNKNOWN_VALUES, message)
         if pair.release.deployer_rules.runs_helm and new.reads_more_than(old):
-            message = f"{name} starts to ask the cluster what to render"
+            message = f"{name} now queries the cluster, so its real objects may differ"
             yield pair.report(Check.ASKS_CLUSTER, message)
 
 

@@ -37,7 +37,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
         "another branch or tag is deployed", "If you merge into that branch, set `branch`"
     ),
     Reason.MISSING_SOURCE: Explanation("a source isn't in git", _REVIEW),
-    Reason.UNSUPPORTED: Explanation("Foretell lacks a feature that is used", _REVIEW),
+    Reason.UNSUPPORTED: Explanation("it uses a feature that Foretell doesn't support", _REVIEW),
     Reason.UNKNOWN_FIELD: Explanation("a field is unknown", "Check the field's spelling"),
     Reason.MALFORMED_YAML: Explanation("its YAML is ambiguous", ""),
     Reason.ENCRYPTED: Explanation("an input is encrypted", "Decrypt it locally, and compare it"),
@@ -46,16 +46,16 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
         "the clusters of Argo CD aren't in git", "List them under `clusters` in the inventory"
     ),
     Reason.CLUSTER_DATA: Explanation("it depends on the cluster", _REVIEW),
-    Reason.MISSING_SETTING: Explanation("a setting is missing", ""),
+    Reason.MISSING_SETTING: Explanation("a setting or credential is missing", ""),
     Reason.HIDDEN_VALUE: Explanation(
         "a value isn't in git", "Check the effect of the real value yourself"
     ),
     Reason.UNSEEN_CHANGE: Explanation("its inputs change, but no rendered object does", _REVIEW),
-    Reason.NEW_USE: Explanation("it has a value that rules can't see", _REVIEW),
+    Reason.NEW_USE: Explanation("it uses a value that the plan lacks", _REVIEW),
     Reason.RANDOM: Explanation("it renders random values", "Pass a fixed value to the template"),
     Reason.NOT_COMPARABLE: Explanation("an object can't be compared", _REVIEW),
     Reason.SEVERAL_DEFINITIONS: Explanation("an object is defined twice", "Keep one definition"),
-    Reason.ONE_SIDE: Explanation("only one side can be rendered", _REVIEW),
+    Reason.ONE_SIDE: Explanation("only one of the two revisions can be rendered", _REVIEW),
     Reason.UNREADABLE_BASE: Explanation("its old version can't be read", _REVIEW),
     Reason.UNUSABLE_RECORD: Explanation("its deployed version can't be rendered", ""),
     Reason.TIMING: Explanation("it depends on the order of deployment", _REVIEW),
@@ -67,7 +67,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.OTHER_STACK: Explanation("it depends on another stack", ""),
     Reason.INCOMPLETE_PLAN: Explanation("Terraform's plan is incomplete", _REVIEW),
     Reason.LIMIT: Explanation("it's too large", _REVIEW),
-    Reason.OLD_ERROR: Explanation("it fails to render with or without this change", ""),
+    Reason.OLD_ERROR: Explanation("Foretell already fails to render it before this change", ""),
     Reason.NEW_ERROR: Explanation("it fails to render", ""),
 }
 

@@ -44,7 +44,7 @@ def list_caveats(
     if resource.identity.group_kind in read_crd_scopes(cluster.input.catalog_crds):
         yield "The catalog's schema may describe another version"
     if problem.is_server_side_only and not _is_sent_server_side(refusal):
-        yield "Its deployer may accept that"
+        yield "The tool that deploys it may still apply it"
 
     peer = next((old.resource for old in current_refusals if old.is_like(refusal)), None)
     if peer and peer != candidate.old:
