@@ -204,7 +204,8 @@ def _keeps_field(earlier: TargetRollup | None, finding: Finding) -> bool:
 
 def _make_note(finding: Finding, commit: str) -> Finding:
     message = (
-        f"{finding.message}, but this change restores the value from commit {commit[:7]}. That works if "
-        "the cluster has refused the change since then, and fails if the object was recreated"
+        f"{finding.message}, but this change restores the value from commit {commit[:7]}. "
+        "That works if the cluster has refused the change since then, and fails if the object was "
+        "recreated"
     )
     return replace(finding, severity=Severity.NOTE, message=message)
