@@ -32,7 +32,7 @@ window.usable = new Promise((resolve) => addEventListener("load", () =>
 
 def run() -> Iterator[Line]:
     """Compare with a bare table of the same rows."""
-    chromium = shutil.which("chromium")
+    chromium = shutil.which("chromium") or shutil.which("chromium-headless-shell")
     if chromium is None:
         print("page-browser skipped: install chromium")
         return

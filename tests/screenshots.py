@@ -28,6 +28,7 @@ from tests.support.server.fleet import PULL_REQUEST, Fleet, open_fleet
 from tests.support.terraform.cloud_harness import commit
 
 ASSETS = ROOT / "docs" / "assets"
+CHROMIUM = shutil.which("chromium") or shutil.which("chromium-headless-shell")
 WEB = """
 apiVersion: apps/v1
 kind: Deployment
@@ -76,7 +77,7 @@ async def open_browser(dsn: str) -> AsyncIterator[tuple[Fleet, Page]]:
         serve_locally(fleet.api.app) as address,
         async_playwright() as playwright,
     ):
-        browser = await playwright.chromium.launch(executable_path=shutil.which("chromium"))
+        browser = await playwright.chromium.launch(executable_path=CHROMIUM)
         page = await browser.new_page(base_url=address, viewport={"width": 1360, "height": 720})
         token = fleet.api.tokens["admin"]
         await page.request.post("/login", form={"token": token}, headers={"Origin": address})
@@ -160,7 +161,7 @@ async def photograph_comment(directory: Path) -> None:
             rf'(?m)(^|"language-diff">)({start}.*)', rf'\1<span class="{style}">\2</span>', html
         )
     async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=shutil.which("chromium"))
+        browser = await playwright.chromium.launch(executable_path=CHROMIUM)
         page = await browser.new_page(viewport={"width": 980, "height": 400}, device_scale_factor=2)
         await page.set_content(
             f"<!doctype html><style>{COMMENT_STYLE}</style>"
