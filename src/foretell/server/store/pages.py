@@ -158,6 +158,16 @@ class Pages(Session):
         rows = await self.fetch_rows("newest_plans", {"ids": list(ids)})
         return {row["deployment_id"]: decode_plan(row) for row in rows}
 
+    async def get_newest_workspace_plans(
+        self, ids: Sequence[WorkspaceId]
+    ) -> Mapping[WorkspaceId, DeploymentPlan]:
+        """Return the newest stored plan of each workspace. Omits workspaces that have none."""
+        rows = await self.fetch_rows("newest_plans_of_workspaces", {"workspace_ids": list(ids)})
+        return {
+            row["workspace_id"]: DeploymentPlan(row["slug"], row["name"], decode_plan(row))
+            for row in rows
+        }
+
     async def count_deployments(self, ids: Sequence[WorkspaceId]) -> Mapping[WorkspaceId, int]:
         """Count the deployments of each workspace. Omits zeros."""
         rows = await self.fetch_rows("deployment_counts", {"workspace_ids": list(ids)})

@@ -12,6 +12,7 @@ from foretell.server.api.services import get_services
 from foretell.server.store.inventory import Workspace
 from foretell.server.web.access import authenticate
 from foretell.server.web.base import render_response
+from foretell.server.web.lists import PlanRow, load_plan_rows
 from foretell.server.web.pull_requests import PullRequestRow, PullRequestRows, RowStatus
 
 PAGE_SIZE = 25
@@ -24,6 +25,7 @@ class WorkspaceCard(Frozen):
 
     workspace: Workspace
     deployment_count: int
+    newest_plan: PlanRow | None
     status_counts: Sequence[tuple[RowStatus, int]] = ()
 
 
@@ -42,13 +44,22 @@ async def show_home(request: Request) -> Response:
             if caller.can_see(workspace)
         }
         deployment_counts = await tx.count_deployments(list(workspaces))
+        plans = await tx.get_newest_workspace_plans(list(workspaces))
+        plan_rows = await load_plan_rows(tx, list(plans.values()), now)
+        newest_plans = dict(zip(plans, plan_rows, strict=True))
+
         # Fetch one extra pull request, to find out whether the list is complete.
         pulls = await tx.list_recent_pull_requests(list(workspaces), now, MAX_PULL_REQUESTS + 1)
         rows = await loader.load(tx, pulls[:MAX_PULL_REQUESTS], now)
 
     rows.sort(key=lambda row: row.pull.active_at, reverse=True)
     cards = [
-        WorkspaceCard(workspace, deployment_counts.get(id, 0), _count_statuses(workspace, rows))
+        WorkspaceCard(
+            workspace,
+            deployment_counts.get(id, 0),
+            newest_plans.get(id),
+            _count_statuses(workspace, rows),
+        )
         for id, workspace in workspaces.items()
     ]
     return render_response(

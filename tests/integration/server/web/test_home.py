@@ -269,3 +269,10 @@ async def test_more_pull_requests_need_no_more_queries(
         assert f"{number} blocked" in await read_page(client, "/")
         query_counts.add(len(statements))
     assert len(query_counts) == 1
+
+
+async def test_a_card_without_pull_requests_shows_the_newest_plan(fleet: Fleet) -> None:
+    await fleet.plan()
+
+    assert "Newest plan: The rule " in await read_home(fleet, "root")
+    assert (await read_home(fleet, "rival")).endswith("rival 1 deployment No recent plan")

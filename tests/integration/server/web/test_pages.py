@@ -211,7 +211,7 @@ async def test_an_empty_workspace_shows_how_to_add_an_inventory(fleet: Fleet) ->
 
 def test_a_workspace_tile_shows_the_slug_only_if_it_differs_from_the_name() -> None:
     for name in ("shop", "Online store"):
-        card = WorkspaceCard(Workspace(make_workspace_id("shop"), "shop", name), 1)
+        card = WorkspaceCard(Workspace(make_workspace_id("shop"), "shop", name), 1, None)
         page = render("home.html", user=None, page=TablePage([]), cards=[card])
         assert page.count(">shop<") == 1
 

@@ -67,6 +67,17 @@ FROM unnest(%(ids)s::uuid[]) AS deployment (id), LATERAL (
     LIMIT 1
 ) AS plan
 
+-- name: newest_plans_of_workspaces
+SELECT DISTINCT ON (deployment.workspace_id) deployment.slug, deployment.name, plan.*
+FROM deployment, LATERAL (
+    SELECT @plan_columns FROM deployment_plan
+    WHERE deployment_id = deployment.id
+    ORDER BY created_at DESC, id DESC
+    LIMIT 1
+) AS plan
+WHERE deployment.workspace_id = ANY(%(workspace_ids)s::uuid[])
+ORDER BY deployment.workspace_id, plan.created_at DESC, plan.id DESC
+
 -- name: deployment_counts
 SELECT workspace_id, count(*) FROM deployment
 WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
