@@ -165,7 +165,10 @@ class ApplicationChange:
     @property
     def _leaves_nothing(self) -> bool:
         """Whether the deletions seem to cover all workloads. Reports lack the unchanged objects."""
-        if not self.is_whole_target:
+        if any(change.reason.endswith(" is deleted") for change in self.changes):
+            return True  # as in "its Release is deleted"
+        has_deployer = any(change.deployer.endswith(f"/{self.name}") for change in self.changes)
+        if not (self.is_whole_target or has_deployer):
             return len(self.changes) > 1
         if any(change.kind == "Namespace" for change in self.changes):
             return True
