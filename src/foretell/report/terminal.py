@@ -81,7 +81,8 @@ def print_report(console: Console, report: CommitReport) -> None:
     _print_changes(console, layout)
     _print_finding_lines(console, layout.undeployed_notes)
 
-    console.print(Text(f"\n{escape_invisible(layout.format_footer())}", style="dim"))
+    console.print()
+    _print_wrapped(console, Text(escape_invisible(layout.format_footer()), style="dim"))
     for plan in report.plans:
         if plan.url:
             console.print(Text(f"In a browser: {plan.url}"))
