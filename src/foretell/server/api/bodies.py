@@ -28,6 +28,7 @@ MAX_REASON_LENGTH = 1_000
 _GITHUB_NAME = re.compile(r"[A-Za-z0-9_.-]{1,100}\Z")
 _SHA = re.compile(r"[0-9a-fA-F]{4,64}\Z")
 _NUMBER = re.compile(r"[0-9]{1,9}\Z")
+_MAX_PR_NUMBER = 2**31 - 1  # the database stores it as an INTEGER
 _COMMIT_LABELS = {"owner": "github/owner", "repo": "github/repo", "sha": "git/sha"}
 """For each field of `GithubBody`, the `metadata` key that is used if `github` is omitted."""
 _PULL_REQUEST_LABEL = "github/pull-request"
@@ -62,7 +63,7 @@ class GithubBody(StrictModel):
     owner: GithubName
     repo: GithubName
     sha: Sha
-    pr_number: int | None = Field(default=None, ge=1)
+    pr_number: int | None = Field(default=None, ge=1, le=_MAX_PR_NUMBER)
 
     def to_model(self) -> CommitRef:
         """Convert the body to its type in `foretell.model`."""

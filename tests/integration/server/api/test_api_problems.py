@@ -37,6 +37,10 @@ def assert_problem(response: Any, status: int) -> dict[str, Any]:
             {"tag": "v2", "github": {"owner": "a/b", "repo": "r", "sha": "zz", "prNumber": 0}},
             ["github.owner", "github.sha", "github.prNumber"],
         ),
+        (
+            {"tag": "v2", "github": {"owner": "o", "repo": "r", "sha": "abcd", "prNumber": 2**31}},
+            ["github.prNumber"],
+        ),
         ({"tag": "v2", "github": {"prNumber": True}}, None),
         ({"version": {}}, ["version.tag"]),
         ({"version": {"tag": "v2"}, "tag": "v3"}, ["tag"]),
