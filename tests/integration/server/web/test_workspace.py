@@ -43,6 +43,17 @@ async def test_cells_show_single_mixed_and_missing_versions(fleet: Fleet) -> Non
     assert matrix["beta"] == ["Not recorded 1 target", ""]
 
 
+async def test_a_long_version_keeps_its_end(fleet: Fleet) -> None:
+    start = "release-2027-01-01-storefront-production-build"
+    await fleet.record("storefront", f"{start}-1", 'resource.name == "stage-01"')
+    await fleet.record("storefront", f"{start}-2", 'resource.name == "stage-02"')
+
+    staging, _ = (await read_matrix(fleet))["Storefront"]
+
+    assert "release-2027-01-01-s…-production-build-1 (1)" in staging
+    assert "release-2027-01-01-s…-production-build-2 (1)" in staging
+
+
 async def test_a_cell_names_only_three_versions(fleet: Fleet) -> None:
     for number, name in enumerate(CLUSTERS):
         await fleet.record("storefront", f"v{number}", f'resource.name == "{name}"')
