@@ -123,6 +123,17 @@ async def test_a_result_without_objects_is_one_document(
         assert "kind: Application" in await read_page(client, url)
 
 
+async def test_a_new_revision_is_not_called_ineffective(fleet: Fleet) -> None:
+    manifest, application = make_results("common")
+    only_revision = replace(application, resources=(), has_changes=False, unmasked=None)
+    fleet.outcome = Done((manifest, only_revision))
+    client, dialog = await open_dialog(fleet)
+
+    text = await read_page(client, f"{dialog}&kind=cr")
+
+    assert "This difference alone doesn't count as a change:" in text
+
+
 async def test_the_choice_of_targets_is_limited(
     fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
