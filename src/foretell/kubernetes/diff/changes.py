@@ -50,8 +50,8 @@ _RESULT_KIND = "manifest"
 
 _CIPHERTEXT = re.compile(r"ENC\[AES256_GCM,|Ag[A-D][A-Za-z0-9+/]{680}")
 """The start of a SOPS value, or of a Sealed Secrets value that is encrypted with a 4096-bit key."""
-_SUBSTITUTION = re.compile(r"[$<]\(|\$\{\w++\}|\A`")
-"""Matches the start of a shell's `$(command)`, `<(command)`, `${NAME}` or backticks."""
+_SUBSTITUTION = re.compile(r"""(?:\A|[\s"'])(?:[$<]\((?!echo|printf)|`|\$\{?\w++\}?["']?\Z)""")
+"""Matches a word that starts a shell's `$(command)` or `<(command)`, or that is a variable."""
 _FROM_FILE = re.compile(r"--(?:from|set)-file[= ][\w.-]++=\Z")
 _MAX_OPTION_LENGTH = 100
 
@@ -264,8 +264,9 @@ class Differ:
         titles = {name.title for name in (pair.identity, pair.renamed_to) if name}
         if titles.isdisjoint(self._options.unrendered_inputs):
             return old, new
-        if pair.renamed_to:  # the diff under the new name shows the values that change
-            return omit_unchanged_inputs(old, old)[0], None
+        if new is None:  # a comment only names a deleted object, so it withholds all values
+            old, _ = omit_unchanged_inputs(old, old)
+            return old, None
         return omit_unchanged_inputs(old, new)
 
     def _dump_pair(self, old: KubeObject | None, new: KubeObject | None) -> _MaskedPair:
@@ -352,7 +353,7 @@ def _list_plaintext_secrets(manifest: KubeObject | None, secrets: Secrets) -> se
 def _is_literal(text: str, start: int, end: int) -> bool:
     """Return False if a masked span may only compute or locate a secret."""
     is_file_name = _FROM_FILE.search(text, max(start - _MAX_OPTION_LENGTH, 0), start)
-    return not (is_file_name or _SUBSTITUTION.search(text, start, end))
+    return not (is_file_name or _SUBSTITUTION.search(text[start:end]))
 
 
 def _is_encrypted(path: FieldPath, text: str) -> bool:

@@ -4,8 +4,8 @@ Only a render shows which values a chart puts into a Secret. If a change edits j
 a HelmRelease, the chart is skipped, but the report still contains the HelmRelease with all of its
 values. Any of them could be secret, and the reviewer needs none of the unchanged ones.
 
-A value that only moves, as below a misspelled key, is unchanged too. Its placeholder has a number,
-so that the diff still shows two values that swap places.
+A value below a renamed key has a new path, but its line isn't in the diff, so it's hidden too. Its
+placeholder has a number, which keeps different values distinct.
 
 Keys, short numbers, common words and public identifiers stay visible.
 """
@@ -18,8 +18,11 @@ from typing import Any, Final, NamedTuple
 from foretell.secrets.common_values import is_common_value
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.randomness import find_tokens
+from foretell.secrets.search import find_substrings
 from foretell.text.diff.align import align
+from foretell.text.diff.unified import diff_texts
 from foretell.text.nested import FieldPath, find_scalars, is_equal, replace_at
+from foretell.text.yaml import dump
 
 OMITTED: Final = "(unchanged, not shown)"
 
@@ -67,15 +70,9 @@ def omit_unchanged_inputs(old: Any, new: Any, *, is_input: bool = False) -> tupl
     """
     old, new = _omit(old, new, is_input=is_input)
 
-    old_settings = _list_settings(old, is_input=is_input)
-    new_settings = _list_settings(new, is_input=is_input)
-    moved = [
-        setting
-        for setting in old_settings
-        if setting in new_settings and (old_settings[setting] or new_settings[setting])
-    ]
     placeholders = {
-        setting: f"(unchanged value {number}, not shown)" for number, setting in enumerate(moved, 1)
+        setting: f"(unchanged value {number}, not shown)"
+        for number, setting in enumerate(_list_unseen_moves(old, new, is_input=is_input), 1)
     }
     return _replace_settings(old, placeholders), _replace_settings(new, placeholders)
 
@@ -152,14 +149,33 @@ def _pair_in_order(old: list[Any], new: list[Any]) -> list[tuple[int, int]]:
     return pairs
 
 
-def _list_settings(document: Any, *, is_input: bool) -> dict[_Setting, bool]:
-    """Map each setting that may be secret to whether it occurs among the inputs."""
-    settings = defaultdict[_Setting, bool](bool)
+def _list_unseen_moves(old: Any, new: Any, *, is_input: bool) -> list[_Setting]:
+    """Return the inputs that both versions still have, but that no changed line shows."""
+    old_paths = _locate_settings(old)
+    new_paths = _locate_settings(new)
+    moved = []
+    for setting, paths in old_paths.items():
+        if setting not in new_paths:
+            continue
+        keys = {key for path in paths + new_paths[setting] for key in path}
+        if is_input or keys & _INPUT_KEYS:
+            moved.append(setting)
+    if not moved:
+        return []
+
+    diff = diff_texts(dump(old), dump(new), names=("old", "new"), context=0)
+    shown = find_substrings([setting.value for setting in moved], diff.text)
+    return [setting for setting in moved if setting.value not in shown]
+
+
+def _locate_settings(document: Any) -> dict[_Setting, list[FieldPath]]:
+    """Return the paths of each setting that may be secret."""
+    paths = defaultdict[_Setting, list[FieldPath]](list)
     for path, lines in _split_scalars(document):
         for _, setting in lines:
             if _may_be_secret(setting):
-                settings[setting] |= is_input or not _INPUT_KEYS.isdisjoint(path)
-    return settings
+                paths[setting].append(path)
+    return paths
 
 
 def _replace_settings(document: Any, placeholders: Mapping[_Setting, str]) -> Any:

@@ -59,11 +59,9 @@ def test_an_unchanged_line_of_embedded_yaml_keeps_only_its_key(prefix: str) -> N
     [
         ({"values": {"db": {"seed": "canary-1"}}}, {"values": {"bd": {"seed": "canary-1"}}}),
         ({"values": {"seed": "canary-1"}}, {"valuse": {"seed": "canary-1"}}),
-        ({"values": ["canary-1", "canary-2"]}, {"values": ["canary-2", "canary-1"]}),
-        ({"values": "seed: canary-1\n"}, {"valuesObject": {"seed": "canary-1"}}),
     ],
 )
-def test_a_moved_value_is_left_out_but_its_move_is_shown(old: Any, new: Any) -> None:
+def test_a_value_below_a_renamed_key_is_left_out(old: Any, new: Any) -> None:
     shown_old, shown_new = omit_unchanged_inputs(old, new)
     assert shown_old != shown_new
     assert_absent("canary", str([shown_old, shown_new]))
@@ -73,3 +71,10 @@ def test_only_a_long_number_is_left_out() -> None:
     manifest = {"values": {"seed": 7391552846120937, "port": 8080, "tls": False}}
     _, new = omit_unchanged_inputs(manifest, manifest)
     assert new["values"] == {"seed": "(unchanged, not shown)", "port": 8080, "tls": False}
+
+
+def test_a_value_that_replaces_another_one_is_shown() -> None:
+    first, second, third = (f"postgres://db-{letter}/shop" for letter in "abc")
+    old = {"values": {"primary": {"url": first}, "replica": {"url": second}}}
+    new = {"values": {"primary": {"url": second}, "replica": {"url": third}}}
+    assert omit_unchanged_inputs(old, new) == (old, new)

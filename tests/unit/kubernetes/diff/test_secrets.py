@@ -500,6 +500,8 @@ def test_settings_about_secrets_in_the_values_of_a_chart_are_readable() -> None:
     [
         ("kubectl create secret generic a --from-file=api-token=<(openssl rand 16)", False),
         ("kubectl create secret generic a --from-file=password=./pw-2.txt", False),
+        ("login --password=$db_pass", False),
+        ("login --password='xK9$(mQ2vLp77zz'", True),
         ('curl -H "Authorization: Bearer $(cat "$DIR/token")" api', False),
         ("kubectl create secret generic a --from-literal=password=kiwi-7391-lantern", True),
     ],
