@@ -28,7 +28,9 @@ _MAX_GRANTS_PER_RULE = 10_000
 _CORE_GROUP = ""
 _ANY = "*"
 _ANY_URL = "/*"  # replaces `nonResourceURLs: ["*"]`, which must not pass for all resources
-_REUSED_CORE_NAMES = ("secrets", "pods", "nodes", "services", "namespaces", "serviceaccounts")
+_REUSED_CORE_NAMES = frozenset(
+    {"secrets", "configmaps", "pods", "nodes", "services", "namespaces", "serviceaccounts"}
+)
 """Other API groups have resources of these names too, as `metrics.k8s.io` has `pods`."""
 _SUBJECTS = ("subjects",)
 
@@ -56,14 +58,19 @@ class RoleGrant(NamedTuple):
             return f"{text} in all API groups" if is_wildcard else text
         if self.api_group == _CORE_GROUP:
             return f"{text} in the core API group" if is_wildcard else text
-        if is_wildcard or self.resource in _REUSED_CORE_NAMES:
+        if is_wildcard or self.resource.partition("/")[0] in _REUSED_CORE_NAMES:
             return f"{text} in the API group `{self.api_group}`"
         return text
 
     def is_covered_by(self, grants: set["RoleGrant"]) -> bool:
         """Return whether `grants` has this permission, with or without wildcards in any fields."""
         any_resource = _ANY_URL if self.resource.startswith("/") else _ANY
-        variants = product(*zip(self, (_ANY, any_resource, _ANY, _ANY), strict=True))
+        variants = product(
+            (self.verb, _ANY),
+            (self.resource, any_resource),
+            (self.api_group, _ANY),
+            (self.resource_name, _ANY),
+        )
         return not grants.isdisjoint(variants)
 
 

@@ -16,6 +16,8 @@ from foretell.text.wording import join_names
 _POWERFUL_ROLES = ("cluster-admin", "admin", "edit")
 _POWERFUL_WORDS = frozenset({"*", "secrets", "pods/exec", "bind", "escalate", "impersonate"})
 """Verbs and resources with which a subject can read Secrets or raise its own rights."""
+_KEY_GROUPS = ("", "*", "rbac.authorization.k8s.io")
+"""The API groups with Secrets and roles."""
 
 
 def check_new_privileges(cluster: Transition) -> Iterator[RawFinding]:
@@ -120,5 +122,7 @@ def _list_new_grants(old: ClusterObject | None, new: ClusterObject) -> list[str]
     old_grants = set(list_grants(old)) if old else set()
     grants = [grant for grant in list_grants(new) if not grant.is_covered_by(old_grants)]
     # `join_names` shortens a long list, so grants such as `get secrets` go first.
-    grants.sort(key=lambda grant: (not _is_powerful(grant), grant))
+    grants.sort(
+        key=lambda grant: (not _is_powerful(grant), grant.api_group not in _KEY_GROUPS, grant)
+    )
     return list(dict.fromkeys(map(str, grants)))

@@ -40,6 +40,11 @@ HOST = {"hostPID": True, "volumes": [{"name": "a", "hostPath": {"path": "/"}}]}
         ([role("get", "pods", resourceNames=["a"])], [role("get", "pods")], "allows `get pods`"),
         ([role("*", "pods")], [role("get list", "pods", resourceNames=["a"])], ""),
         ([], [role("get", "*", apiGroups=["apps"])], "`get *` in the API group `apps`"),
+        (
+            [],
+            [role("get", "* secrets", apiGroups=["a.io", "b.io", ""])],
+            "`get secrets`, `get *` in the API group `a.io` and 3 more",
+        ),
         ([], [role("get", "*", apiGroups=["*"])], "`get *` in all API groups"),
         ([], [role("get", "secrets", resourceNames=["a"])], "`get secrets` named `a`"),
         (
