@@ -11,7 +11,7 @@ So do objects with the same problem:
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.model.changed_file import ChangedFile, find_causes
@@ -103,11 +103,11 @@ def list_finding_lines(
     links: dict[_Entry, DiffLink] = {}
     restarts = defaultdict[str, list[TargetRollup]](list)
     for rollup in targets:
-        for finding in rollup.findings:
+        for finding in _list_unrepeated_findings(rollup):
             name = name_finding_object(finding)
             if is_restart(finding):
                 restarts[name].append(rollup)
-            elif not _repeats_scale_to_zero(finding, rollup):
+            else:
                 causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
                 line = _make_line(finding, _describe_check(finding, rollup))._replace(causes=causes)
                 entry = _Entry(line, identify_problem(finding), name)
@@ -150,13 +150,13 @@ def _merge_entries(entries: Sequence[_Entry], where: str) -> FindingLine:
     return line._replace(text=where + text)
 
 
-def _repeats_scale_to_zero(finding: Finding, rollup: TargetRollup) -> bool:
-    """Return whether a note only repeats the warning "Scales to 0" of `deletions.py`."""
-    if finding.check != Check.DOWNTIME or finding.severity is not Severity.NOTE:
-        return False
-    return any(
-        change.title == finding.object and scales_to_zero(change) for change in rollup.resources
-    )
+def _list_unrepeated_findings(rollup: TargetRollup) -> Iterator[Finding]:
+    """Skip the notes that only repeat the warning "Scales to 0" of `deletions.py`."""
+    stopped = {change.title for change in rollup.resources if scales_to_zero(change)}
+    for finding in rollup.findings:
+        is_downtime_note = finding.check == Check.DOWNTIME and finding.severity is Severity.NOTE
+        if not (is_downtime_note and finding.object in stopped):
+            yield finding
 
 
 def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:
