@@ -728,3 +728,15 @@ async def test_an_error_has_no_value_of_a_helm_command(harness: ArgoCdHarness, v
     with pytest.raises(AgentRejected) as caught:
         await harness.plan(template)
     assert "`helm template . --set a=***` failed: bad chart" in caught.value.message
+
+
+async def test_a_credential_that_only_a_redacted_secret_can_use_is_masked(
+    harness: ArgoCdHarness,
+) -> None:
+    helm = {"valuesObject": {"seed": "kiwi-7391-lantern", "mode": "read-only"}}
+    render = chart(lambda _: [secret(p="kiwi-7391-lantern")])
+
+    outcome = await harness.plan(await deploy(harness, render, source={"helm": helm}))
+
+    assert "mode: read-only" in index_by_kind(outcome)["cr"].proposed
+    assert_absent("kiwi-7391-lantern", repr(outcome))

@@ -71,8 +71,10 @@ from foretell.model.plan import CommitRef
 from foretell.model.result import Done, KindResult, Unsupported
 from foretell.model.revision import COMMIT_KEYS, is_commit_id, is_same_commit
 from foretell.model.sides import Sides
+from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import await_both_sides
 from foretell.system.target_secrets import list_target_secrets
@@ -308,6 +310,16 @@ async def _configure_application_diff(
     # A parameter with a harmless name is secret if the chart renders it as a password.
     if live_options or desired_options:
         diff_config = replace(diff_config, related=manifests)
+
+    # Argo CD redacts the Secrets that it renders, so a parameter can't be traced into one.
+    unmasked = manifest_diff.result.unmasked
+    objects = [*unmasked.current, *unmasked.proposed] if unmasked else []
+    if (live_options or desired_options) and any(map(is_secret_manifest, objects)):
+        run = tools.isolation.run
+        names = get_name_patterns(target.context.compare)
+        secrets = await run(find_transformed_secrets, live_options, desired_options)
+        secrets -= await run(find_shown_values, sorted(secrets), objects, names)
+        diff_config = replace(diff_config, placeholders=diff_config.placeholders | secrets)
 
     # A value from `argocd app set` may have been kept out of git because it's secret.
     if live_options and live_options != desired_options:
