@@ -9,7 +9,6 @@ from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import ROUTES, App
 from tests.support.everyday.server import plan_in_both
-from tests.support.everyday.sources import RED
 
 CANARY = "kiwi-7391-lantern"
 # No successful render uses the canary, so nothing identifies it as a secret.
@@ -55,7 +54,7 @@ async def test_the_values_of_a_deleted_release_are_withheld(shop: Shop, database
     broken = App({"mode": "broken", "lock": LOCK}, files={"templates/lock.yaml": TEMPLATE})
     files = ROUTES["flux"]({"web": broken})
 
-    run = await plan_in_both(shop, database, shop.propose(files, {"apps/web/release.yaml": RED}))
+    run = await plan_in_both(shop, database, shop.propose(files, {"clusters/prod/web.yaml": None}))
 
-    assert "HelmRelease" in [change["kind"] for change in run.changes]
+    assert "HelmRelease" in [change["kind"] for change in run.changes], run.comment
     assert_absent(CANARY, run.text)

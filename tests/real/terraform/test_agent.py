@@ -246,7 +246,7 @@ async def test_a_targeted_plan_is_incomplete(harness: TerraformHarness) -> None:
     assert [resource.name for resource in converted.result.resources] == ["terraform_data.a"]
     (diagnostic,) = converted.diagnostics
     assert diagnostic.reason is Reason.INCOMPLETE_PLAN
-    assert "targeted" in diagnostic.detail
+    assert "`-target`" in diagnostic.detail
 
 
 # Workspaces, backends and files.
