@@ -112,7 +112,7 @@ WORKER = workload("worker")
         (WORKER + config_map("a"), "web deletes Deployment `web` on dev and prod"),
         (
             workload("web", image="app:1.1") + only_on("dev", WORKER),
-            "web deletes Deployment `worker` on prod, with other changes",
+            "web deletes Deployment `worker` on prod, with other changes also on dev",
         ),
         (
             WEB + workload("worker", replicas=0),
@@ -236,3 +236,22 @@ async def test_the_directory_of_one_application_is_not_called_a_cluster(shop: Sh
     run = await plan(shop, files, {"till/api/a.yaml": workload("till", replicas=2)})
 
     assert run.document["headline"] == "till-api: replicas 1 → 2"
+
+
+@pytest.mark.parametrize(
+    ("namespaces", "stopped", "ending"),
+    [
+        (["till-dev", "till-prod"], ["till-dev", "till-prod"], "namespaces till-prod and till-dev"),
+        (["acme", "globex"], ["globex"], "namespace globex"),
+    ],
+)
+async def test_the_headline_has_each_namespace_in_which_a_workload_stops(
+    shop: Shop, namespaces: list[str], stopped: list[str], ending: str
+) -> None:
+    path = "k8s/api/api.yaml"
+    old = "".join(workload("api", name) for name in namespaces)
+    new = "".join(workload("api", name, int(name not in stopped)) for name in namespaces)
+
+    run = await plan(shop, {**write_argo_root("k8s"), path: old}, {path: new})
+
+    assert run.document["headline"] == f"api: replicas 1 → 0 in the {ending}"

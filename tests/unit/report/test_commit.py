@@ -156,7 +156,7 @@ def test_the_headline_of_a_removed_application_names_no_object() -> None:
     title = make_commit_check(
         CommitReport("1", (make_plan("web", invoke(*deletions)),), lists_files=True)
     ).title
-    assert title == "web is removed"
+    assert title == "web is removed from the namespace a"
 
 
 def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
@@ -173,7 +173,7 @@ def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
         for count in (1, 2, 3, 4)
     ]
     assert titles == [
-        "web scales Deployment `a` to 0, with other changes",
+        "web scales Deployment `a` to 0 in the namespace a, with other changes",
         "db loses the namespace data on db0",
         "api can't be rendered on api0 (and 1 other problem)",
         "api can't be rendered on api0 (and 2 other problems)",

@@ -136,10 +136,12 @@ def assumption() -> CommitReport:
     return commit(Risk.REVIEW, replace(target, invocations=(invocation,)))
 
 
-def plan_stack(name: str, *changes: ResourceChange, verdicts: Sequence[Verdict] = ()) -> PlanReport:
+def plan_stack(
+    name: str, *changes: ResourceChange, verdicts: Sequence[Verdict] = (), environment: str = "prod"
+) -> PlanReport:
     result = make_result("plan", *map(assess_change, changes))
     invocation = make_invocation(result, agent=CLOUD, verdicts=verdicts)
-    target = replace(make_target("prod", name, invocation), id=TargetId(name))
+    target = replace(make_target(environment, name, invocation), id=TargetId(name))
     return Scenario([target], name=name).report()
 
 
@@ -493,3 +495,12 @@ def test_long_diffs_are_cut_early_only_if_nobody_approves_them_and_the_rest_is_l
     assert "See the log" in linked
     assert len(format_commit_comment(cluster)) > 45_000
     assert len(format_commit_comment(stack, footer="See the log")) > 45_000
+
+
+def test_a_deletion_is_not_claimed_for_another_environment_of_its_stack() -> None:
+    deletion = make_deletion("aws_eip//old")
+    plans = plan_stack("app", deletion, environment="dev"), plan_stack("dns", deletion)
+
+    comment = format_commit_comment(CommitReport("04e7f92", plans))
+
+    assert "**Deletes** in app on dev, and in dns on prod: " in comment

@@ -14,6 +14,7 @@ from foretell.model.change import DELETES_EVERYTHING, Effect, ResourceChange
 from foretell.model.changed_file import ChangedFile
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
+from foretell.report.changes.application_names import WORKLOAD_KINDS
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.updates import (
@@ -23,9 +24,8 @@ from foretell.report.changes.updates import (
     list_image_updates,
 )
 
-_DEPLOYER_KINDS = frozenset({"Application", "ApplicationSet", "HelmRelease", "Kustomization"})
+_DEFINING_KINDS = frozenset({"Application", "ApplicationSet", "HelmRelease", "Kustomization"})
 """Adding or deleting an object of such a kind adds or removes the application of the same name."""
-_WORKLOAD_KINDS = frozenset({"Deployment", "StatefulSet", "DaemonSet", "Rollout"})
 
 
 def list_applications(
@@ -158,9 +158,11 @@ class ApplicationChange:
         kinds = {
             change.kind for change in objects if (change.effect, change.name) == (effect, self.name)
         }
-        if kinds & _DEPLOYER_KINDS:
+        if kinds & _DEFINING_KINDS:
             return True
-        return bool(kinds & _WORKLOAD_KINDS) and (effect is Effect.CREATED or self._leaves_nothing)
+        return not kinds.isdisjoint(WORKLOAD_KINDS) and (
+            effect is Effect.CREATED or self._leaves_nothing
+        )
 
     @property
     def _leaves_nothing(self) -> bool:
@@ -169,6 +171,7 @@ class ApplicationChange:
             return True  # as in "its Release is deleted"
         has_deployer = any(change.deployer.endswith(f"/{self.name}") for change in self.changes)
         if not (self.is_whole_target or has_deployer):
+            # A removed directory takes its Service or ConfigMap along with its workload.
             return len(self.changes) > 1
         if any(change.kind == "Namespace" for change in self.changes):
             return True

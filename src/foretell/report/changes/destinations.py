@@ -20,11 +20,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import filterfalse
 
 from foretell.model.change import DEPLOYER_KINDS, ResourceChange
+from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.names import DEFAULTS_DESTINATION, is_collection
 from foretell.model.rollup import ASSUMED, TargetRollup
 from foretell.report.changes.application_names import ApplicationNamer, is_application, is_stack
 from foretell.report.changes.quoting import quote_name
-from foretell.text.stages import rank_stage
+from foretell.text.stages import is_production, rank_stage
 from foretell.text.wording import format_count, join_with_and
 
 Scopes = frozenset[tuple[str, str]]
@@ -181,7 +182,13 @@ class Destinations:
     ) -> str:
         """Return ` in the namespace shop-prod` or ` in ferry-crew`, for use if `locate` is empty.
 
-        The result is "" if the application's name already identifies the changed objects.
+        The application's name decides what else the reader needs:
+
+            api, found in the target ferry-crew      the target, as others may have an `api` too
+            api, in the namespace shop-prod          the namespace, as it names a stage
+            api, found in the target `apps`          its namespace, such as that of a tenant
+            the target api stops or deletes objects  its namespace, as it may deploy to several
+            the target api has another change        ""
         """
         applications = {self.namer.name_change(rollup, change) for rollup, change in changes}
         target_names = {self.namer.name_target(rollup) for rollup, _ in changes}
@@ -193,21 +200,15 @@ class Destinations:
             if is_readable and not (is_collection(name) or name in applications):
                 return f" {preposition} {name}"
 
-        # A deployer is usually in the namespace of its controller.
-        namespaces = {
-            change.namespace for _, change in changes if change.kind not in DEPLOYER_KINDS
-        }
-        namespaces.discard("")
-        if len(namespaces) != 1:
+        namespaces = _list_shared_namespaces(change for _, change in changes)
+        stages = set(map(rank_stage, namespaces)) - {None, *map(rank_stage, applications)}
+        is_loss = any(scales_to_zero(change) or is_destructive(change) for _, change in changes)
+        has_new_name = any(not (is_collection(name) or name in applications) for name in namespaces)
+        if not (stages or (has_new_name and (is_guessed or is_loss))):
             return ""
 
-        (namespace,) = namespaces
-        stage = rank_stage(namespace)
-        adds_stage = stage is not None and stage not in map(rank_stage, applications)
-        adds_name = is_guessed and not (is_collection(namespace) or namespace in applications)
-        if adds_stage or adds_name:
-            return f" {preposition} the namespace {quote_name(namespace)}"
-        return ""
+        noun = "namespace" if len(namespaces) == 1 else "namespaces"
+        return f" {preposition} the {noun} {join_applications(namespaces, 'namespace')}"
 
     def locate_applications(self, targets: Sequence[TargetRollup]) -> str:
         """Return ` in orders on prod`. The application is left out if no other is affected."""
@@ -223,8 +224,16 @@ class Destinations:
 
     def locate_object(self, targets: Sequence[TargetRollup]) -> str:
         """Like `locate`, but add the stack for Terraform, whose addresses are unique only there."""
-        are_stacks = all(map(is_stack, targets))
-        return self.locate_applications(targets) if are_stacks else self.locate(targets)
+        if not all(map(is_stack, targets)):
+            return self.locate(targets)
+
+        by_stack = defaultdict[str, list[TargetRollup]](list)
+        for rollup in targets:
+            by_stack[self.namer.name_target(rollup)].append(rollup)
+        # "in db and net on dev and prod" would claim all four combinations.
+        if len(by_stack) <= _MAX_NAMES and len(set(map(self.locate, by_stack.values()))) > 1:
+            return ", and".join(map(self.locate_applications, by_stack.values()))
+        return self.locate_applications(targets)
 
     def list_scopes(self, targets: Iterable[TargetRollup]) -> Scopes:
         """Return the scopes in which the names of these targets' objects are unique."""
@@ -270,6 +279,18 @@ def join_applications(names: Sequence[str], noun: str = "application") -> str:
         shown = words[: _MAX_NAMES - 1]
         words = [*shown, format_count(len(words) - len(shown), f"other {noun}")]
     return join_with_and(words)
+
+
+def _list_shared_namespaces(changes: Iterable[ResourceChange]) -> list[str]:
+    """Return the namespaces, production first, or none if different objects change in each."""
+    objects = defaultdict[str, set[tuple[str, str]]](set)
+    for change in changes:
+        # A deployer is usually in the namespace of its controller.
+        if change.namespace and change.kind not in DEPLOYER_KINDS:
+            objects[change.namespace].add((change.short_title, change.summary))
+    if len(set(map(frozenset, objects.values()))) > 1:
+        return []
+    return sorted(objects, key=lambda name: not is_production(name))
 
 
 def _name_unnamed_clusters(targets: Sequence[TargetRollup]) -> dict[str, str]:

@@ -24,9 +24,7 @@ from foretell.report.changes.target_status import list_unexplained_refusals
 from foretell.report.sections.findings import LOSES_DATA, DiffLink, FindingLine
 from foretell.text.wording import join_with_and
 
-_OBJECTS_PER_LINE = 5
-_MAX_SHORT_NAME_LENGTH = 70
-
+_MAX_LIST_LENGTH = 360
 _MAX_NAMES_PER_NOTE = 10
 _CASCADE_WARNINGS = {
     "Namespace": ", with everything in it",
@@ -159,9 +157,9 @@ def _join_names_per_line(template: FindingLine, names: Sequence[str]) -> dict[in
         return {0: join_objects(names, _MAX_NAMES_PER_NOTE)}
 
     # A line that is too long would be cut, and its last objects would be lost.
-    has_long_name = max(map(len, names)) > _MAX_SHORT_NAME_LENGTH
+    fitting_count = _MAX_LIST_LENGTH // (max(map(len, names)) + len(", "))
     is_data_loss = template.severity is Severity.FAILS
-    size = 1 if is_data_loss or has_long_name else _OBJECTS_PER_LINE
+    size = 1 if is_data_loss else max(fitting_count, 1)
     return {
         start: join_with_and(names[start : start + size]) for start in range(0, len(names), size)
     }

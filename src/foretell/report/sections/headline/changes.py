@@ -3,7 +3,7 @@
     wiki is removed from staging
     orders deletes Deployment `worker` on prod
     shop and billing on prod: 2 to change, 1 to destroy
-    wiki is scaled to 0 on staging
+    wiki scales Deployment `wiki` to 0 on staging
     web renders again on staging
     loyalty is added to staging
     web 1.8.2 → 1.9.0 on prod             (see `versions.py`)
@@ -34,6 +34,7 @@ from foretell.report.sections.headline.context import (
     HeadlineContext,
     HeadlineSubject,
     Occurrence,
+    describe_other_changes,
     list_targets,
     make_subject,
     rank_destination,
@@ -41,6 +42,7 @@ from foretell.report.sections.headline.context import (
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.report.sections.headline.versions import describe_new_version
 from foretell.text.diff.fields import FieldAction, FieldChange
+from foretell.text.stages import rank_stage
 
 _TERRAFORM_VERBS = {
     Action.ADD: "add",
@@ -111,35 +113,18 @@ def _describe_destruction(context: HeadlineContext) -> Headline | None:
 
     worst = min(destructions, key=_rank_destruction)
     if is_stack(worst.rollup):
-        return _describe_stacks(context, [rollup for rollup, _ in destructions if is_stack(rollup)])
-    if scales_to_zero(worst.change):
-        stopped = [other for other in destructions if scales_to_zero(other.change)]
-        if headline := _describe_stopped_applications(context, stopped):
-            return headline
-    return _describe_object(context, worst, destructions)
+        stacks = [rollup for rollup, _ in destructions if is_stack(rollup)]
+        return _describe_stacks(context, stacks)
+    # "wiki: replicas 2 → 0" is more precise, if that is the only change.
+    return _describe_single_field(context) or _describe_object(context, worst, destructions)
 
 
 def _rank_destruction(destruction: _Destruction) -> tuple[int, bool, float]:
     """Return a sort key: production first, and there, the workloads before other objects."""
     rollup, change = destruction
+    stage = rank_destination(rollup) or rank_stage(change.namespace) or 0
     is_minor = not is_stack(rollup) and change.kind not in WORKLOAD_KINDS
-    return -rank_destination(rollup), is_minor, rank_by_risk(change)
-
-
-def _describe_stopped_applications(
-    context: HeadlineContext, stopped: Sequence[_Destruction]
-) -> Headline | None:
-    """Return "wiki is scaled to 0", unless a workload may be only a part of its application."""
-    if headline := _describe_single_field(context):  # "wiki: replicas 2 → 0" is more precise
-        return headline
-
-    name_change = context.destinations.namer.name_change
-    if any(change.name != name_change(rollup, change).lower() for rollup, change in stopped):
-        return None
-
-    occurrences = [Occurrence(*destruction) for destruction in stopped]
-    headline = context.write_clause(occurrences, "is scaled to 0", plural="are scaled to 0")
-    return _mention_other_objects(context, headline, len(stopped))
+    return -stage, is_minor, rank_by_risk(change)
 
 
 def _describe_object(
@@ -153,7 +138,8 @@ def _describe_object(
 
     text = write_clause(*main)
     same = [Occurrence(*other) for other in destructions if write_clause(*other) == text]
-    return _mention_other_objects(context, context.add_location(Headline(text), same), len(same))
+    headline = context.add_location(Headline(text), same)
+    return _mention_other_objects(context, headline, [rollup for rollup, _ in same], len(same))
 
 
 def _describe_stacks(context: HeadlineContext, destructive: Sequence[TargetRollup]) -> Headline:
@@ -172,7 +158,7 @@ def _describe_stacks(context: HeadlineContext, destructive: Sequence[TargetRollu
         summary = _summarize_terraform(stacks) + (" in total" if len(destinations) > 1 else "")
 
     headline = context.add_destination(Headline(subject.text), stacks).append(f": {summary}")
-    return _mention_other_objects(context, headline, _count_objects(stacks))
+    return _mention_other_objects(context, headline, stacks, _count_objects(stacks))
 
 
 def _describe_repair(context: HeadlineContext) -> Headline | None:
@@ -273,10 +259,14 @@ def _mention_other_changes(
     return context.add_ending(headline, WITH_OTHER_CHANGES if has_others else "")
 
 
-def _mention_other_objects(context: HeadlineContext, headline: Headline, count: int) -> Headline:
-    """Add the ending to a headline that describes only `count` of the changed objects."""
+def _mention_other_objects(
+    context: HeadlineContext, headline: Headline, named: Sequence[TargetRollup], count: int
+) -> Headline:
+    """Add the ending to a headline that describes only `count` objects of the `named` targets."""
     has_others = count < _count_objects(context.targets)
-    return context.add_ending(headline, WITH_OTHER_CHANGES if has_others else "")
+    return context.add_ending(
+        headline, describe_other_changes(context, named) if has_others else ""
+    )
 
 
 def _count_objects(targets: Iterable[TargetRollup]) -> int:

@@ -6,7 +6,6 @@ environments.
 """
 
 from collections.abc import Iterable, Sequence
-from itertools import product
 from typing import NamedTuple
 
 from foretell.frozen import Frozen
@@ -97,7 +96,8 @@ class HeadlineContext(Frozen):
         for rollup, change in occurrences:
             if not rollup.resources:
                 return headline  # its objects are unknown, and may be anywhere
-            changes += product([rollup], [change] if change else rollup.resources)
+            concerned = [change] if change else rollup.resources
+            changes += ((rollup, concerned_change) for concerned_change in concerned)
 
         preposition = "in" if preposition == "on" else preposition
         return headline.append(self.destinations.locate_without_cluster(changes, preposition))
@@ -136,3 +136,21 @@ def rank_destination(rollup: TargetRollup) -> int:
     """Return a number that is highest for production, and 0 if no name suggests a stage."""
     target = rollup.target
     return rank_stage(target.environment_name) or rank_stage(target.resource_name) or 0
+
+
+def describe_other_changes(context: HeadlineContext, named: Sequence[TargetRollup]) -> str:
+    """Return ", with other changes", plus " also on dev" for destinations that aren't named yet."""
+    elsewhere = list_changed_elsewhere(context, named)
+    return WITH_OTHER_CHANGES + context.destinations.locate(elsewhere, preposition="also on")
+
+
+def list_changed_elsewhere(
+    context: HeadlineContext, named: Sequence[TargetRollup]
+) -> list[TargetRollup]:
+    """Return the changed targets that share no destination with the `named` ones."""
+    named_destinations = set(context.destinations.list_names(named))
+    return [
+        rollup
+        for rollup in list_targets(context.applications)
+        if named_destinations.isdisjoint(context.destinations.list_names([rollup]))
+    ]

@@ -20,10 +20,10 @@ from foretell.report.changes.quoting import quote_name
 from foretell.report.changes.sentences import format_versions, is_named_by
 from foretell.report.changes.updates import Update, find_new_versions, list_other_fields
 from foretell.report.sections.headline.context import (
-    WITH_OTHER_CHANGES,
     HeadlineContext,
     Occurrence,
-    list_targets,
+    describe_other_changes,
+    list_changed_elsewhere,
     make_subject,
     rank_destination,
 )
@@ -52,14 +52,14 @@ def describe_new_version(context: HeadlineContext) -> Headline | None:
         if change.is_object
     ]
     versions = find_new_versions(changes)
-    changed_elsewhere = _list_changed_elsewhere(context, updated_targets)
+    changed_elsewhere = list_changed_elsewhere(context, updated_targets)
 
     # A configuration change on prod matters more than a new version on staging.
     updated_stage = max(map(rank_destination, updated_targets))
     if occurrences := _find_changes_after_stage(updated_stage, changed_elsewhere, versions):
         headline = context.write_clause(occurrences, "changes", plural="change")
         named_targets = [rollup for rollup, _ in occurrences]
-        return context.add_ending(headline, _describe_other_changes(context, named_targets))
+        return context.add_ending(headline, describe_other_changes(context, named_targets))
 
     headline = context.add_destination(_format_updates(updates, updated_targets), updated_targets)
     has_other_changes = (
@@ -67,7 +67,7 @@ def describe_new_version(context: HeadlineContext) -> Headline | None:
         or bool(changed_elsewhere)
         or any(_has_other_version(application, update) for application, update in updates.items())
     )
-    ending = _describe_other_changes(context, updated_targets) if has_other_changes else ""
+    ending = describe_other_changes(context, updated_targets) if has_other_changes else ""
     return context.add_ending(headline, ending)
 
 
@@ -119,24 +119,6 @@ def _find_changes_after_stage(
         for rollup in later_targets
         for change in rollup.resources
         if rank_by_risk(change) < MINOR_RANK and _changes_more_than_versions(change, versions)
-    ]
-
-
-def _describe_other_changes(context: HeadlineContext, named: Sequence[TargetRollup]) -> str:
-    """Return ", with other changes", plus " also on dev" for destinations that aren't named yet."""
-    elsewhere = _list_changed_elsewhere(context, named)
-    return WITH_OTHER_CHANGES + context.destinations.locate(elsewhere, preposition="also on")
-
-
-def _list_changed_elsewhere(
-    context: HeadlineContext, named: Sequence[TargetRollup]
-) -> list[TargetRollup]:
-    """Return the changed targets that share no destination with the `named` ones."""
-    named_destinations = set(context.destinations.list_names(named))
-    return [
-        rollup
-        for rollup in list_targets(context.applications)
-        if named_destinations.isdisjoint(context.destinations.list_names([rollup]))
     ]
 
 
