@@ -8,11 +8,15 @@ are all ranges of its rows:
     2  -  type: NodePort    hunk
     3  +  type: ClusterIP   hunk
 
+The hunk headers determine these ranges, so `show_hunks` finds the gaps without the texts.
+
 A diff doesn't always refer to the stored texts. For example, it may show decoded `binaryData`, or
 come from a third-party agent. So a listing has the diff only if its rows reproduce both texts.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Sequence
+from itertools import takewhile
+from typing import Literal
 
 from foretell.frozen import Frozen
 from foretell.text.diff.hunks import read_starts, split_hunks
@@ -28,15 +32,29 @@ class Gap(Frozen):
     """Rows of a listing that aren't shown yet.
 
     Attributes:
-        rest: The rows that stay hidden after one expansion.
-        is_unchanged: False if the gap has a hunk, such as a collapsed one that only bumps versions.
+        stop: None if the gap reaches the end of the listing.
+        is_unchanged: False if the gap may have a hunk, such as a collapsed version bump.
         heading: The YAML path of the hunk below, or "".
     """
 
-    rows: range
-    rest: range
-    is_unchanged: bool
-    heading: str
+    start: int
+    stop: int | None = None
+    is_unchanged: bool = False
+    heading: str = ""
+
+    @property
+    def size(self) -> int | None:
+        return None if self.stop is None else self.stop - self.start
+
+    @property
+    def rest(self) -> "Gap | None":
+        """The part that stays hidden after one expansion. It may start beyond the last row."""
+        if self.size is not None and self.size <= 2 * EXPANSION_ROWS:
+            return None
+        if self.stop is None:
+            return Gap(self.start + EXPANSION_ROWS)
+        start = 0 if self.start == 0 else self.start + EXPANSION_ROWS
+        return Gap(start, self.stop - EXPANSION_ROWS)
 
 
 Section = str | Gap
@@ -48,100 +66,149 @@ class Listing(Frozen):
 
     Attributes:
         rows: Each line with its sign.
-        numbers: The old and the new line number at which each row starts.
-        hunks: The rows of each hunk, by its `@@` line. Empty if the rows are one text by itself.
+        has_diff: False if the rows are one text by itself.
+        side: Which text that is, if the two differ.
     """
 
     rows: Sequence[str]
-    numbers: Sequence[tuple[int, int]]
-    hunks: Mapping[str, range]
-
-    def show_hunks(self, diff: str) -> list[Section]:
-        """Return the hunks of `diff`, which are some of the listing's, and the gaps around them."""
-        _, hunks = split_hunks(diff)
-        headers = {hunk.partition("\n")[0] for hunk in hunks}
-        shown = [rows for header, rows in self.hunks.items() if header in headers]
-        return list(self._divide(range(len(self.rows)), shown))
+    has_diff: bool
+    side: Literal["current", "proposed"] | None = None
 
     def show_whole(self) -> list[Section]:
         """Return the first `MAX_WHOLE_ROWS` rows, and a gap for any others."""
-        rows = range(len(self.rows))
-        return list(self._divide(rows, [rows[:MAX_WHOLE_ROWS]]))
+        return self._show(Gap(0), hidden=Gap(MAX_WHOLE_ROWS))
 
-    def expand(self, rows: range) -> list[Section]:
+    def expand(self, gap: Gap) -> list[Section]:
         """Return the sections that replace a gap. A long gap leaves a shorter one."""
-        shown = [rows]
-        if rest := self._find_rest(rows):
-            shown = [range(rows.start, rest.start), range(rest.stop, rows.stop)]
-        return list(self._divide(rows, shown))
+        return self._show(gap, hidden=gap.rest)
 
-    def _find_rest(self, rows: range) -> range:
-        if len(rows) <= 2 * EXPANSION_ROWS:
-            return range(0)
-        start = 0 if rows.start == 0 else rows.start + EXPANSION_ROWS
-        stop = rows.stop if rows.stop == len(self.rows) else rows.stop - EXPANSION_ROWS
-        return range(start, stop)
+    def _show(self, gap: Gap, hidden: Gap | None) -> list[Section]:
+        if hidden is None or hidden.start >= len(self.rows):
+            return self._format_rows(gap.start, gap.stop)
+        above = self._format_rows(gap.start, hidden.start)
+        below = [] if hidden.stop is None else self._format_rows(hidden.stop, gap.stop)
+        return [*above, hidden, *below]
 
-    def _divide(self, rows: range, shown: Iterable[range]) -> Iterator[Section]:
-        headings = {hunk.start: header.partition(" @@ ")[2] for header, hunk in self.hunks.items()}
-        position = rows.start
-        for part in filter(None, shown):
-            if position < part.start:
-                yield self._make_gap(range(position, part.start), headings.get(part.start, ""))
-            old, new = self.numbers[part.start]
-            yield "\n".join([f"@@ -{old} +{new} @@", *self.rows[part.start : part.stop]])
-            position = part.stop
-        if position < rows.stop:
-            yield self._make_gap(range(position, rows.stop), heading="")
+    def _format_rows(self, start: int, stop: int | None) -> list[Section]:
+        """Return the rows as one hunk, or [] if there are none."""
+        rows = self.rows[start:stop]
+        old = 1 + len(_select_side(self.rows[:start], _OLD_SIGNS))
+        new = 1 + len(_select_side(self.rows[:start], _NEW_SIGNS))
+        return [_format_hunk(old, new, rows)] if rows else []
 
-    def _make_gap(self, rows: range, heading: str) -> Gap:
-        is_unchanged = bool(self.hunks) and all(self.rows[index][:1] == " " for index in rows)
-        return Gap(rows, self._find_rest(rows), is_unchanged, heading)
+
+class _Hunk(Frozen):
+    """A hunk in a listing, with the index of its first row."""
+
+    header: str
+    rows: Sequence[str]
+    start: int
+
+    @property
+    def stop(self) -> int:
+        return self.start + len(self.rows)
+
+    @property
+    def reaches_end(self) -> bool:
+        """Whether one text is empty, or the end of the texts cuts the hunk's context short."""
+        if self.header.startswith("@@ -0,0 ") or " +0,0 @@" in self.header:
+            return True
+        return _count_context(reversed(self.rows)) < _count_context(self.rows)
+
+
+def has_more_lines(diff: str) -> bool:
+    """Return whether the compared texts may have lines that their diff omits."""
+    hunks = _locate_hunks(diff)
+    if not hunks:  # a text without a header, such as Terraform's "No changes", is only a message
+        return not diff or diff.startswith("--- ")
+    return hunks[-1].start > 0 or not hunks[-1].reaches_end
+
+
+def show_hunks(diff: str, visible: str) -> list[Section]:
+    """Return the hunks of `visible`, which are some of those of `diff`, and their gaps."""
+    hunks = _locate_hunks(diff)
+    if not hunks:
+        return [visible] if visible else []
+    _, visible_hunks = split_hunks(visible)
+    headers = {hunk.partition("\n")[0] for hunk in visible_hunks}
+
+    sections: list[Section] = []
+    position = 0
+    is_unchanged = True
+    for hunk in hunks:
+        if hunk.header not in headers:
+            is_unchanged = False
+            continue
+        if position < hunk.start:
+            heading = hunk.header.partition(" @@ ")[2]
+            sections.append(Gap(position, hunk.start, is_unchanged, heading))
+        sections.append(_format_hunk(*read_starts(hunk.header), hunk.rows))
+        position = hunk.stop
+        is_unchanged = True
+
+    if position < hunks[-1].stop or not hunks[-1].reaches_end:
+        sections.append(Gap(position))
+    return sections
 
 
 def make_listing(diff: str, old: str, new: str) -> Listing:
     """Return the listing of a diff. If it doesn't fit, list only the new text, or else the old."""
     old_lines = _split_lines(old)
     new_lines = _split_lines(new)
-    listing = _insert_hunks(diff, old_lines)
-
-    has_right_numbers = all(
-        rows and listing.numbers[rows.start] == read_starts(header)
-        for header, rows in listing.hunks.items()
-    )
+    hunks = _locate_hunks(diff)
+    rows = _insert_hunks(hunks, old_lines)
     if (
-        has_right_numbers
-        and _select_side(listing.rows, _OLD_SIGNS) == old_lines
-        and _select_side(listing.rows, _NEW_SIGNS) == new_lines
+        hunks
+        and hunks[-1].stop <= len(rows)
+        and _select_side(rows, _OLD_SIGNS) == old_lines
+        and _select_side(rows, _NEW_SIGNS) == new_lines
     ):
-        return listing
-    return _insert_hunks("", new_lines or old_lines)
+        return Listing(rows, has_diff=True)
+
+    rows = [f" {line}" for line in new_lines or old_lines]
+    if old == new:
+        return Listing(rows, has_diff=False)
+    return Listing(rows, has_diff=False, side="proposed" if new else "current")
 
 
-def _insert_hunks(diff: str, old_lines: Sequence[str]) -> Listing:
-    rows: list[str] = []
-    rows_by_header = {}
+def _locate_hunks(diff: str) -> list[_Hunk]:
+    """Return a diff's hunks, or [] if their line numbers are missing or inconsistent."""
+    hunks = []
     position = 0
-    _, hunks = split_hunks(diff)
+    next_old = next_new = 1
+    _, texts = split_hunks(diff)
+    for text in texts:
+        header, *rows = _split_lines(text)
+        old, new = read_starts(header)
+        skipped = old - next_old
+        if not rows or skipped < 0 or skipped != new - next_new:
+            return []
+
+        hunks.append(_Hunk(header, rows, start=position + skipped))
+        position = hunks[-1].stop
+        next_old = old + len(_select_side(rows, _OLD_SIGNS))
+        next_new = new + len(_select_side(rows, _NEW_SIGNS))
+    return hunks
+
+
+def _insert_hunks(hunks: Iterable[_Hunk], old_lines: Sequence[str]) -> list[str]:
+    rows: list[str] = []
+    position = 0
     for hunk in hunks:
-        header, *body = _split_lines(hunk)
-        old_start, _ = read_starts(header)
-        # `position` never moves back, so unordered hunks can't multiply the text.
-        start = max(old_start - 1, position)
-        rows += (f" {line}" for line in old_lines[position:start])
-        rows_by_header[header] = range(len(rows), len(rows) + len(body))
-        rows += body
-        position = start + len(_select_side(body, _OLD_SIGNS))
+        old, _ = read_starts(hunk.header)
+        rows += (f" {line}" for line in old_lines[position : old - 1])
+        rows += hunk.rows
+        position = old - 1 + len(_select_side(hunk.rows, _OLD_SIGNS))
     rows += (f" {line}" for line in old_lines[position:])
-    return Listing(rows, list(_number_rows(rows)), rows_by_header)
+    return rows
 
 
-def _number_rows(rows: Iterable[str]) -> Iterator[tuple[int, int]]:
-    old = new = 1
-    for row in rows:
-        yield old, new
-        old += row.startswith(_OLD_SIGNS)
-        new += row.startswith(_NEW_SIGNS)
+def _format_hunk(old: int, new: int, rows: Iterable[str]) -> str:
+    return "\n".join([f"@@ -{old} +{new} @@", *rows])
+
+
+def _count_context(rows: Iterable[str]) -> int:
+    return len(list(takewhile(lambda row: row.startswith(" "), rows)))
 
 
 def _select_side(rows: Iterable[str], signs: tuple[str, ...]) -> list[str]:

@@ -24,7 +24,6 @@ def render_plan_file(report: CommitReport) -> str:
         "plans.html",
         plan=_CommitView(report),
         query=Query(),
-        results={},
         file_counts=describe_files(report.files),
     )
 

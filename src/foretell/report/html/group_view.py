@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
 from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
-from foretell.model.plan import ResultId
+from foretell.model.result import UNRENDERED
 from foretell.model.rollup import aggregate_has_changes
 from foretell.model.summary import LineCounts
 from foretell.model.versions import NewVersions
@@ -30,7 +30,7 @@ from foretell.report.diffs.versions import (
 from foretell.report.html.plan_rows import TargetRow, get_kind_label, sum_lines
 from foretell.report.html.plan_view import TargetsView
 from foretell.report.html.query import Query
-from foretell.report.html.stored_text import StoredResults, StoredText
+from foretell.report.html.stored_text import DiffExcerpt, TextRef
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.invisible import escape_invisible
@@ -52,31 +52,20 @@ class GroupView:
         kinds: The totals for each kind of result.
         kind: The selected kind, or "" if the target has no results.
         objects: All of the target's changed objects.
-        diffs: The changed objects of the selected kind.
-        unchanged: The ids of the results of that kind that change nothing.
-        is_whole: Whether to show all lines. `diffs` then has only the selected object.
+        diffs: The changed objects of the selected kind, or only the one that is shown whole.
     """
 
     def __init__(self, plan: TargetsView, target: TargetRow, query: Query) -> None:
         self.target = target
+        self._query = query
         self.kinds = {kind: _summarize_result_kind(target, kind) for kind in target.kinds}
         self.objects = list_objects(plan, target)
         for view in _find_objects(self.objects, query.object):
             view.is_selected = True
 
-        self.kind = self._choose_kind(query)
-        self.diffs = [view for view in self.objects if view.kind == self.kind]
-        selected = [view for view in self.diffs if view.is_selected]
-        self.is_whole = bool(query.whole and (selected or not self.diffs))
-        if self.is_whole:
-            self.diffs = selected
+        self.kind = self._choose_kind()
+        self.diffs = self._choose_diffs()
         _limit_preloading(self.diffs)
-
-        self.unchanged = [
-            result.id
-            for result in target.rollup.results
-            if result.is_only_information and get_kind_label(result.kind) == self.kind
-        ]
 
     @property
     def other_objects(self) -> list["ObjectView"]:
@@ -84,17 +73,27 @@ class GroupView:
         shown = set(self.diffs)
         return [view for view in self.objects if view not in shown]
 
-    @property
-    def result_ids(self) -> set[ResultId]:
-        """The results whose stored texts the dialog needs."""
-        return {view.result_id for view in self.diffs} or set(self.unchanged)
+    @cached_property
+    def unchanged(self) -> list[DiffExcerpt]:
+        """The results that change nothing, such as an Application that only gets a new revision."""
+        excerpts = []
+        for result in self.target.rollup.results:
+            if not result.is_only_information or get_kind_label(result.kind) != self.kind:
+                continue
+            diff = result.diff or ""
+            # A target that wasn't rendered has no hash. A diff without hunks is only a message.
+            if has_hunks(diff) or (result.content_hash and not diff):
+                excerpts.append(DiffExcerpt.from_diff(diff, diff, TextRef(result.id)))
+        return excerpts
 
-    def read_unchanged(self, results: StoredResults) -> list[StoredText]:
-        """Return texts such as that of an Argo CD Application that only gets a new revision."""
-        texts = [StoredText.read(id, results[id], None) for id in self.unchanged if id in results]
-        # A diff without hunks, such as Terraform's "No changes", is only a message.
-        texts = [text if has_hunks(text.diff) else text._replace(diff="") for text in texts]
-        return [text for text in texts if text.diff or text.exceeds_diff]
+    @property
+    def whole_refs(self) -> list[TextRef]:
+        """The texts to show with all of their lines. The dialog needs no other stored text."""
+        if not self._query.whole:
+            return []
+        selected = [view.excerpt for view in self.diffs if view.is_selected]
+        excerpts = selected if self.diffs else self.unchanged
+        return [excerpt.ref for excerpt in excerpts if excerpt.ref]
 
     @property
     def target_choices(self) -> list[TargetRow]:
@@ -104,10 +103,15 @@ class GroupView:
         start = max(min(centered, len(targets) - MAX_TARGET_CHOICES), 0)
         return targets[start : start + MAX_TARGET_CHOICES]
 
-    def _choose_kind(self, query: Query) -> str:
+    def _choose_diffs(self) -> list["ObjectView"]:
+        diffs = [view for view in self.objects if view.kind == self.kind]
+        selected = [view for view in diffs if view.is_selected]
+        return selected if self._query.whole and selected else diffs
+
+    def _choose_kind(self) -> str:
         """Prefer the requested kind, then the selected object's, then the first object's."""
         for kind in self.kinds:
-            if escape_invisible(kind) == query.kind:
+            if escape_invisible(kind) == self._query.kind:
                 return kind
         for view in self.objects:
             if view.is_selected:
@@ -148,7 +152,7 @@ class ObjectView:
     Attributes:
         shared_change: The change across all targets that get it.
         change: This target's copy, whose namespace and context lines may differ from the others.
-        position: The index in its result's `resources`, or None if it isn't an object.
+        ref: None for a changed input file, whose text isn't stored.
         versions: The image and chart updates of the whole plan.
         is_preloaded: If False, the dialog shows a link in place of the diff.
     """
@@ -156,19 +160,14 @@ class ObjectView:
     shared_change: SharedChange
     change: ResourceChange
     kind: str
-    result_id: ResultId
-    position: int | None
+    ref: TextRef | None
     versions: NewVersions
     is_selected: bool = False
     is_preloaded: bool = True
 
-    def read_text(self, results: StoredResults) -> StoredText | None:
-        """Return the object's stored text, or None if it has none or its result isn't loaded."""
-        if self.result_id not in results:
-            return None
-        text = StoredText.read(self.result_id, results[self.result_id], self.position)
-        # The diff of a changed input file is only a part of its result's diff.
-        return text if text.diff == self.change.diff else None
+    @cached_property
+    def excerpt(self) -> DiffExcerpt:
+        return DiffExcerpt.from_diff(self.change.diff, self.hunks.visible, self.ref)
 
     @cached_property
     def hunks(self) -> Hunks:
@@ -226,8 +225,7 @@ def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:
             shared_change,
             change,
             kind=get_kind_label(result.kind),
-            result_id=result.id,
-            position=position,
+            ref=None if result.kind == UNRENDERED else TextRef(result.id, position),
             versions=plan.versions,
         )
         objects.append(view)

@@ -5,7 +5,6 @@ targets.
 """
 
 import asyncio
-from collections.abc import Iterable
 from uuid import UUID
 
 from fastapi import Request, Response
@@ -19,11 +18,12 @@ from foretell.model.plan_report import OUTDATED_NOTE
 from foretell.model.roles import Role
 from foretell.model.target import explain_no_targets
 from foretell.operator.decisions.crd import StoredPlan
+from foretell.report.diffs.listing import Gap, Listing
 from foretell.report.html.group_view import GroupView, find_inline_diff
 from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query
-from foretell.report.html.stored_text import StoredResults, StoredText
+from foretell.report.html.stored_text import TextRef
 from foretell.report.html.syntax import ColorBudget
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.server.api.approvals import find_terraform_plans
@@ -41,12 +41,12 @@ from foretell.server.web.render import render
 
 
 class _LinesQuery(BaseModel):
-    """A range of rows in the listing of a `StoredText`."""
+    """A `TextRef`, and a `Gap` in its listing."""
 
     result: UUID
     position: NonNegativeInt | None = None
     start: NonNegativeInt
-    stop: NonNegativeInt
+    stop: NonNegativeInt | None = None
 
 
 async def show_plan(request: Request) -> Response:
@@ -63,23 +63,23 @@ async def show_lines(request: Request) -> Response:
     """Return the HTML that replaces a gap between the hunks of a diff."""
     access, plan = await authorize_plan(request)
     lines = validate(dict(request.query_params), _LinesQuery)
-    result_id = ResultId(str(lines.result))
-    result = (await _load_results(get_services(request), plan, [result_id])).get(result_id)
-    if result is None or (lines.position is not None and lines.position >= len(result.resources)):
-        raise NotFound("this plan has no such object. Reload the page")
-    text = StoredText.read(result_id, result, lines.position)
+    query = Query.parse(request.query_params)
+    ref = TextRef(ResultId(str(lines.result)), lines.position)
+    listing = await _load_listing(get_services(request), plan, ref)
+
+    # Outside the whole view, a gap comes from the hunk headers, which may not match the text.
+    has_gap = listing.has_diff or bool(query.whole)
+    if has_gap and lines.stop is not None and not lines.start < lines.stop <= len(listing.rows):
+        raise NotFound("this object has no such lines. Reload the page")
 
     def render_lines() -> str:
-        listing = text.make_listing()
-        if not lines.start < lines.stop <= len(listing.rows):
-            raise NotFound("this object has no such lines. Reload the page")
         return render(
             "plan/lines.html",
             path=_make_path(access, plan),
-            query=Query.parse(request.query_params),
+            query=query,
             colors=ColorBudget(),
-            text=text,
-            sections=listing.expand(range(lines.start, lines.stop)),
+            ref=ref,
+            sections=listing.expand(Gap(lines.start, lines.stop)) if has_gap else None,
         )
 
     return HTMLResponse(await asyncio.to_thread(render_lines))
@@ -166,12 +166,11 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
     empty_reason = await _explain_empty_plan(services, plan) if is_empty else ""
 
     inline_diff = await asyncio.to_thread(find_inline_diff, view) if is_page else None
-    result_ids = {shown.result_id for shown in inline_diff.objects} if inline_diff else set()
     dialog = None
+    listings = {}
     if query.group:
         dialog = await asyncio.to_thread(GroupView, view, _find_target(view, query.group), query)
-        result_ids |= dialog.result_ids
-    results = await _load_results(services, plan, result_ids)
+        listings = {ref: await _load_listing(services, plan, ref) for ref in dialog.whole_refs}
 
     def render_page() -> str:
         return render(
@@ -191,20 +190,23 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
             retry_of=plan.request.retry_of,
             inline_diff=inline_diff,
             dialog=dialog,
-            results=results,
+            listings=listings,
         )
 
     return HTMLResponse(await asyncio.to_thread(render_page))
 
 
-async def _load_results(services: Services, plan: Plan, ids: Iterable[ResultId]) -> StoredResults:
-    """Return the results with their texts. Ids that don't belong to the plan are left out."""
-    results = {}
-    for id in ids:
-        async with services.store.begin() as tx:
-            if status_and_result := await tx.get_result(plan.id, id):
-                _, results[id] = status_and_result
-    return results
+async def _load_listing(services: Services, plan: Plan, ref: TextRef) -> Listing:
+    """Load all lines of an object or document. Raises NotFound unless it belongs to the plan."""
+    async with services.store.begin() as tx:
+        status_and_result = await tx.get_result(plan.id, ref.result_id)
+    if status_and_result is None:
+        raise NotFound("this plan has no such result. Reload the page")
+
+    _, result = status_and_result
+    if ref.position is not None and ref.position >= len(result.resources):
+        raise NotFound("this plan has no such object. Reload the page")
+    return await asyncio.to_thread(ref.make_listing, result)
 
 
 async def _explain_empty_plan(services: Services, plan: Plan) -> str:

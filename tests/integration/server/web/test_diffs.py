@@ -12,6 +12,7 @@ from foretell.model.digest import Key
 from foretell.model.finding import Finding, Severity
 from foretell.model.result import Done, Kind, KindResult
 from foretell.report.html import group_view
+from foretell.server.store.postgres import Tx
 from tests.support.server.api_harness import CANARY
 from tests.support.server.fleet import Fleet, make_results
 from tests.support.server.pages import find_target, read_page
@@ -93,15 +94,52 @@ async def test_lines_need_access_to_their_plan_and_a_valid_range(fleet: Fleet) -
     assert (await fleet.api.client("").get(url)).status_code == 303
 
 
-async def test_a_diff_of_decoded_data_has_no_gaps(fleet: Fleet) -> None:
+@pytest.mark.parametrize("level", ["info", "debug"])
+async def test_the_page_and_the_dialog_load_no_stored_text(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, level: str
+) -> None:
+    old, new = (MANIFESTS.replace("LEVEL", value) for value in ("info", level))
+    fleet.outcome = Done((compare_manifests(old, new),))
+    client, dialog = await open_dialog(fleet)
+    monkeypatch.setattr(Tx, "get_result", None)
+
+    for url in (dialog, dialog.replace("/dialog", "")):
+        assert "edge-west Whole" in await read_page(client, url)
+
+
+@pytest.mark.parametrize(
+    "result",
+    [
+        compare_manifests("", MANIFESTS),
+        KindResult(Kind("manifest"), "", "", False),
+        KindResult(Kind("plan"), "", "", False, content_hash="plan1:a", diff="No changes.\n"),
+        KindResult(Kind("unrendered"), "", "", None, diff="--- a\n+++ a\n@@ -9 +9 @@\n-b\n+c\n"),
+    ],
+)
+async def test_without_more_text_there_are_no_controls(fleet: Fleet, result: KindResult) -> None:
+    fleet.outcome = Done((result,))
+    client, dialog = await open_dialog(fleet)
+    assert "whole=true" not in (await client.get(dialog)).raise_for_status().text
+
+
+async def test_an_empty_last_gap_reports_the_end(fleet: Fleet) -> None:
+    fleet.outcome = Done((KindResult(Kind("text"), "a\nz\n", "b\nz\n", True),))
+    client, dialog = await open_dialog(fleet)
+    (gap,) = await list_gaps(client, dialog)
+    assert await read_page(client, gap) == "End of the document."
+
+
+async def test_a_gap_in_decoded_data_only_links_to_the_whole_object(fleet: Fleet) -> None:
     start = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\nbinaryData:\n  a: "
     old, new = (start + data for data in ("bGV2ZWw6IGluZm8K", "bGV2ZWw6IHdhcm4K"))
     fleet.outcome = Done((compare_manifests(old, new),))
     client, dialog = await open_dialog(fleet)
 
     assert "level: warn" in await read_page(client, dialog)
-    assert not await list_gaps(client, dialog)
-    whole = await read_page(client, await follow(client, dialog, "Whole object"))
+    gap, *_ = await list_gaps(client, f"{dialog}&whole=true")
+    assert "data-new" not in (await client.get(gap)).text
+    link = await follow(client, gap, "Show the whole object")
+    whole = await read_page(client, link.replace("/lines", "/dialog"))
     assert "This is the proposed object" in whole
     assert "bGV2ZWw6IHdhcm4K" in whole
 
