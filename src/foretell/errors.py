@@ -106,12 +106,14 @@ class AgentError(ForetellError):
     """One target can't be planned. The others aren't affected.
 
     `reason` is the value of the target's `reason` field, such as `timeout` or `unavailable`.
+    `run_url` is the page of a failed run in another system, like `Evidence.run_url`.
     """
 
     reason = "rejected"
 
-    def __init__(self, message: str, *, reason: str | None = None) -> None:
+    def __init__(self, message: str, *, reason: str | None = None, run_url: str = "") -> None:
         super().__init__(message)
+        self.run_url = run_url
         if reason is not None:
             self.reason = reason
 

@@ -78,7 +78,7 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
     except AgentUnavailable as error:
         return _requeue_with_backoff(invocation, clock, error)
     except (AgentRejected, MachineFailure) as error:
-        return FinalStatus(Status.ERRORED, error.reason, error.message)
+        return FinalStatus(Status.ERRORED, error.reason, error.message, error.run_url)
     except Exception as error:
         if timeout.expired():
             await abandon_invocation(agents, invocation)

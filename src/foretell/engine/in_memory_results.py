@@ -33,7 +33,13 @@ class FinishedInvocation(Frozen):
     ) -> "FinishedInvocation":
         """Return an invocation that was skipped or has failed."""
         state = InvocationState(
-            id, agent, final.status, reason=final.reason, message=final.message, verdicts=verdicts
+            id,
+            agent,
+            final.status,
+            reason=final.reason,
+            message=final.message,
+            evidence=final.evidence,
+            verdicts=verdicts,
         )
         return cls(state)
 

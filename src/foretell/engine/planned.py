@@ -17,6 +17,7 @@ from foretell.model.context import (
     TargetIdentity,
 )
 from foretell.model.diagnostic import Assumption
+from foretell.model.evidence import Evidence
 from foretell.model.finding import Amendment
 from foretell.model.inventory import Deployment, Inventory
 from foretell.model.invocation import Status
@@ -33,6 +34,7 @@ from foretell.model.plan import (
     WorkspaceId,
 )
 from foretell.model.result import Done
+from foretell.model.state import InvocationState
 from foretell.model.target import Target
 from foretell.model.verdict import Verdict
 from foretell.system.ids import derive_id, new_id
@@ -167,6 +169,16 @@ class FinalStatus(Frozen):
     status: Status
     reason: str = ""
     message: str = ""
+    run_url: str = ""
+
+    @property
+    def evidence(self) -> Evidence:
+        """The evidence of an invocation that has no results."""
+        return Evidence(run_url=self.run_url)
+
+    @classmethod
+    def from_state(cls, state: InvocationState) -> "FinalStatus":
+        return cls(state.status, state.reason, state.message, state.evidence.run_url)
 
     @classmethod
     def from_outcome(cls, done: Done) -> "FinalStatus":

@@ -115,10 +115,12 @@ def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]
             ) from None
         except RendererError as error:
             raise RendererError(prefix + error.message, reason=error.reason) from None
-        except ForetellError as error:  # must follow its two subclasses above
-            reason = error.reason if isinstance(error, AgentError) else None
+        except AgentError as error:  # must follow its two subclasses above
             error_type = MachineFailure if isinstance(error, MachineFailure) else AgentRejected
-            raise error_type(mask(str(error)), reason=reason) from None
+            run_url = error.run_url if mask(error.run_url) == prefix + error.run_url else ""
+            raise error_type(mask(str(error)), reason=error.reason, run_url=run_url) from None
+        except ForetellError as error:
+            raise AgentRejected(mask(str(error))) from None
         except OSError as error:
             message = mask(f"{error.strerror or type(error).__name__} on this machine")
             if error.errno in _TEMPORARY_ERRORS:

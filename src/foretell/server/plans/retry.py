@@ -262,7 +262,7 @@ async def _copy_outcome(tx: Tx, candidate: _Candidate, now: datetime) -> bool:
     state = candidate.previous.state
     invocation_id = candidate.context.invocation_id
     if not state.results:
-        final_status = FinalStatus(state.status, state.reason, state.message)
+        final_status = FinalStatus.from_state(state)
         return await tx.save_final_status(invocation_id, final_status, now)
     outcome = await _read_outcome(tx, state)
     if not await tx.save_done(invocation_id, outcome, _copy_verdicts(state), now):

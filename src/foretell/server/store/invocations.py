@@ -128,7 +128,7 @@ class Invocations(Session):
             done = Done.from_evidence(invocation.results, state.evidence)
             await self.save_done(state.id, done, state.verdicts, at)
         else:
-            final_status = FinalStatus(state.status, state.reason, state.message)
+            final_status = FinalStatus.from_state(state)
             await self.save_final_status(state.id, final_status, at)
             await self.insert_verdicts(state.id, state.verdicts, at)
 
@@ -240,7 +240,8 @@ class Invocations(Session):
         self, invocation_id: InvocationId, final_status: FinalStatus, at: datetime
     ) -> bool:
         """Settle an invocation without results, for example after a timeout."""
-        params = {"invocation_id": invocation_id, "at": at}
+        evidence = Json(dump(final_status.evidence))
+        params = {"invocation_id": invocation_id, "at": at, "evidence": evidence}
         return await self._settle("save_final_status", params, final_status)
 
     async def _settle(

@@ -18,7 +18,7 @@ from foretell.terraform.cloud.progress import (
     choose_poll_delay,
     compute_time_since,
 )
-from foretell.terraform.cloud.read_plan import read_errored_run, read_plan
+from foretell.terraform.cloud.read_plan import make_run_url, read_errored_run, read_plan
 from foretell.terraform.cloud.run import Run, Stage
 from foretell.text.durations import format_duration
 
@@ -31,6 +31,14 @@ DECISION_TIMEOUT: Final = timedelta(minutes=2)
 async def follow_run(invocation: CloudInvocation, progress: Progress) -> Outcome:
     """Poll the run once, and return its plan, Pending or an error."""
     run = await _read_run(invocation, progress.run)
+    try:
+        return await _handle_stage(invocation, progress, run)
+    except AgentRejected as error:
+        error.run_url = make_run_url(invocation, run)
+        raise
+
+
+async def _handle_stage(invocation: CloudInvocation, progress: Progress, run: Run) -> Outcome:
     match run.stage:
         case Stage.QUEUED | Stage.PLANNING:
             return await _schedule_poll(invocation, progress, run)

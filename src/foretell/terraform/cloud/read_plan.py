@@ -143,7 +143,7 @@ def _make_done(
     failure: str,
 ) -> Done:
     """Return the final outcome, with `notes` and a link to the run joined into one note."""
-    url = _make_run_url(invocation, run)
+    url = make_run_url(invocation, run)
     run_link = invocation.secrets.mask(_describe_run(url, progress))
     diagnostics = plan_result.diagnostics
     masked_notes: tuple[str, ...] = ()
@@ -166,7 +166,8 @@ def _make_done(
     )
 
 
-def _make_run_url(invocation: CloudInvocation, run: Run) -> str:
+def make_run_url(invocation: CloudInvocation, run: Run) -> str:
+    """Return the URL of the run's page. It isn't masked."""
     config = invocation.config
     return (
         f"{config.address}/app/{config.organization}/workspaces/"

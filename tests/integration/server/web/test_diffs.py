@@ -6,6 +6,8 @@ from html import unescape
 import pytest
 from httpx import URL, AsyncClient
 
+from foretell.engine.agent.errors import mask_errors
+from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare, make_kind_result
 from foretell.model.digest import Key
@@ -212,3 +214,23 @@ async def test_only_the_url_of_the_run_is_a_link(fleet: Fleet, url: str, link_co
     page = (await client.get(dialog.replace("/dialog", ""))).text
 
     assert re.findall(r'href="([^"]*\.test[^"]*)', page) == [url] * link_count
+
+
+@pytest.mark.parametrize(
+    ("url", "is_link"),
+    [
+        ("https://hcp.test/runs/1", True),
+        (f"https://hcp.test/{CANARY}/runs/1", False),
+        ("javascript:a()//hcp.test", False),
+    ],
+)
+async def test_a_failed_run_has_a_link(fleet: Fleet, url: str, is_link: bool) -> None:
+    def fail(variant: str) -> tuple[KindResult, ...]:
+        with mask_errors([CANARY]):
+            raise AgentRejected("the plan failed: see https://evil.test", run_url=url)
+
+    fleet.render = fail
+    client, path = await fleet.sign_in(), await fleet.plan()
+    page = await client.get(f"{path}?group={await find_target(client, path, 'stage-02')}")
+
+    assert re.findall(r'href="([^"]*\.test[^"]*)', page.text) == ([url] if is_link else [])

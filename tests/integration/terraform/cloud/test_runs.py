@@ -538,6 +538,13 @@ async def test_a_run_ended_by_somebody_else_never_means_no_changes(
     assert "was canceled in HCP Terraform" in error.message
 
 
+@pytest.mark.parametrize("status", ["errored", "canceled"])
+async def test_an_error_has_the_url_of_its_run(harness: TerraformCloudHarness, status: str) -> None:
+    harness.update_script(statuses=("planning", status))
+    error = await get_plan_error(harness)
+    assert error.run_url.endswith("/app/acme/workspaces/web-production/runs/run-0000000000000001")
+
+
 async def test_a_run_that_can_be_applied_is_canceled(harness: TerraformCloudHarness) -> None:
     harness.update_script(statuses=("planning", "apply_queued"))
     message = (await get_plan_error(harness)).message

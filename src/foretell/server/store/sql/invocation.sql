@@ -190,7 +190,7 @@ WHERE parent.id = %(invocation_id)s
 -- name: save_final_status
 UPDATE deployment_plan_target_result
 SET status = %(status)s, reason = %(reason)s, message = %(message)s, completed_at = %(at)s,
-    agent_state = NULL
+    agent_evidence = %(evidence)s, agent_state = NULL
 WHERE id = %(invocation_id)s AND status = 'computing'
 RETURNING @settled_columns, pg_notify('foretell_plan', plan_id::text)::text,
     set_config('synchronous_commit', 'off', TRUE)
