@@ -473,6 +473,20 @@ async def test_the_matrix_scrolls_by_keyboard_and_keeps_its_first_column(
     await expect(page.get_by_role("rowheader").first).to_be_in_viewport(ratio=0.9)
 
 
+async def test_on_a_phone_the_first_column_repeats_the_marks(fleet: Fleet, page: Page) -> None:
+    await fleet.record("storefront", "1.0")
+    await fleet.record("web", "1.1", 'resource.name.matches("^(stage|ap)-")')
+    await fleet.record("web", "1.0", 'resource.name.startsWith("eu-")')
+    await page.goto("/w/shop")
+    await expect(page.locator(".marks")).to_be_hidden()
+
+    await page.set_viewport_size({"width": 390, "height": 844})
+
+    for mark in ("Mixed", "Not recorded"):
+        await expect(page.get_by_role("rowheader").get_by_text(mark)).to_be_in_viewport(ratio=0.9)
+    assert not (await Axe().run(page, options={"preload": False})).violations_count
+
+
 async def test_all_pages_are_accessible_in_light_and_dark_and_fit_a_phone(
     fleet: Fleet, page: Page, tmp_path: Path
 ) -> None:

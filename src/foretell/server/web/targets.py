@@ -64,6 +64,10 @@ class VersionCounts(Frozen):
     exempt: int
     observed: int
 
+    @property
+    def is_mixed(self) -> bool:
+        return len(self.versions) > 1
+
 
 def count_versions(rows: Sequence[DeployedTarget]) -> VersionCounts:
     """Count the targets by their deployed version."""
