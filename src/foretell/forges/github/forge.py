@@ -177,7 +177,7 @@ class HeadCommit(Frozen):
     """The commit and pull request that a plan is shown on.
 
     `pr_number` is None for a commit without a pull request. `is_superseded` is true if the pull
-    request has a newer head than `commit`.
+    request has a newer head than `commit`. With a `pr_number`, that head is `newer_head`.
     """
 
     repository: GithubRepository
@@ -185,6 +185,7 @@ class HeadCommit(Frozen):
     commit: str
     is_superseded: bool = False
     is_closed: bool = False
+    newer_head: str | None = None
 
 
 async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> HeadCommit:
@@ -209,7 +210,9 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
     is_head_or_merge = head_sha.startswith(planned_sha) or merge_sha.startswith(planned_sha)
     if is_head_or_merge or reported_sha == head_sha:
         return HeadCommit(repository, ref.pr_number, head_sha, is_closed=pull["state"] == "closed")
-    return HeadCommit(repository, ref.pr_number, planned_sha, is_superseded=True)
+    return HeadCommit(
+        repository, ref.pr_number, planned_sha, is_superseded=True, newer_head=head_sha
+    )
 
 
 async def _find_head_by_commit(

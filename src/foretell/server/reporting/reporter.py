@@ -77,6 +77,8 @@ class GithubReporter:
             head = await self._find_head(plan)
             if head is None or plan.request.github is None:
                 return
+            async with self._store.begin() as tx:
+                await tx.save_newer_head(plan.id, head.newer_head)
 
             location = ReportLocation(
                 scope_id=plan.deployment_id,

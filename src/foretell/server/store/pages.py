@@ -62,12 +62,21 @@ class ListedPullRequest(Frozen):
         plans: The workspace's plans that may still decide a check, newest first.
         reported_heads: The head that each requested commit was reported on. They differ for a
             merge commit.
+        newer_head: The head on GitHub, if the newest requested plan is for another commit.
     """
 
     workspace_id: WorkspaceId
     state: PullRequestState | None
     plans: Sequence[Plan]
     reported_heads: Mapping[str, str]
+    newer_head: str | None
+
+    @property
+    def head(self) -> str:
+        """The head commit. Without data from GitHub, the newest plan's commit stands in for it."""
+        if self.state:
+            return self.state.pull_request.sha
+        return self.newer_head or self.get_commit(self.requested_plans[0])
 
     @property
     def requested_plans(self) -> list[Plan]:
@@ -234,7 +243,10 @@ def _decode_pull(row: Row, plan_rows: Sequence[Row]) -> ListedPullRequest:
         for plan, plan_row in zip(plans, plan_rows, strict=True)
         if plan_row["head"]
     }
-    return ListedPullRequest(row["workspace_id"], state, plans, reported_heads)
+    newer_head = next(filter(None, (plan_row["pull_head"] for plan_row in plan_rows)), None)
+    return ListedPullRequest(
+        row["workspace_id"], state, plans, reported_heads, newer_head=newer_head
+    )
 
 
 def _get_ref(plan: Plan) -> CommitRef:

@@ -147,6 +147,10 @@ class Reports(Session):
         }
         return str(await self.fetch_value("reported_commit", params) or "")
 
+    async def save_newer_head(self, plan_id: PlanId, sha: str | None) -> None:
+        """Store the pull request's head for the home page, or None if the plan is for the head."""
+        await self.execute("save_newer_head", {"plan_id": plan_id, "sha": sha})
+
     async def list_reported_plans(self, head: Head, pr_number: int) -> Sequence[PlanId]:
         """Return each deployment's newest requested plan of a pull request's head."""
         params = {**asdict(head), "pr_number": pr_number}

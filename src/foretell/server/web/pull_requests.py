@@ -72,6 +72,10 @@ _EXPIRED_WEBHOOK_PLAN = _Result(
 _EXPIRED_REQUESTED_PLAN = _Result(
     Headline("A plan has expired: request it again", DisplayStatus.UNSUPPORTED), RowStatus.EXPIRED
 )
+_UNPLANNED_HEAD = _Result(
+    Headline("The head commit has no result: request a plan", DisplayStatus.UNKNOWN),
+    RowStatus.NOT_PLANNED,
+)
 
 _Results = Mapping[PlanId, _Result]
 """The result of each plan on its own. Omits expired plans."""
@@ -110,7 +114,8 @@ class PullRequestRows:
             ]
             if pull.state:
                 candidates.append(_choose_webhook_result(pull.state, pull.plans, results))
-            rows.append(PullRequestRow(pull, min(candidates, key=_rank_result)))
+            worst = min(candidates, key=_rank_result, default=_UNPLANNED_HEAD)
+            rows.append(PullRequestRow(pull, worst))
         return rows
 
     async def _load_requested_result(
@@ -149,11 +154,8 @@ def _choose_webhook_result(
 
 
 def _group_requested_plans(pull: ListedPullRequest) -> list[list[Plan]]:
-    """Return the API's visible plans of the head commit, as one list for each deployment.
-
-    Without the webhook, the commit of the newest plan counts as the head.
-    """
-    head = pull.state.pull_request.sha if pull.state else pull.get_commit(pull.requested_plans[0])
+    """Return the API's visible plans of the head commit, as one list for each deployment."""
+    head = pull.head
     by_deployment = defaultdict(list)
     for plan in pull.requested_plans:
         if is_same_commit(pull.get_commit(plan), head):

@@ -6,6 +6,7 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
+import psycopg
 import pytest
 
 from foretell.frozen import replace
@@ -20,6 +21,7 @@ from tests.support.forges.github_events import Pull
 from tests.support.server.api_harness import NO_WAIT
 from tests.support.server.fleet import PULL_REQUEST, Fleet
 from tests.support.server.hosted_repository import (
+    REPOSITORY,
     WEB,
     HostedRepository,
     host_repository,
@@ -128,6 +130,34 @@ async def test_a_plan_of_the_merge_commit_counts_for_the_head(shop: HostedReposi
     assert (await shop.wait_for_check(pull.sha, after=check)).conclusion == "failure"
     (row,) = await read_rows(shop)
     assert row.endswith("Blocked")
+
+
+async def wait_for_report(shop: HostedRepository, sha: str) -> None:
+    """Wait for the report on a commit that isn't the head, which leaves no trace on GitHub."""
+    query = "SELECT 1 FROM github_thread WHERE head = %s"
+    with psycopg.connect(shop.database, autocommit=True) as connection:
+        await shop.wait_until(lambda: bool(connection.execute(query, [sha]).fetchall()))
+
+
+@pytest.mark.parametrize(
+    ("planned", "status"), [("head", "Blocked"), ("merge", "Blocked"), (None, "Not planned")]
+)
+async def test_a_later_plan_of_an_old_commit_does_not_count(
+    shop: HostedRepository, planned: str | None, status: str
+) -> None:
+    old = shop.commit_to_branch("old", CHANGE)
+    pull = shop.propose({"app/theme.yaml": "{"})
+    commits = {"head": pull.sha, "merge": "e" * 40}
+    shop.server.github.add_pull(REPOSITORY, pull.number, pull.sha).merge_sha = commits["merge"]
+    if planned:
+        await request_plan(shop, pull, pull.sha, commits[planned])
+        assert (await shop.wait_for_check(pull.sha)).conclusion == "failure"
+
+    await request_plan(shop, pull, old, old)
+    await wait_for_report(shop, old)
+
+    (row,) = await read_rows(shop)
+    assert row.endswith(status)
 
 
 async def read_home(fleet: Fleet, token_name: str = "viewer", path: str = "/") -> str:

@@ -4,10 +4,11 @@
 -- columns: listed_plans
 (
     SELECT id, workspace_id, deployment_id, request, created_at, expires_at, status, supersedes_key,
-        deadline_at, reason, fanned_out_at, completed_at, message, override_count, headline, shown_as
+        deadline_at, reason, fanned_out_at, completed_at, message, override_count, headline, shown_as,
+        newer_head
     FROM deployment_plan
     UNION ALL
-    SELECT *, expires_at, NULL, NULL, NULL, '', 0, NULL, NULL FROM expired_plan
+    SELECT *, expires_at, NULL, NULL, NULL, '', 0, NULL, NULL, NULL FROM expired_plan
 ) AS listed
 
 -- A plan's pull request as `acme/shop#7`, which is its key without the host. NULL if it has none.
@@ -108,25 +109,34 @@ LIMIT %(limit)s
 -- An expired request counts until it's repeated, because its check stays on the commit.
 -- name: plans_of_pull_requests
 WITH requested AS (
-    SELECT *, created_at = max(created_at) OVER (PARTITION BY supersedes_key) AS is_newest
+    SELECT *,
+        created_at = max(created_at) OVER (PARTITION BY supersedes_key, newer_head) AS is_newest,
+        first_value(newer_head) OVER (
+            PARTITION BY workspace_id, @pull_name ORDER BY created_at DESC, id DESC
+        ) AS pull_head
     FROM @listed_plans
     WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
         AND @pull_name = ANY(%(names)s::text[])
         AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
         AND reason IS DISTINCT FROM 'superseded'
 )
-SELECT @plan_columns, @pull_name AS name, (
+SELECT @plan_columns, @pull_name AS name, pull_head, (
     SELECT head FROM github_thread
     WHERE owner = lower(request #>> '{github,owner}') AND repo = lower(request #>> '{github,repo}')
         -- A request's number can overflow a bigint.
         AND pr_number = left(request #>> '{github,pr_number}', 18)::bigint
         AND plan_id = requested.id
+    UNION ALL
+    -- A later plan of an old commit takes over the thread, but not the head's checks.
+    SELECT commit FROM github_check
+    WHERE owner = lower(request #>> '{github,owner}') AND repo = lower(request #>> '{github,repo}')
+        AND commit = pull_head AND plan_id = requested.id
     LIMIT 1
 )
 FROM requested
 WHERE is_newest OR expires_at > %(now)s
 UNION ALL
-SELECT @plan_columns, @pull_name, NULL
+SELECT @plan_columns, @pull_name, NULL, NULL
 FROM deployment_plan
 WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
     AND @pull_name = ANY(%(names)s::text[])

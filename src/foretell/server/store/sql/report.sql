@@ -44,6 +44,10 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
         )
     )
 
+-- name: save_newer_head
+UPDATE deployment_plan SET newer_head = %(sha)s
+WHERE id = %(plan_id)s AND newer_head IS DISTINCT FROM %(sha)s
+
 -- A plan of the merge commit has another SHA, so only its comment ties it to the head.
 -- name: reported_plans
 SELECT DISTINCT ON (plan.deployment_id) plan.id
