@@ -14,6 +14,7 @@ from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
 from foretell.model.change import Action, ResourceChange
 from foretell.model.commit import CommitReport
+from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import Deployment, Environment
 from foretell.model.plan import DeploymentId, EnvironmentId
 from foretell.model.plan_report import PlanReport
@@ -226,6 +227,19 @@ async def test_from_a_change_to_its_context_and_the_whole_object(fleet: Fleet, p
     await expect(selected).to_contain_text("On production / eu-west-01")
     await page.locator("#diffs").press("s")
     await expect(selected.locator(".split")).to_contain_text("namespace: shop")
+
+
+async def test_a_finding_on_an_unchanged_object_opens_the_diffs(fleet: Fleet, page: Page) -> None:
+    finding = Finding(Severity.BREAKS, "port", "Service/shop/web", "", "targets port http")
+    changes = (make_change("ports", "name: http\n", "name: web\n"),)
+    result = KindResult(Kind("manifest"), "", "", True, resources=changes, findings=(finding,))
+    fleet.outcome = Done((result,))
+    await page.goto(await fleet.plan(resource_selector=ONE_TARGET))
+
+    await page.locator(".finding", has_text="targets port http").get_by_text("Diff").click()
+
+    await expect(page.locator("#diffs")).to_contain_text("targets port http")
+    await expect(page.locator("#diffs ins", has_text="name: web")).to_be_in_viewport()
 
 
 async def test_each_syntax_color_is_legible_on_each_background(page: Page, tmp_path: Path) -> None:
