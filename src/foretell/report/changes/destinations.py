@@ -194,7 +194,9 @@ class Destinations:
         target_names = {self.namer.name_target(rollup) for rollup, _ in changes}
         # Unlike the name of a target, one that was guessed from the objects may not be unique.
         is_guessed = applications != target_names
-        if is_guessed and len(target_names) == 1 and len(self._targets_by_id) > 1:
+        parents = {rollup.target.parent_id for rollup, _ in changes}
+        peers = [peer for peer in self._targets_by_id.values() if peer.target.parent_id in parents]
+        if is_guessed and len(target_names) == 1 and len(peers) > 1:
             (name,) = target_names
             is_readable = quote_name(name) == name  # a long name would lose its distinct end
             if is_readable and not (is_collection(name) or name in applications):
