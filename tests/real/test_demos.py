@@ -116,7 +116,8 @@ def test_each_request_and_link_of_the_server_works(env: dict[str, str]) -> None:
         assert "myorg/checkout#13" in home.text
         assert "1 blocked" in home.text
         matrix = browser.get(home.url.join("/w/demo")).text
-        assert (matrix.count("Mixed"), matrix.count("Not recorded")) == (1, 1)
+        # Each mark is in one cell, and for phones also in the first column.
+        assert (matrix.count("Mixed"), matrix.count("Not recorded")) == (2, 2)
         for workspace in ("argo-cd", "terraform-cloud"):
             assert "Not recorded" not in browser.get(home.url.join(f"/w/{workspace}")).text
         pages = [browser.get(url).text for url in re.findall(r"Page: +(\S+)", output)]
