@@ -504,3 +504,10 @@ def test_a_deletion_is_not_claimed_for_another_environment_of_its_stack() -> Non
     comment = format_commit_comment(CommitReport("04e7f92", plans))
 
     assert "**Deletes** in app on dev, and in dns on prod: " in comment
+
+
+def test_the_headline_has_the_destruction_of_a_stack_with_an_unknown_result() -> None:
+    result = replace(make_result("plan", make_deletion("aws_eip//old")), has_changes=None)
+    stack = make_target("prod", "prod", make_invocation(result, agent=CLOUD))
+
+    assert write_first_line(stack).startswith("web on prod: 1 to destroy")

@@ -146,9 +146,12 @@ def _describe_stacks(context: HeadlineContext, destructive: Sequence[TargetRollu
     """Return Terraform's summary for all stacks in the destinations of the `destructive` ones."""
     list_names = context.destinations.list_names
     destinations = set(list_names(destructive))
+    # `context.applications` lacks a stack whose result is unknown, even if it destroys something.
+    candidates = (*list_targets(context.applications), *destructive)
+    by_id = {rollup.target.id: rollup for rollup in candidates}
     stacks = [
         rollup
-        for rollup in list_targets(context.applications)
+        for rollup in by_id.values()
         if is_stack(rollup) and destinations.issuperset(list_names([rollup]))
     ]
 
