@@ -255,3 +255,42 @@ async def test_the_headline_has_each_namespace_in_which_a_workload_stops(
     run = await plan(shop, {**write_argo_root("k8s"), path: old}, {path: new})
 
     assert run.document["headline"] == f"api: replicas 1 → 0 in the {ending}"
+
+
+def write_flux_cluster(**specs: dict[str, str]) -> Files:
+    """Return the cluster `main`, with a Kustomization for each keyword."""
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    files = dict(write_flux_root("clusters/main"))
+    for name, spec in specs.items():
+        files[f"clusters/main/{name}.yaml"] = write(
+            "kustomize.toolkit.fluxcd.io/v1",
+            "Kustomization",
+            name,
+            "flux-system",
+            spec={"interval": "1h", "prune": True, "sourceRef": source, **spec},
+        )
+    return files
+
+
+def write_unreachable_release(name: str, version: str) -> str:
+    source = {"kind": "HelmRepository", "name": name}
+    chart = {"spec": {"chart": name, "version": version, "sourceRef": source}}
+    return write(
+        "source.toolkit.fluxcd.io/v1", "HelmRepository", name, spec={"url": "https://a.invalid"}
+    ) + write("helm.toolkit.fluxcd.io/v2", "HelmRelease", name, spec={"chart": chart})
+
+
+TWO_APPLICATIONS: Files = {
+    **write_flux_cluster(apps={"path": "./apps"}),
+    "apps/queue/release.yaml": write_unreachable_release("queue", "1.0.0"),
+    "apps/web/web.yaml": WEB,
+}
+NEW_QUEUE: Files = {"apps/queue/release.yaml": write_unreachable_release("queue", "1.1.0")}
+
+
+async def test_an_unknown_names_its_release_and_not_the_neighbors(shop: Shop) -> None:
+    edits = {**NEW_QUEUE, "apps/web/web.yaml": workload("web", replicas=2)}
+
+    run = await plan(shop, TWO_APPLICATIONS, edits)
+
+    assert "**Unknown** for HelmRelease `queue`: cannot fetch" in run.comment

@@ -291,7 +291,7 @@ def _list_masked_remote_changes(
 def _mask_diagnostics(
     diagnostics: Iterable[Diagnostic], application: ApplicationObjects, mask: Mask
 ) -> Iterator[Diagnostic]:
-    """Mask the texts, and drop each subject that is one of the application's own sources.
+    """Mask the texts, and drop each subject that only repeats the application's name.
 
     The report already names the application. Without a subject such as `Application/argocd/web`, it
     can merge the equal diagnostics of several applications.
@@ -299,8 +299,8 @@ def _mask_diagnostics(
     source_titles = {pair.source.title for pair in application.pairs}
     for diagnostic in diagnostics:
         drops_subject = (
-            application.name != NO_APPLICATION
-            and diagnostic.subject in source_titles
+            diagnostic.subject in source_titles
+            and diagnostic.subject.endswith(f"/{application.name}")
             and diagnostic.reason not in _REASONS_THAT_KEEP_SUBJECT
         )
         yield replace(
