@@ -294,3 +294,11 @@ async def test_an_unknown_names_its_release_and_not_the_neighbors(shop: Shop) ->
     run = await plan(shop, TWO_APPLICATIONS, edits)
 
     assert "**Unknown** for HelmRelease `queue`: cannot fetch" in run.comment
+
+
+async def test_an_error_is_not_blamed_on_each_changed_application(shop: Shop) -> None:
+    run = await plan(shop, TWO_APPLICATIONS, {**NEW_QUEUE, "apps/web/web.yaml": "kind: ["})
+
+    assert run.document["headline"].startswith("apps can't be rendered")
+    (error,) = re.findall(r".*\*\*Error.*", run.comment)
+    assert "unknown" not in error

@@ -65,8 +65,16 @@ class ApplicationNamer:
             return target_name
         return guess
 
-    def name_changed_applications(self, rollup: TargetRollup) -> list[str]:
-        """Return the applications that change on a target, possibly with duplicates."""
+    def name_concerned(self, rollup: TargetRollup) -> str:
+        """Return the application to name in a statement about a whole target, such as its error.
+
+        If several applications of a collection change, the statement may be true of only one. The
+        collection is named then.
+        """
+        first, *others = set(self._name_changed_applications(rollup))
+        return self.name_target(rollup) if others else first
+
+    def _name_changed_applications(self, rollup: TargetRollup) -> list[str]:
         if rollup.resources:
             return [self.name_change(rollup, change) for change in rollup.resources]
 

@@ -218,7 +218,8 @@ class Destinations:
         return (f" in {applications}" if applications else "") + self.locate(targets)
 
     def _describe_applications(self, targets: Sequence[TargetRollup]) -> str:
-        names = [name for name in self.name_applications(targets) if name]
+        counts = Counter(map(self.namer.name_concerned, targets))
+        names = [name for name, _ in counts.most_common() if name]
         is_obvious = self._has_one_application and names == [self.namer.name_target(targets[0])]
         if is_obvious or not names:
             return ""
@@ -264,14 +265,6 @@ class Destinations:
     def _is_named_after_environment(self, rollup: TargetRollup) -> bool:
         name = self._by_target_id[rollup.target.id]
         return name in (rollup.target.environment_name, DEFAULTS_DESTINATION)
-
-    def name_applications(self, targets: Iterable[TargetRollup]) -> list[str]:
-        """Return the applications that change on these targets, the most widespread first."""
-        counts = Counter[str]()
-        for rollup in targets:
-            names = self.namer.name_changed_applications(rollup)
-            counts.update(dict.fromkeys(names, 1))  # once per target
-        return [name for name, _ in counts.most_common()]
 
 
 def join_applications(names: Sequence[str], noun: str = "application") -> str:

@@ -127,7 +127,7 @@ def _list_error_lines(
     for rollup in targets:
         for agent in rollup.agents:
             if agent.status in (Status.ERRORED, Status.UNSUPPORTED) and agent.invocation.message:
-                targets_by_message[agent.status, agent.invocation.message].append(rollup)
+                targets_by_message[agent.status, _describe_error(agent.invocation)].append(rollup)
 
     for (status, message), affected in targets_by_message.items():
         text = f"{destinations.locate_applications(affected)}: {message}"
@@ -135,6 +135,13 @@ def _list_error_lines(
             yield FindingLine(_RED, "Error", text)
         else:
             yield FindingLine(Severity.NOTE, "Not supported", text)
+
+
+def _describe_error(invocation: InvocationState) -> str:
+    """Prefer the render errors to the message, which also repeats all other diagnostics."""
+    diagnostics = invocation.evidence.diagnostics
+    errors = (diagnostic for diagnostic in diagnostics if diagnostic.reason is Reason.NEW_ERROR)
+    return "; ".join(describe_diagnostics(errors)) or invocation.message
 
 
 def _list_diagnostic_lines(

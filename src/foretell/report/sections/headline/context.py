@@ -72,7 +72,7 @@ class HeadlineContext(Frozen):
             if change:
                 names.append(self.destinations.namer.name_change(rollup, change))
             else:
-                names += self.destinations.name_applications([rollup])
+                names.append(self.destinations.namer.name_concerned(rollup))
         return make_subject(names, [rollup for rollup, _ in occurrences])
 
     def add_destination(
