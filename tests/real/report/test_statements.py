@@ -302,3 +302,16 @@ async def test_an_error_is_not_blamed_on_each_changed_application(shop: Shop) ->
     assert run.document["headline"].startswith("apps can't be rendered")
     (error,) = re.findall(r".*\*\*Error.*", run.comment)
     assert "unknown" not in error
+
+
+async def test_a_deletion_names_each_copy_of_a_base_in_one_cluster(shop: Shop) -> None:
+    names = ["till-a", "till-b", "till-c", "till-prod"]
+    cluster = write_flux_cluster(
+        **{name: {"path": "./till", "targetNamespace": name} for name in names}
+    )
+
+    run = await plan(shop, {**cluster, "till/all.yaml": WEB + WORKER}, {"till/all.yaml": WEB})
+
+    copies = "till-prod, till-a and 2 other applications"
+    assert run.document["headline"].startswith(f"{copies} delete Deployment `worker`")
+    assert f"**Deletes** in {copies}: Deployment `worker`" in run.comment

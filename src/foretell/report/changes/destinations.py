@@ -226,9 +226,17 @@ class Destinations:
         return join_applications(names, "stack" if all(map(is_stack, targets)) else "application")
 
     def locate_object(self, targets: Sequence[TargetRollup]) -> str:
-        """Like `locate`, but add the stack for Terraform, whose addresses are unique only there."""
+        """Like `locate`, but add the application or stack if the object's name is ambiguous.
+
+        A Terraform address is unique only in its stack. A cluster can run several copies of one
+        base, such as `shop-staging` and `shop-prod`.
+        """
         if not all(map(is_stack, targets)):
-            return self.locate(targets)
+            target_count = len({rollup.target.id for rollup in targets})
+            if target_count == len(self.list_names(targets)):
+                return self.locate(targets)
+            names = dict.fromkeys(map(self.namer.name_target, targets))
+            return f" in {join_applications(list(names))}{self.locate(targets)}"
 
         by_stack = defaultdict[str, list[TargetRollup]](list)
         for rollup in targets:
@@ -271,6 +279,7 @@ def join_applications(names: Sequence[str], noun: str = "application") -> str:
     """Return `orders`, `orders and menu`, or `orders, menu and 3 other applications`."""
     words = list(map(quote_name, names))
     if len(words) > _MAX_NAMES:
+        words.sort(key=lambda word: not is_production(word))  # a count mustn't hide `shop-prod`
         shown = words[: _MAX_NAMES - 1]
         words = [*shown, format_count(len(words) - len(shown), f"other {noun}")]
     return join_with_and(words)

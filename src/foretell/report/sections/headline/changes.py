@@ -27,7 +27,7 @@ from foretell.reasons import Reason
 from foretell.report.changes.application_names import WORKLOAD_KINDS, is_stack
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.quoting import quote_change, quote_name
-from foretell.report.changes.sentences import name_field, name_object
+from foretell.report.changes.sentences import Verb, name_field, name_object
 from foretell.report.sections.deletions import is_routine_deletion
 from foretell.report.sections.headline.context import (
     WITH_OTHER_CHANGES,
@@ -51,9 +51,9 @@ _TERRAFORM_VERBS = {
     Action.DELETE: "destroy",
 }
 _PREDICATES = {
-    Effect.DELETED: "deletes {}",
-    Effect.RECREATED: "replaces {}",
-    Effect.UPDATED: "scales {} to 0",
+    Effect.DELETED: Verb("deletes {}", "delete {}"),
+    Effect.RECREATED: Verb("replaces {}", "replace {}"),
+    Effect.UPDATED: Verb("scales {} to 0", "scale {} to 0"),
 }
 
 
@@ -131,14 +131,15 @@ def _describe_object(
     context: HeadlineContext, main: _Destruction, destructions: Sequence[_Destruction]
 ) -> Headline:
     """Return "orders deletes Deployment `worker` on prod", with each cluster where that happens."""
-
-    def write_clause(rollup: TargetRollup, change: ResourceChange) -> str:
-        application = quote_name(context.destinations.namer.name_change(rollup, change))
-        return f"{application} {_PREDICATES[change.effect].format(name_object(change))}"
-
-    text = write_clause(*main)
-    same = [Occurrence(*other) for other in destructions if write_clause(*other) == text]
-    headline = context.add_location(Headline(text), same)
+    same = [
+        Occurrence(rollup, change)
+        for rollup, change in destructions
+        if (change.effect, change.short_title) == (main.change.effect, main.change.short_title)
+    ]
+    singular, plural = (
+        form.format(name_object(main.change)) for form in _PREDICATES[main.change.effect]
+    )
+    headline = context.write_clause(same, singular, plural=plural)
     return _mention_other_objects(context, headline, [rollup for rollup, _ in same], len(same))
 
 
