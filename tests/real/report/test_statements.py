@@ -315,3 +315,16 @@ async def test_a_deletion_names_each_copy_of_a_base_in_one_cluster(shop: Shop) -
     copies = "till-prod, till-a and 2 other applications"
     assert run.document["headline"].startswith(f"{copies} delete Deployment `worker`")
     assert f"**Deletes** in {copies}: Deployment `worker`" in run.comment
+
+
+async def test_the_repository_is_not_called_a_cluster(shop: Shop) -> None:
+    def write_both(color: str) -> Files:
+        paths = "web/overlays/prod/config.yaml", "cleanup/config.yaml"
+        return dict.fromkeys(paths, config_map("theme", color=color))
+
+    kustomizations = "web/overlays/prod/kustomization.yaml", "cleanup/kustomization.yaml"
+    files = {**write_both("red"), **dict.fromkeys(kustomizations, "resources: [config.yaml]")}
+
+    run = await plan(shop, files, write_both("blue"))
+
+    assert run.document["headline"].endswith(" on prod, and wherever cleanup runs")

@@ -10,6 +10,7 @@ uses only two names: the application, and the *destination*, which is a cluster 
     qa            qa-2      qa-2
 
 A discovered cluster may have no name. If there are several, each is named after its root directory.
+A chart or directory whose path names no destination has none: it changes "wherever web runs".
 
 Terraform stacks have destinations too, which are counted separately. So "8 of 9 clusters" and
 "production" describe the Kubernetes targets in the same way with and without stacks in the report.
@@ -65,7 +66,8 @@ class Destinations:
         self._stack_destinations = set(
             self.list_names(rollup for rollup in targets if is_stack(rollup) or not rollup.agents)
         )
-        self._cluster_destinations = set(self.list_names(filterfalse(is_stack, targets)))
+        named = filterfalse(self._is_unnamed, targets)
+        self._cluster_destinations = set(self.list_names(filterfalse(is_stack, named)))
 
         self.namer = ApplicationNamer(targets, deployment, names.union(self._by_environment))
         affected = {self.namer.name_target(rollup) for rollup in targets if rollup.is_affected}
@@ -114,6 +116,16 @@ class Destinations:
             limit: With more names than this, the destinations are only counted.
             counts: Add sizes and totals: `production (4)`, `8 of 9 clusters`, `all 9 clusters`.
         """
+        unnamed = list(filter(self._is_unnamed, targets))
+        if unnamed and self.count > 1:
+            applications = list(dict.fromkeys(map(self.namer.name_target, unnamed)))
+            named = list(filterfalse(self._is_unnamed, targets))
+            if not named:
+                return join_applications(applications)
+            verb = "runs" if len(applications) == 1 else "run"
+            known = self.describe(named, limit, counts=counts)
+            return f"{known}, and wherever {join_applications(applications)} {verb}"
+
         labels = self._list_labels(targets, counts=counts)
         if len(labels) <= limit:
             return join_with_and(labels)
