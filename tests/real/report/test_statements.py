@@ -328,3 +328,13 @@ async def test_the_repository_is_not_called_a_cluster(shop: Shop) -> None:
     run = await plan(shop, files, write_both("blue"))
 
     assert run.document["headline"].endswith(" on prod, and wherever cleanup runs")
+
+
+async def test_a_new_container_is_one_change(shop: Shop) -> None:
+    new = yaml.safe_load(WEB)
+    env = [{"name": name, "value": "1"} for name in "ABCD"]
+    new["spec"]["template"]["spec"]["initContainers"] = [{"name": "wait", "env": env}]
+
+    run = await plan_chart(shop, WEB, yaml.safe_dump(new))
+
+    assert "gets `wait` in `initContainers`" in str(run.document)

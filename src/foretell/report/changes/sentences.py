@@ -252,7 +252,8 @@ def _describe_fields(fields: Sequence[FieldChange]) -> list[Phrase]:
 def _merge_list_elements(fields: Sequence[FieldChange]) -> list[FieldChange]:
     """Keep only the `name` field of each list element that is added or deleted.
 
-    A new variable adds both `env[DEBUG].name` and `env[DEBUG].value`, but is one change.
+    A new variable adds both `env[DEBUG].name` and `env[DEBUG].value`, but is one change. So is a
+    new container with all its variables.
     """
     name_paths = {
         field.path
@@ -260,11 +261,12 @@ def _merge_list_elements(fields: Sequence[FieldChange]) -> list[FieldChange]:
         if field.path.endswith("].name") and field.action in (FieldAction.ADD, FieldAction.DELETE)
     }
     element_prefixes = tuple(path.removesuffix("name") for path in name_paths)
-    return [
-        field
-        for field in fields
-        if field.path in name_paths or not field.path.startswith(element_prefixes)
-    ]
+
+    def is_inside_element(path: str) -> bool:
+        own_element = path.removesuffix(".name") if path in name_paths else path
+        return own_element.startswith(element_prefixes)
+
+    return [field for field in fields if not is_inside_element(field.path)]
 
 
 def _describe_field(field: FieldChange) -> Phrase:
@@ -317,7 +319,11 @@ def _find_section(path: str) -> str:
 
     >>> _find_section("spec.template.spec.containers[web].livenessProbe.httpGet.port")
     'livenessProbe'
+    >>> _find_section("spec.template.spec.containers[web].name")
+    'containers'
     """
+    if path.endswith("].name"):  # it stands for the whole element
+        path = path.removesuffix(".name")
     keys = [segment for segment in split_path(path) if not _is_list_element(segment)]
-    names = [key.removeprefix(".").strip('["]') for key in keys]
-    return next((name for name in names if name not in _GENERIC_KEYS), shorten_path(path))
+    names = [key.removeprefix(".").strip('["]') for key in keys] or [shorten_path(path)]
+    return next((name for name in names if name not in _GENERIC_KEYS), names[-1])
