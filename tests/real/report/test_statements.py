@@ -338,3 +338,15 @@ async def test_a_new_container_is_one_change(shop: Shop) -> None:
     run = await plan_chart(shop, WEB, yaml.safe_dump(new))
 
     assert "gets `wait` in `initContainers`" in str(run.document)
+
+
+async def test_a_manual_sync_names_the_parent_application(shop: Shop) -> None:
+    def write_child(project: str) -> Files:
+        (text,) = write_argo_root("child", "till").values()
+        return {"k8s/api/till.yaml": str(text).replace("default\n", f"{project}\n")}
+
+    files = {**write_argo_root("k8s", "root"), **write_child("a"), "child/api/web.yaml": WEB}
+
+    run = await plan(shop, files, write_child("b"))
+
+    assert "Application `shop/root` applies its changes at the next manual sync" in run.comment

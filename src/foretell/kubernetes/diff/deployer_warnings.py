@@ -19,7 +19,7 @@ from foretell.kubernetes.diff.identity import (
     summarize_titles,
 )
 from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, ReleaseSetting
-from foretell.model.change import Impact
+from foretell.model.change import DEPLOYER_KINDS, Impact
 from foretell.text.wording import join_names
 
 
@@ -86,7 +86,10 @@ def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
     for obj in objects:
         if waits_for_deployer(obj.case, obj.prediction):
             deployer = obj.case.deployer
-            yield f"the {deployer.latest.kind} applies its changes {deployer.delay}"
+            # Beside a changed child Application, "the Application" would seem to mean the child.
+            is_parent = obj.diff.identity.kind in DEPLOYER_KINDS
+            subject = deployer.title if is_parent else f"the {deployer.latest.kind}"
+            yield f"{subject} applies its changes {deployer.delay}"
 
 
 def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
