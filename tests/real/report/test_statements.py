@@ -350,3 +350,16 @@ async def test_a_manual_sync_names_the_parent_application(shop: Shop) -> None:
     run = await plan(shop, files, write_child("b"))
 
     assert "Application `shop/root` applies its changes at the next manual sync" in run.comment
+
+
+async def test_a_restarting_workload_is_not_counted_as_another_object(shop: Shop) -> None:
+    deployment = yaml.safe_load(WEB)
+    labels = deployment["spec"]["template"]["metadata"]["labels"]
+    labels["helm.sh/chart"] = "web-{{ .Chart.Version }}"
+    deployment["metadata"]["labels"] = dict(labels)
+    chart = "apiVersion: v2\nname: web\nversion: {}"
+    files = {"chart/Chart.yaml": chart.format("1.0.0"), TEMPLATE: yaml.safe_dump(deployment)}
+
+    run = await plan(shop, files, {"chart/Chart.yaml": chart.format("1.0.1")})
+
+    assert "In 1 object, only version labels change" in run.comment
