@@ -123,3 +123,40 @@ def test_a_variable_stands_for_the_chart_and_not_its_dependency(discover: Discov
     files["web/Chart.yaml"] += "\ndependencies: [{name: db, repository: 'file://../db'}]"
 
     assert list_files(discover(files | {"db/Chart.yaml": "name: db"}).head)["green"] == [GREEN]
+
+
+@pytest.mark.parametrize(
+    ("step", "is_run"),
+    [
+        ("./ops/${STAGE}-up.sh", True),
+        ("ops/all.sh", True),
+        ("./ops/ship", True),
+        ("$SCRIPT", False),
+        ("shellcheck ops/*.sh", False),
+    ],
+)
+def test_a_script_can_be_named_indirectly(discover: Discover, step: str, is_run: bool) -> None:
+    files = workflow(deploy=step) | {
+        "ops/ship/action.yml": "runs: {steps: [{run: ops/all.sh}]}",
+        "ops/all.sh": '"$(dirname "$0")/eu-up.sh"',
+        "ops/eu-up.sh": f"{INSTALL} -f {GREEN} || ops/all.sh",
+    }
+
+    assert ("green" in list_files(discover(FILES | files).head)) is is_run
+
+
+@pytest.mark.parametrize(
+    ("lines", "colors"),
+    [
+        ("COLOR=green", {"green"}),
+        ("COLOR=green\nif $1; then\n  COLOR='red'\nfi", {"green", "red"}),
+        ("if $1; then\n  COLOR=red\nfi", {"green", "red", "blue"}),
+        ("COLOR=green\nread COLOR", {"green", "red", "blue"}),
+    ],
+)
+def test_a_script_can_assign_its_paths(discover: Discover, lines: str, colors: set[str]) -> None:
+    script = f'DIR="$HERE/../deploy"\n{lines}\n{INSTALL} -f $DIR/$COLOR.json'
+    files = dict.fromkeys(["deploy/red.json", "deploy/blue.json"], FILES[GREEN])
+    files |= workflow(deploy="ops/up.sh") | {"ops/up.sh": script}
+
+    assert set(list_files(discover(FILES | files).head)) == {"prod", *colors}

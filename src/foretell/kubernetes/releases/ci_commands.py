@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -14,6 +14,7 @@ from foretell.kubernetes.releases.command_parser import (
     UNKNOWN_TEXT,
     HelmCommand,
     find_values_in_variables,
+    list_path_patterns,
     parse_helm_commands,
 )
 from foretell.kubernetes.sources.files import RepositoryFiles
@@ -29,6 +30,7 @@ _WORKFLOW = re.compile(
 _SCRIPT = re.compile(r"(?:.*/)?[\w-]++(?:\.sh|\.bash)?")  # `ci/deploy.sh` or `bin/deploy`
 _TASK_FILE = re.compile(r"(?:.*/)?(?:Makefile|[Jj]ustfile|Taskfile\.ya?ml|[\w-]++\.mk)")
 _TEST_DIRECTORY = re.compile(r"(?:^|/)(?:tests|e2e|examples?)/")
+_ACTIONS = ("/action.yml", "/action.yaml")
 _WORD = re.compile(r"[\w./-]++")
 
 
@@ -156,18 +158,35 @@ def _resolve(pattern: str, files: RepositoryFiles) -> list[str]:
 
 
 def _list_ci_files(files: RepositoryFiles) -> list[str]:
-    entry_points = sorted(
-        path for path in files.files if _WORKFLOW.fullmatch(path) or _TASK_FILE.fullmatch(path)
-    )
-    included = sorted(
-        path
-        for path in _find_named_files(files, entry_points)
-        if _SCRIPT.fullmatch(path) or path.endswith((".yaml", ".yml"))
-    )
-    return list(dict.fromkeys([*entry_points, *included]))
+    entry_points = sorted(filter(_is_entry_point, files.files))
+    visited = set(entry_points)
+    pending = list(entry_points)
+    while pending:
+        named = set(_find_named_files(files, pending.pop())) - visited
+        visited |= named
+        pending += (path for path in named if _SCRIPT.fullmatch(path) or path.endswith(_ACTIONS))
+    return [*entry_points, *sorted(visited.difference(entry_points))]
 
 
-def _find_named_files(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
-    """Return the files whose repository path occurs in the text of one of `paths`."""
-    words = (word for path in paths for word in _WORD.findall(files.read(path)))
-    return {join(word.lstrip("/")) for word in words} & files.files
+def _find_named_files(files: RepositoryFiles, caller: str) -> Iterator[str]:
+    """Yield the scripts, local actions and included YAML files that a CI file names."""
+    text = files.read(caller)
+    if not _SCRIPT.fullmatch(caller) or _is_entry_point(caller):
+        words = {join(word.lstrip("/")) for word in _WORD.findall(text)}
+        words |= {word + action for word in words for action in _ACTIONS}
+        for path in words & files.files:
+            if _SCRIPT.fullmatch(path) or path.endswith((".yaml", ".yml")):
+                yield path
+
+    for word in list_path_patterns(text):
+        # A leading variable is usually the top of the repository, or the caller's directory.
+        pattern = word.removeprefix("*/").lstrip("/")
+        if not posixpath.splitext(pattern)[0].strip("*/."):
+            continue  # a bare variable would match every script
+        for directory in {"", posixpath.dirname(caller)}:
+            paths = files.files.intersection(files.find(join(directory, pattern)))
+            yield from filter(_SCRIPT.fullmatch, paths)
+
+
+def _is_entry_point(path: str) -> bool:
+    return bool(_WORKFLOW.fullmatch(path) or _TASK_FILE.fullmatch(path))

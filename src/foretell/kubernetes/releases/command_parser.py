@@ -1,6 +1,6 @@
 """Parse the helm commands in a CI workflow or a script.
 
-This searches text. It runs nothing and interprets no shell, so each variable becomes `*`:
+This searches text. It runs nothing and interprets no shell, so an unknown variable becomes `*`:
 
     helm upgrade web ./chart -f values-$STAGE.yaml --set image.tag=${{ github.sha }}
 
@@ -16,6 +16,7 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 
 from foretell.frozen import Frozen, NoRepr
+from foretell.kubernetes.releases.shell_variables import expand_variables
 from foretell.text.paths import join
 
 _COMMENT_LINE = re.compile(r"(?m)^[ \t]*+#.*+")
@@ -80,6 +81,7 @@ _OPTIONS_WITH_VALUE = frozenset(
     {"--values", "--namespace", *_SET_OPTIONS}
     | {"--version", "--timeout", "--repo", "--kube-context", "--kubeconfig", "--history-max"}
     | {"--description", "--post-renderer", "--username", "--password", "--labels"}
+    | {"--kube-apiserver", "--kube-token", "--kube-ca-file", "--kube-as-user", "--kube-as-group"}
 )
 """The common ones of `helm upgrade` (Helm 3.19.0). Any other option is read as a switch."""
 
@@ -123,6 +125,25 @@ class HelmCommand(Frozen):
 def parse_helm_commands(text: str) -> Iterator[HelmCommand]:
     """Yield the commands in a file that may deploy a chart, without lint commands and dry runs."""
     text = _HELM_VARIABLE.sub("helm", _COMMENT_LINE.sub("", text))
+    if "helm" not in text:
+        return
+
+    commands = " ".join(match[0] for match in _COMMAND.finditer(text))
+    for expanded in expand_variables(text, commands):
+        yield from _parse_expanded(expanded)
+
+
+def list_path_patterns(text: str) -> set[str]:
+    """Return the words of a file, with `*` for each variable. The file's own globs are split.
+
+    >>> sorted(list_path_patterns("sh ops/${STAGE}.sh"))
+    ['ops/*.sh', 'sh']
+    """
+    text = _VARIABLE.sub(UNKNOWN_TEXT, _COMMENT_LINE.sub("", text).replace("*", " "))
+    return set(re.findall(r"[\w./*-]++", re.sub(r"\*+", UNKNOWN_TEXT, text)))
+
+
+def _parse_expanded(text: str) -> Iterator[HelmCommand]:
     text = _VARIABLE.sub(UNKNOWN_TEXT, _CAPTURED_COMMAND.sub(r" \1 | tee\n", text))
     applies_manifests = bool(_APPLIES_MANIFESTS.search(text))
     assignments = _ANY_SET_OPTION.findall(text)

@@ -1,0 +1,60 @@
+"""Substitute the variables that a shell script sets to a single word, such as a chart's path.
+
+A wrong value could hide a values file, so a variable stays unknown if the script may get it from
+elsewhere: if its first assignment is indented, as in an `if`, or if `read` or `for` names it.
+"""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Mapping
+
+_ASSIGNMENT = re.compile(
+    r"""(?m)^([ \t]*+)(?:export |readonly )?(\w++)=("?)([\w./$][\w./${}-]*+|'\w[\w./-]*+')\3\r?$"""
+)
+_REFERENCE = re.compile(r"\$(\w++|\{\w++\})")
+_BARE_NAME = re.compile(r"(?<![\w${/.-])\w++")
+_MAX_LENGTH = 200
+_MAX_ALTERNATIVES = 8
+_MAX_REFERENCES = 2000
+
+
+def expand_variables(script: str, commands: str) -> list[str]:
+    """Return the script with its variables substituted, once for each value of a variable.
+
+    If `commands` use several variables that each have several values, those stay unknown, because
+    not every combination occurs.
+    """
+    if script.count("$") > _MAX_REFERENCES:
+        return [script]
+
+    used = {name.strip("{}") for name in _REFERENCE.findall(commands)}
+    constants: dict[str, str] = {}
+    choices = {}
+    for name, words in _read_assignments(script).items():
+        values = [_substitute(word, constants) for word in words]
+        if len(values) > _MAX_ALTERNATIVES or max(map(len, values)) > _MAX_LENGTH:
+            continue
+        if len(values) == 1:
+            constants[name] = values[0]
+        elif name in used:
+            choices[name] = values
+
+    if len(choices) != 1:
+        return [_substitute(script, constants)]
+    name, values = choices.popitem()
+    return [_substitute(script, constants | {name: value}) for value in values]
+
+
+def _read_assignments(script: str) -> dict[str, list[str]]:
+    """Return the values of each variable that only simple assignments set."""
+    values = defaultdict[str, list[str]](list)
+    for indent, name, _, value in _ASSIGNMENT.findall(script):
+        if name in values or not indent:
+            values[name].append(value.strip("'"))
+
+    mentions = Counter(_BARE_NAME.findall(script))
+    return {name: words for name, words in values.items() if len(words) == mentions[name]}
+
+
+def _substitute(text: str, values: Mapping[str, str]) -> str:
+    return _REFERENCE.sub(lambda match: values.get(match[1].strip("{}"), match[0]), text)
