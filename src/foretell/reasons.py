@@ -272,6 +272,13 @@ class Reason(StrEnum):
 
     The next recorded deployment fixes this. If the target matches today's inventory, you can
     [replace the record](../guides/record.md#replace-or-delete-a-record) now."""
+    OVERRIDDEN_VALUE = "overridden-value"
+    """You changed a Helm value that a command in your CI also sets. The diff assumes that the value
+    in git is deployed, but `--set` takes precedence.
+
+    `a helm command in your CI sets image.tag, so changing it in git may have no effect`
+
+    If that command deploys this environment, change the value in your CI."""
     REPAIRED = "repaired"
     """The base revision can't be rendered, and your change repairs it. Objects that are missing
     from the base's render appear as added, although they may already exist in the cluster.

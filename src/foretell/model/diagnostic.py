@@ -78,6 +78,8 @@ CONSEQUENCES: Mapping[Reason, Consequence] = {
     Reason.UNREADABLE_BASE: Consequence.UNKNOWN,
     Reason.REPAIRED: _ASSUMED | Consequence.UNKNOWN_IF_EMPTY,
     Reason.ASSUMED_INVENTORY: _ASSUMED | Consequence.UNPROVEN_BASELINE,
+    # Findings still block, or else adding a `--set` to any script would lift them.
+    Reason.OVERRIDDEN_VALUE: _ASSUMED,
     Reason.PLACEHOLDER: _GUESSED | Consequence.UNKNOWN_IF_EMPTY,
     # If the source is really another repository, an empty diff is still right.
     Reason.ASSUMED_SOURCE: _GUESSED,

@@ -450,3 +450,20 @@ async def test_an_edited_set_option_is_not_covered(
     result = await plan(shop, files, run_in_ci(f"helm upgrade web chart {options}"))
 
     assert result.uncovered_paths == uncovered
+
+
+@pytest.mark.parametrize(("key", "is_set"), [("a=1,sites[0].name", True), ("image.tag", False)])
+async def test_an_edit_of_a_value_that_ci_sets_may_have_no_effect(
+    shop: Shop, key: str, is_set: bool
+) -> None:
+    files = workflow(key) | {
+        TEMPLATE: CONFIG_MAP + "  site: {{ (first .Values.sites).name }}",
+        "chart/values-prod.yaml": "sites: [{name: north}]",
+    }
+
+    result = await plan(shop, files, {"chart/values-prod.yaml": "sites: [{name: south}]"})
+
+    assert (result.code, result.risk) == (0, "review")
+    assert "site: south" in result.comment
+    assert ("your CI sets sites" in result.comment.partition("<details>")[0]) is is_set
+    assert ("(CI may override a value)" in result.comment) is is_set

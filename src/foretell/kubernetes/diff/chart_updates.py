@@ -36,7 +36,8 @@ class ChartUpdates(Frozen):
     Attributes:
         is_fully_shown: The templates stay the same, and the values get at most minor version
             updates, which appear in the diff. planning/risk.py requires this for a routine change.
-        diagnostics: Reasons why a change that shows in no object may still have an effect.
+        diagnostics: Reasons why a change that shows in no object may still have an effect, or
+            why the deployed objects may differ from the diff.
         has_unused_values: Values change, but no object does, and no diagnostic explains it.
     """
 
@@ -59,6 +60,7 @@ def assess_chart_updates(
     """
     old_releases = {release.deployer: release for release in current}
     updates = []
+    caveats: list[Diagnostic] = []
     has_unassessed_changes = False
     for head in proposed:
         base = old_releases.get(head.deployer, head)  # a new release has no update to assess
@@ -76,11 +78,14 @@ def assess_chart_updates(
             updates.append(
                 _assess_chart(old, new, head, release_changes, lacks_values=lacks_values)
             )
+            if release_changes:
+                caveats += _diagnose_overridden_values(old, new)
 
+    diagnostics = [diagnostic for update in updates for diagnostic in update.diagnostics]
     are_all_shown = all(update.is_fully_shown for update in updates)
     return ChartUpdates(
         is_fully_shown=are_all_shown and not has_unassessed_changes,
-        diagnostics=tuple(diagnostic for update in updates for diagnostic in update.diagnostics),
+        diagnostics=(*diagnostics, *caveats),
         has_unused_values=any(update.has_unused_values for update in updates),
     )
 
@@ -110,6 +115,22 @@ def _assess_chart(
 
     is_minor = _has_only_minor_updates(old, new)
     return ChartUpdates(is_fully_shown=is_minor and _shows_new_versions(old, new, changes))
+
+
+def _diagnose_overridden_values(old: ChartVersion, new: ChartVersion) -> Iterator[Diagnostic]:
+    """Report the edited values that CI sets in both revisions."""
+    keys = [
+        key
+        for key, value in new.overridden_values.items()
+        if old.overridden_values.get(key, value) != value
+    ]
+    if keys:
+        pronoun = "it" if len(keys) == 1 else "them"
+        detail = (
+            f"a helm command in your CI sets {join_names(keys)}, so changing {pronoun} in git may "
+            "have no effect"
+        )
+        yield Diagnostic(Reason.OVERRIDDEN_VALUE, detail)
 
 
 def _diagnose_ci_values(

@@ -89,6 +89,7 @@ class ChartVersion:
         is_random: Two renders of the same input differ.
         is_rendered_by_helm_4: Implies server-side apply if the user runs helm directly.
         ci_dependencies: The templates that read values which only CI sets.
+        overridden_values: For each key that CI sets, a digest of its value in git. Never show it.
     """
 
     # Compared:
@@ -118,6 +119,7 @@ class ChartVersion:
     is_random: bool = field(default=False, compare=False)
     is_rendered_by_helm_4: bool = field(default=False, compare=False)
     ci_dependencies: tuple[ValueDependency, ...] = field(default=(), repr=False, compare=False)
+    overridden_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether this version needs a kind of cluster data that `other` doesn't."""

@@ -103,6 +103,7 @@ class ReleaseRenderer(Renderer[Release]):
             )
 
         description = await _describe(context, source, attempt.inputs, result, ci_keys=ci_keys)
+        description = replace(description, overridden_values=_hash_values(inputs, ci_keys))
         problems = [
             *result.problems,
             *attempt.problems,
@@ -143,6 +144,11 @@ async def _describe(
         )
         description = replace(description, ci_dependencies=dependencies)
     return description
+
+
+def _hash_values(inputs: HelmInputs, keys: list[ValuePath]) -> dict[str, str]:
+    values = inputs.computed_values if keys else {}
+    return {".".join(key): digest("value", get_field(values, *key)) for key in keys}
 
 
 async def _parse_output(

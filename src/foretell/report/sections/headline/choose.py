@@ -77,6 +77,10 @@ def _choose_form(context: HeadlineContext) -> Headline:
         return headline.append(f" (and {format_count(problem_count - 1, 'other problem')})")
     if unknown:
         return headline.append(" (partly unknown)")
+
+    reasons = {diagnostic.reason for rollup in context.targets for diagnostic in rollup.diagnostics}
+    if Reason.OVERRIDDEN_VALUE in reasons:
+        return headline.append(" (CI may override a value)")
     return headline
 
 
