@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder
-from foretell.discovery.workflows import find_helm_commands, list_releases_of
+from foretell.discovery.workflows import find_common_literal, find_helm_commands, list_releases_of
 from foretell.frozen import replace
 from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, RevisionIndex, is_within
@@ -33,10 +33,33 @@ class _Release:
 
     Attributes:
         is_in_pipeline: A workflow or a script of the base installs it.
+        commands: Those commands of the pipeline that evidently pass this release's files.
     """
 
     versions: _Versions = field(default_factory=dict)
     is_in_pipeline: bool = False
+    commands: list[HelmCommand] = field(default_factory=list)
+
+    def add(self, command: HelmCommand, target: DiscoveredTarget) -> None:
+        self.versions.setdefault(target.revision, target)
+        if target.revision == BASE and not command.is_in_task_file:
+            self.is_in_pipeline = True
+            if target.files or not command.may_pass_files:
+                self.commands.append(command)
+
+    def confirm(self, guess: DiscoveredTarget) -> DiscoveredTarget:
+        """Mark a guessed target as this release, with the names on which all commands agree.
+
+        Both revisions get the base's names, so a pull request can't choose what rules evaluate.
+        """
+        name = find_common_literal(command.release for command in self.commands)
+        namespace = find_common_literal(command.namespace for command in self.commands)
+        return replace(
+            guess,
+            release_name=name or guess.release_name,
+            namespace=namespace or guess.namespace,
+            is_installed_by_ci=True,
+        )
 
 
 def add_ci_releases(
@@ -81,9 +104,7 @@ def _list_releases(
         for command in commands[revision]:
             for target in list_releases_of(command, default, builder.layout.files):
                 if not any(map(builder.is_excluded, target.files)):
-                    release = by_files[target.files]
-                    release.versions.setdefault(revision, target)
-                    release.is_in_pipeline |= revision == BASE and not command.is_in_task_file
+                    by_files[target.files].add(command, target)
 
     ordered = [by_files[files] for files in sorted(by_files, key=len)]
     releases = [release for release in ordered if BASE in release.versions]
@@ -124,6 +145,8 @@ class _ChartTargets:
         """Add a release's files to the target that it deploys, or else add a target."""
         versions = self._complete_revisions(release.versions, files)
         if not any(target.files for target in versions.values()):
+            if release.commands:
+                self._confirm_defaults(release)
             return
 
         # `-f values-prod.yaml -f values-eu.yaml` has the files of two guesses, but deploys `eu`.
@@ -132,9 +155,7 @@ class _ChartTargets:
             guess = self._guessed[name]
             if release.is_in_pipeline and name not in self._from_ci and _deploys(versions, guess):
                 self._from_ci[name] = {
-                    revision: replace(
-                        target, files=versions[revision].files, is_installed_by_ci=True
-                    )
+                    revision: replace(release.confirm(target), files=versions[revision].files)
                     for revision, target in guess.items()
                 }
                 return
@@ -164,6 +185,12 @@ class _ChartTargets:
                 if self._from_ci and name not in self._from_ci and not target.files:
                     target = replace(target, is_beside_values_files=True)
                 yield target
+
+    def _confirm_defaults(self, release: _Release) -> None:
+        for guess in self._guessed.values():
+            for revision, target in guess.items():
+                if not target.files:
+                    guess[revision] = release.confirm(target)
 
     def _complete_revisions(self, versions: _Versions, files: RepositoryFiles) -> _Versions:
         """Return a release in each revision that has its files, even if that lacks the command."""

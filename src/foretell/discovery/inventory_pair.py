@@ -185,7 +185,8 @@ def add_discovered(
 def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assumption | None:
     if target.lacks_deployer:
         return Assumption(AssumptionKind.NO_DEPLOYER, describe_missing_deployer(target.path))
-    if has_only_defaults(target, settings):
+    is_one_of_environments = target.is_beside_values_files and target.is_installed_by_ci
+    if has_only_defaults(target, settings) and not is_one_of_environments:
         return Assumption(AssumptionKind.DEFAULT_VALUES, _describe_defaults(target))
     return None
 
@@ -206,5 +207,5 @@ def _map_guessed_defaults(targets: Sequence[DiscoveredTarget]) -> dict[str, froz
     return {
         target.identifier: frozenset(with_values[target.path])
         for target in targets
-        if target.is_beside_values_files and not target.is_declared
+        if target.is_beside_values_files and not (target.is_declared or target.is_installed_by_ci)
     }

@@ -66,8 +66,7 @@ def list_releases_of(
     """Yield a copy of a chart's target for each environment that a command may deploy."""
     patterns = command.options.get("--values", ())
     options = [_resolve_values_option(pattern, chart.path, files) for pattern in patterns]
-    namespaces = command.options.get("--namespace")
-    namespace = _get_literal(namespaces[-1]) if namespaces else None
+    namespace = _get_literal(command.namespace)
 
     def make_release(environment: str, paths: Iterable[str | None]) -> DiscoveredTarget:
         return replace(
@@ -87,6 +86,12 @@ def list_releases_of(
     if not environments:
         fixed_paths = [option.default for option in options if option.default]
         yield make_release(_guess_environment(fixed_paths, namespace), fixed_paths)
+
+
+def find_common_literal(names: Iterable[str]) -> str | None:
+    """Return the release name or namespace if all are the same, and have no variable."""
+    distinct = set(names)
+    return _get_literal(distinct.pop()) if len(distinct) == 1 else None
 
 
 def _get_literal(name: str) -> str | None:

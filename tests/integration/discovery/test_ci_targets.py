@@ -160,3 +160,24 @@ def test_a_script_can_assign_its_paths(discover: Discover, lines: str, colors: s
     files |= workflow(deploy="ops/up.sh") | {"ops/up.sh": script}
 
     assert set(list_files(discover(FILES | files).head)) == {"prod", *colors}
+
+
+@pytest.mark.parametrize(("other", "namespace"), [("shop", "shop"), ("$SPACE", "default")])
+def test_a_target_gets_the_names_on_which_the_base_agrees(
+    discover: Discover, other: str, namespace: str
+) -> None:
+    command = f"helm upgrade front web -f {PROD} -n"
+    files = FILES | workflow(one=f"{command} shop", two=f"{command} {other}")
+
+    (resource,) = discover(files, workflow(one=f"{command} exempt")).head.inventory.resources
+
+    assert (resource.config["releaseName"], resource.config["namespace"]) == ("front", namespace)
+
+
+@pytest.mark.parametrize("options", ["", "-f $FILE", "$OPTIONS", "--dry-run"])
+def test_only_a_command_without_files_confirms_defaults(discover: Discover, options: str) -> None:
+    files = {"web/Chart.yaml": "name: web", "web/values-dev.yaml": "size: 1"}
+
+    inventories = discover(files | workflow(deploy=f"{INSTALL} {options}"))
+
+    assert bool(inventories.guessed_defaults) is bool(inventories.assumptions) is bool(options)

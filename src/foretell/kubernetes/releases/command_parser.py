@@ -93,6 +93,7 @@ class HelmCommand(Frozen):
         options: The values of each long option, which may be secrets.
         may_be_test: Its job starts a temporary cluster, or its values are named for tests.
         is_in_task_file: It's in a Makefile or the like, so it may only be for local use.
+        has_unknown_options: A variable may hold further options.
     """
 
     release: str
@@ -100,6 +101,16 @@ class HelmCommand(Frozen):
     options: NoRepr[Mapping[str, Sequence[str]]]
     may_be_test: bool = False
     is_in_task_file: bool = False
+    has_unknown_options: bool = False
+
+    @property
+    def namespace(self) -> str:
+        """The last `--namespace`, or "" if there is none."""
+        return self.options.get("--namespace", [""])[-1]
+
+    @property
+    def may_pass_files(self) -> bool:
+        return self.has_unknown_options or "--values" in self.options
 
     def may_install(self, directory_or_name: str) -> bool:
         """Return whether the command's chart may have this name, or that of this directory.
@@ -161,8 +172,14 @@ def _parse_expanded(text: str) -> Iterator[HelmCommand]:
             if UNKNOWN_TEXT in positional[2:]:
                 options["--set"] += assignments
             if len(positional) >= 2:
-                release, chart, *_ = positional
-                yield HelmCommand(release, chart, dict(options), may_be_test=may_be_test)
+                release, chart, *others = positional
+                yield HelmCommand(
+                    release,
+                    chart,
+                    dict(options),
+                    may_be_test=may_be_test,
+                    has_unknown_options=bool(others),
+                )
 
 
 def _may_deploy(verb: str, arguments: str, *, applies_manifests: bool) -> bool:
