@@ -111,6 +111,9 @@ ABOUT_DESTINATION = frozenset(
 )
 """Reasons that leave open whether Flux or Argo CD deploys a path, and to which cluster."""
 
+OTHER_NAMES = ", namely "
+"""Starts the rest of a long list at the end of a detail. "About this plan" omits that rest."""
+
 _MAX_SENTENCES = 10
 _MAX_SENTENCE_LENGTH = 2000
 

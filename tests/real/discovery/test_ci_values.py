@@ -93,6 +93,7 @@ async def test_all_of_many_required_values_are_listed(shop: Shop) -> None:
 
     assert (result.code, len(result.changes)) == (0, 1)
     assert all(key in list_assumptions(result) for key in keys)
+    assert "values that your CI sets: key0, key1, key10 and 9 more\n" in result.comment
 
 
 @pytest.mark.parametrize(("new_keys", "code"), [(["key"], 0), ([], 1)])
@@ -467,3 +468,13 @@ async def test_an_edit_of_a_value_that_ci_sets_may_have_no_effect(
     assert "site: south" in result.comment
     assert ("your CI sets sites" in result.comment.partition("<details>")[0]) is is_set
     assert ("(CI may override a value)" in result.comment) is is_set
+
+
+@pytest.mark.parametrize("name", ["$NAME", "shop"])
+async def test_a_name_that_ci_passes_in_a_variable_is_assumed(shop: Shop, name: str) -> None:
+    files = run_in_ci(f"helm upgrade {name} chart -n {name} -f chart/values-prod.yaml")
+
+    result = await plan_edit(shop, files, "  home: {{ .Release.Namespace }}")
+
+    assert ("assumes the namespace `default`" in result.comment) is (name == "$NAME")
+    assert ("assumes the release name `web`" in result.comment) is (name == "$NAME")

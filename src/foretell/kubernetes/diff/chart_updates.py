@@ -80,6 +80,7 @@ def assess_chart_updates(
             )
             if release_changes:
                 caveats += _diagnose_overridden_values(old, new)
+                caveats += _note_assumed_names(new, release_changes)
 
     diagnostics = [diagnostic for update in updates for diagnostic in update.diagnostics]
     are_all_shown = all(update.is_fully_shown for update in updates)
@@ -131,6 +132,16 @@ def _diagnose_overridden_values(old: ChartVersion, new: ChartVersion) -> Iterato
             "have no effect"
         )
         yield Diagnostic(Reason.OVERRIDDEN_VALUE, detail)
+
+
+def _note_assumed_names(
+    chart: ChartVersion, changes: Sequence[ResourceChange]
+) -> Iterator[Diagnostic]:
+    """Report each assumed name that is in the title or the diff of a changed object."""
+    for label, name in chart.assumed_names.items():
+        if any(name in change.title or name in change.diff for change in changes):
+            detail = f"the plan assumes the {label} `{name}`, but your CI may pass another"
+            yield Diagnostic(Reason.NOTE, detail, is_preexisting=True)
 
 
 def _diagnose_ci_values(

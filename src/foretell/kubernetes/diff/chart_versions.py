@@ -90,6 +90,7 @@ class ChartVersion:
         is_rendered_by_helm_4: Implies server-side apply if the user runs helm directly.
         ci_dependencies: The templates that read values which only CI sets.
         overridden_values: For each key that CI sets, a digest of its value in git. Never show it.
+        assumed_names: The "namespace" and "release name" of the render, if CI may pass others.
     """
 
     # Compared:
@@ -120,6 +121,7 @@ class ChartVersion:
     is_rendered_by_helm_4: bool = field(default=False, compare=False)
     ci_dependencies: tuple[ValueDependency, ...] = field(default=(), repr=False, compare=False)
     overridden_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    assumed_names: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether this version needs a kind of cluster data that `other` doesn't."""

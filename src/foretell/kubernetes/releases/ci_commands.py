@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from foretell.errors import ForetellError
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.releases.command_parser import (
     UNKNOWN_TEXT,
     HelmCommand,
@@ -34,15 +34,34 @@ _ACTIONS = ("/action.yml", "/action.yaml")
 _WORD = re.compile(r"[\w./-]++")
 
 
-def find_set_keys(root: Path, directory: str, chart_name: str) -> list[tuple[str, ...]]:
-    """Return the values that any CI command may pass to a chart with `--set`.
+class CiSettings(Frozen):
+    """The settings that any CI command may pass for a chart.
+
+    Attributes:
+        keys: The values that it passes with `--set`.
+        passes_namespace: It names a namespace other than `default`.
+        has_unknown_release: Its release name has a variable.
+    """
+
+    keys: tuple[tuple[str, ...], ...] = ()
+    passes_namespace: bool = False
+    has_unknown_release: bool = False
+
+
+def find_ci_settings(root: Path, directory: str, chart_name: str) -> CiSettings:
+    """Summarize the CI commands for a chart.
 
     Args:
         root: The checkout of one revision.
         directory: The chart's path in that checkout.
     """
-    commands = _list_commands_for(RepositoryFiles([root]), directory, chart_name)
-    return sorted({key for command in commands for key in command.list_set_keys()})
+    commands = list(_list_commands_for(RepositoryFiles([root]), directory, chart_name))
+    deploying = [command for command in commands if not command.may_be_test]
+    return CiSettings(
+        keys=tuple(sorted({key for command in commands for key in command.list_set_keys()})),
+        passes_namespace=any(command.namespace not in ("", "default") for command in deploying),
+        has_unknown_release=any(UNKNOWN_TEXT in command.release for command in deploying),
+    )
 
 
 def may_set_in_file(root: Path, directory: str, chart_name: str, key: tuple[str, ...]) -> bool:

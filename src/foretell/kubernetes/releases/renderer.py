@@ -27,7 +27,7 @@ from foretell.kubernetes.helm.value_uses import find_value_dependencies
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
-from foretell.kubernetes.releases.ci_commands import find_set_keys
+from foretell.kubernetes.releases.ci_commands import CiSettings, find_ci_settings
 from foretell.kubernetes.releases.helm_inputs import build_chart, read_artifact, read_inputs
 from foretell.kubernetes.releases.objects import read_release_output
 from foretell.kubernetes.releases.placeholders import PlaceholderSearch
@@ -91,7 +91,8 @@ class ReleaseRenderer(Renderer[Release]):
 
         inputs = await _load_chart_and_values(context, source)
         chart = inputs.chart
-        ci_keys = await _find_ci_keys(context, source, chart)
+        ci_settings = await _find_ci_settings(context, source, chart)
+        ci_keys = _list_ci_keys(source, ci_settings)
         attempt = await PlaceholderSearch(context, source, inputs, ci_keys).run()
         if attempt.output is None:
             return RenderResult(problems=attempt.problems)
@@ -103,7 +104,11 @@ class ReleaseRenderer(Renderer[Release]):
             )
 
         description = await _describe(context, source, attempt.inputs, result, ci_keys=ci_keys)
-        description = replace(description, overridden_values=_hash_values(inputs, ci_keys))
+        description = replace(
+            description,
+            overridden_values=_hash_values(inputs, ci_keys),
+            assumed_names=_find_assumed_names(inputs, ci_settings),
+        )
         problems = [
             *result.problems,
             *attempt.problems,
@@ -179,19 +184,34 @@ async def _load_chart_and_values(context: RenderContext, release: Release) -> He
     return replace(inputs, is_upgrade=is_upgrade, known_apis=apis)
 
 
-async def _find_ci_keys(context: RenderContext, release: Release, chart: Chart) -> list[ValuePath]:
-    """Return the values that this revision's CI passes with `--set`, and the inventory doesn't."""
+async def _find_ci_settings(context: RenderContext, release: Release, chart: Chart) -> CiSettings:
     origin = release.chart
     if not (release.is_installed_by_ci and context.base and isinstance(origin, GitPath)):
-        return []
+        return CiSettings()
 
     arguments = context.root, origin.path, chart.info.name
-    keys = await context.shared_state.fetches.get_or_create(
+    return await context.shared_state.fetches.get_or_create(
         digest("ci-keys", context.plan_id, repr(arguments)),
-        lambda: context.tools.isolation.run(find_set_keys, *arguments),
+        lambda: context.tools.isolation.run(find_ci_settings, *arguments),
     )
+
+
+def _find_assumed_names(inputs: HelmInputs, settings: CiSettings) -> dict[str, str]:
+    """Return the names that are discovery's fallbacks, although CI passes its own."""
+    names = {}
+    if settings.passes_namespace and inputs.namespace == "default":
+        names["namespace"] = inputs.namespace
+    if settings.has_unknown_release and inputs.release_name == inputs.chart.info.name:
+        names["release name"] = inputs.release_name
+    return names
+
+
+def _list_ci_keys(release: Release, settings: CiSettings) -> list[ValuePath]:
+    """Return the values that this revision's CI passes with `--set`, and the inventory doesn't."""
     configured = [layer for layer in release.values if isinstance(layer, Mapping)]
-    return [key for key in keys if not any(_has_real_value(layer, key) for layer in configured)]
+    return [
+        key for key in settings.keys if not any(_has_real_value(layer, key) for layer in configured)
+    ]
 
 
 def _has_real_value(values: Mapping[str, object], key: ValuePath) -> bool:

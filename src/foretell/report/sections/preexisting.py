@@ -6,7 +6,7 @@ missing. The change doesn't cause them, so reports collapse them instead of show
 
 from collections.abc import Iterator, Sequence
 
-from foretell.model.diagnostic import describe_diagnostics
+from foretell.model.diagnostic import OTHER_NAMES, describe_diagnostics
 from foretell.model.finding import Check, is_preexisting_limit
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.sentences import join_objects, reword_titles
@@ -27,7 +27,8 @@ def list_preexisting_facts(targets: Sequence[TargetRollup]) -> list[str]:
         for diagnostic in rollup.diagnostics
         if diagnostic.is_preexisting
     ]
-    sentences = [*describe_diagnostics(diagnostics), *_describe_unchecked_objects(targets)]
+    sentences = [text.partition(OTHER_NAMES)[0] for text in describe_diagnostics(diagnostics)]
+    sentences += _describe_unchecked_objects(targets)
     return [_capitalize(reword_titles(sentence)) for sentence in sentences]
 
 

@@ -42,11 +42,12 @@ from foretell.kubernetes.sources.problems import (
     ValueOrigin,
 )
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.diagnostic import Diagnostic
+from foretell.model.diagnostic import OTHER_NAMES, Diagnostic
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
-from foretell.text.wording import join_with_and
+from foretell.text.wording import join_names, join_with_and
 
+_MAX_NAMES = 3
 _VARIABLE = re.compile(r"\$[{(A-Z]|\{\{|cannot unmarshal (?:!!)?str")
 """Matches `${x}`, `$(x)`, `$X` and `{{`, or Go's error for such text in place of a number."""
 
@@ -275,12 +276,17 @@ def _get_blameless_reason(problem: RenderProblem) -> Reason:
 def _describe_placeholder(problem: RenderProblem, pair: SourcePair) -> Diagnostic:
     """Report that a placeholder was used. All missing Helm values of a source share one text."""
     title = pair.source.title
-    names = sorted(
-        {str(other.cause) for other in pair.problems if isinstance(other.cause, MissingValue)}
-    )
-    if isinstance(problem.cause, MissingValue) and len(names) > 1:
-        detail = f"the values {join_with_and(names)} aren't in git, so the plan uses placeholders"
-        return Diagnostic(Reason.PLACEHOLDER, detail, title)
+    if isinstance(problem.cause, MissingValue):
+        values = [other.cause for other in pair.problems if isinstance(other.cause, MissingValue)]
+        names = sorted(set(map(str, values)))
+        is_from_ci = all(value.origin is ValueOrigin.CI for value in values)
+        if is_from_ci or len(names) > 1:
+            origin = "your CI sets" if is_from_ci else "aren't in git"
+            shown = join_names(names, _MAX_NAMES)
+            detail = f"the plan uses placeholders for values that {origin}: {shown}"
+            if others := names[_MAX_NAMES:]:
+                detail += OTHER_NAMES + join_with_and(others)
+            return Diagnostic(Reason.PLACEHOLDER, detail, title)
 
     cause = f"{problem.missing_input} isn't in git" if problem.missing_input else problem.message
     effect = "renders the chart without them" if problem.omits_values else "uses a placeholder"
