@@ -28,6 +28,9 @@ _CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
 DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")
 """Objects whose change mostly shows in the objects that they deploy."""
 
+INSTALL_ONLY = "the hook runs only at install"
+"""The reason why an upgrade skips a Helm hook. A new release would still run it."""
+
 
 class Action(StrEnum):
     """The action on one object. `no-op` is shown but not counted."""

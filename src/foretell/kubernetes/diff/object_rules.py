@@ -11,6 +11,7 @@ from functools import partial
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.kubernetes.diff.releases import CrdPolicy, DeployerRules, DeployTool
+from foretell.model.change import INSTALL_ONLY
 from foretell.text.nested import get_map
 
 _HELM_HOOK = "helm.sh/hook"
@@ -127,7 +128,7 @@ def _read_helm_rules(
     if is_disabled:
         no_apply = "hooks are disabled"
     elif actions == {"install"} and not is_install:
-        no_apply = "the release is already installed"
+        no_apply = INSTALL_ONLY
     no_delete = "Helm doesn't track hooks"
     return ObjectRules(no_apply=no_apply, no_prune=no_delete, no_cascade=no_delete)
 

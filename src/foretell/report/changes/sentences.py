@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from foretell.model.change import READ_DURING_APPLY, Action, Effect, ResourceChange
+from foretell.model.change import INSTALL_ONLY, READ_DURING_APPLY, Action, Effect, ResourceChange
 from foretell.model.change_summary import shorten_path, shorten_value
 from foretell.model.impact import is_metadata, rank_by_risk
 from foretell.model.result import PLAN_KIND, UNRENDERED
@@ -215,6 +215,8 @@ def _describe_action(change: ResourceChange) -> Predicate | None:
             return (Phrase(_IS, "replaced"),)
         case Effect.KEPT:
             return (Phrase(_IS, "no longer managed"), Phrase(_STAYS, f"in place{reason}"))
+        case Effect.NOT_APPLIED if change.reason == INSTALL_ONLY:
+            return (Phrase(_CHANGES, f"in git{reason}"),)
         case Effect.NOT_APPLIED:
             return (Phrase(_CHANGES, f"in git, but not in the cluster{reason}"),)
         case _:

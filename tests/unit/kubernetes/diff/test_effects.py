@@ -251,7 +251,7 @@ def flux_ignoring(**target: str) -> ReleaseObjects:
             helm(),
             {"helm.sh/hook": "pre-install"},
             MUTABLE,
-            "not-applied: the release is already installed",
+            "not-applied: the hook runs only at install",
         ),
         (argo(automated=None), {}, MUTABLE, "updated: at the next manual sync"),
         (argo("Replace=true", "Force=true"), {}, IMMUTABLE, "updated"),
