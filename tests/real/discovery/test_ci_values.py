@@ -478,3 +478,24 @@ async def test_a_name_that_ci_passes_in_a_variable_is_assumed(shop: Shop, name: 
 
     assert ("assumes the namespace `default`" in result.comment) is (name == "$NAME")
     assert ("assumes the release name `web`" in result.comment) is (name == "$NAME")
+
+
+@pytest.mark.parametrize(("file", "count"), [("chart/values-dev.yaml", 1), ("$FILE", 2)])
+async def test_the_keys_of_another_release_do_not_count(shop: Shop, file: str, count: int) -> None:
+    files = {"chart/values-dev.yaml": ""} | run_in_ci(
+        "helm upgrade web chart -f chart/values-prod.yaml",
+        f"helm upgrade web chart -f {file} --set stage=$STAGE",
+    )
+
+    result = await plan_edit(shop, files, ONLY_IN_PROD, old="small")
+
+    assert [target["hasChanges"] for target in result.targets].count(None) == count
+
+
+async def test_an_unseen_value_is_reported_once_for_all_templates(shop: Shop) -> None:
+    template = CONFIG_MAP + ONLY_IN_PROD.replace("small", "{{ .Values.size }}")
+    files = {TEMPLATE: template, "chart/templates/db.yaml": template.replace("web", "db")}
+
+    result = await plan(shop, workflow("stage") | files, {"chart/values-prod.yaml": "size: a"})
+
+    assert result.comment.count("The real output depends on stage") == 1

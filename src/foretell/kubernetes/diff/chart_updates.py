@@ -153,6 +153,7 @@ def _diagnose_ci_values(
     changes_code = old.code_digest != new.code_digest
     only_values_change = _changes_values(old, new) and not changes
 
+    conditional_keys: list[str] = []
     for template, dependency in sorted((old_dependencies | new_dependencies).items()):
         old_use = old_dependencies.get(template)
         new_use = new_dependencies.get(template)
@@ -167,7 +168,8 @@ def _diagnose_ci_values(
         if changes_code and old_use != new_use and not shown:
             cause = f"the templates of the chart {new.name} change, but {same_objects}"
         elif only_values_change and dependency.is_conditional:
-            cause = f"the values of the chart {new.name} change, but {same_objects}"
+            conditional_keys += dependency.keys
+            continue
         elif changes_code and _changes_branch(old, new, template, shown):
             cause = f"{template} of the chart {new.name} has changed lines inside a condition"
         elif old_use and new_use and _hides_changed_value(old_use, new_use, shown):
@@ -175,12 +177,19 @@ def _diagnose_ci_values(
         else:
             continue
 
-        detail = (
-            f"{cause}. The real output depends on {join_names(dependency.keys)}, which your CI "
-            "passes with `--set`. To plan with the real value, add it to `values` in the "
-            "inventory"
-        )
-        yield Diagnostic(Reason.HIDDEN_VALUE, detail)
+        yield _describe_ci_dependency(cause, dependency.keys)
+
+    if conditional_keys:
+        cause = f"the values of the chart {new.name} change, but the rendered objects don't"
+        yield _describe_ci_dependency(cause, list(dict.fromkeys(conditional_keys)))
+
+
+def _describe_ci_dependency(cause: str, keys: Sequence[str]) -> Diagnostic:
+    detail = (
+        f"{cause}. The real output depends on {join_names(keys)}, which your CI passes with "
+        "`--set`. To plan with the real value, add it to `values` in the inventory"
+    )
+    return Diagnostic(Reason.HIDDEN_VALUE, detail)
 
 
 def _changes_branch(

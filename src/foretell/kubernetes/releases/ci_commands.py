@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -48,20 +48,46 @@ class CiSettings(Frozen):
     has_unknown_release: bool = False
 
 
-def find_ci_settings(root: Path, directory: str, chart_name: str) -> CiSettings:
-    """Summarize the CI commands for a chart.
+def find_ci_settings(
+    root: Path, directory: str, chart_name: str, values_files: Iterable[str]
+) -> CiSettings:
+    """Summarize the CI commands that may install a chart with these values files.
 
     Args:
         root: The checkout of one revision.
         directory: The chart's path in that checkout.
     """
-    commands = list(_list_commands_for(RepositoryFiles([root]), directory, chart_name))
+    files = RepositoryFiles([root])
+    commands = list(_list_commands_for(files, directory, chart_name))
+    commands = _omit_other_releases(commands, values_files, files)
     deploying = [command for command in commands if not command.may_be_test]
     return CiSettings(
         keys=tuple(sorted({key for command in commands for key in command.list_set_keys()})),
         passes_namespace=any(command.namespace not in ("", "default") for command in deploying),
         has_unknown_release=any(UNKNOWN_TEXT in command.release for command in deploying),
     )
+
+
+def _omit_other_releases(
+    commands: list[HelmCommand], values_files: Iterable[str], files: RepositoryFiles
+) -> list[HelmCommand]:
+    """If a pipeline passes exactly these files, omit the commands that evidently pass others."""
+    expected = set(map(posixpath.basename, values_files))
+    in_git = set(map(posixpath.basename, files.files)) - {"values.yaml"}
+
+    kept = []
+    has_exact_command = False
+    for command in commands:
+        names = set(map(posixpath.basename, command.options.get("--values", ())))
+        is_known = names <= in_git and not command.has_unknown_options
+        if is_known and names == expected:
+            has_exact_command |= not (command.may_be_test or command.is_in_task_file)
+
+        has_files = names >= expected if expected else not names
+        # A command without files may add to any release, with `--reuse-values`.
+        if has_files or not (is_known and names):
+            kept.append(command)
+    return kept if has_exact_command else commands
 
 
 def may_set_in_file(root: Path, directory: str, chart_name: str, key: tuple[str, ...]) -> bool:

@@ -189,7 +189,8 @@ async def _find_ci_settings(context: RenderContext, release: Release, chart: Cha
     if not (release.is_installed_by_ci and context.base and isinstance(origin, GitPath)):
         return CiSettings()
 
-    arguments = context.root, origin.path, chart.info.name
+    values_files = [file.path for file in release.values_files]
+    arguments = context.root, origin.path, chart.info.name, values_files
     return await context.shared_state.fetches.get_or_create(
         digest("ci-keys", context.plan_id, repr(arguments)),
         lambda: context.tools.isolation.run(find_ci_settings, *arguments),
