@@ -499,3 +499,25 @@ async def test_an_unseen_value_is_reported_once_for_all_templates(shop: Shop) ->
     result = await plan(shop, workflow("stage") | files, {"chart/values-prod.yaml": "size: a"})
 
     assert result.comment.count("The real output depends on stage") == 1
+
+
+@pytest.mark.parametrize(
+    ("action", "other", "risk"),
+    [
+        (".Values.text", "{{/* set it */}}", "review"),
+        (".Values.text", '{{ $_ := set .Values "text" .Values.size }}', "unknown"),
+        ("tpl .Values.text .", "", "unknown"),
+        ('index $ "Values" "size"', "", "unknown"),
+        ("toJson .Values", "", "unknown"),
+        ("include .Values.text .", "", "unknown"),
+    ],
+)
+async def test_a_condition_hides_only_values_that_its_template_may_read(
+    shop: Shop, action: str, other: str, risk: str
+) -> None:
+    files = workflow("stage") | {
+        TEMPLATE: CONFIG_MAP + ONLY_IN_PROD.replace("small", f"{{{{ {action} }}}}"),
+        "chart/templates/z.yaml": other,
+    }
+
+    assert (await plan(shop, files, {"chart/values-prod.yaml": "size: a"})).risk == risk

@@ -164,10 +164,13 @@ def _diagnose_ci_values(
             if change.file.endswith(template) or not change.file or change.action is Action.DELETE
         ]
 
+        digests = {use.values_digest if use else None for use in (old_use, new_use)}
+        may_read_changed_value = None in digests or len(digests) > 1
+
         same_objects = f"{template} renders the same objects"
         if changes_code and old_use != new_use and not shown:
             cause = f"the templates of the chart {new.name} change, but {same_objects}"
-        elif only_values_change and dependency.is_conditional:
+        elif only_values_change and dependency.is_conditional and may_read_changed_value:
             conditional_keys += dependency.keys
             continue
         elif changes_code and _changes_branch(old, new, template, shown):

@@ -40,6 +40,7 @@ class ValueDependency:
         digest: Covers the code whose output depends on the values.
         branches: A digest of each part of that code which the values select or switch off.
         branch_values: The other values that those parts read, as JSON. They may be secrets.
+        values_digest: Covers all values that the template reads. None if it may read any.
     """
 
     template: str
@@ -48,6 +49,7 @@ class ValueDependency:
     digest: str
     branches: tuple[str, ...] = field(compare=False)
     branch_values: Mapping[str, str] = field(repr=False, compare=False)
+    values_digest: str | None = field(repr=False, compare=False)
 
 
 class ValuesFingerprint(Frozen):

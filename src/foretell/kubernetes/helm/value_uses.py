@@ -37,6 +37,11 @@ _PASSES_ON = re.compile(
     rb"%b(?:%b|%b)\b|\.Files\b|%b" % (_WORD_START, _BRANCHES, _FUNCTIONS, _ASSIGNMENT)
 )
 _CHOOSES = re.compile(rb"%b(?:%b|eq|ne|index|get|dig)\b|\.Files\b" % (_WORD_START, _BRANCHES))
+_EDITS_MAP = re.compile(rb"%b(?:set|unset|merge|mustMerge)(?:Overwrite)?\b" % _WORD_START)
+_MAY_READ_ANY_VALUE = re.compile(
+    rb'%b(?:tpl|Values|block|(?:include|template)(?! "[\w.-]++"))\b' % _WORD_START
+)
+"""Matches `tpl`, `index $ "Values"`, and an `include` of a path or a computed name."""
 _OPENS_BRANCH = re.compile(rb"\{\{-?\s*+(?:if|else|with|range)\b")
 _OPENS_LOOP = re.compile(rb"\{\{-?\s*+range\b")
 _BUILT_IN_FIELD = re.compile(rb"\.(?:Values|Release|Chart)\b[.\w]*+")
@@ -94,6 +99,12 @@ class ChartTemplates:
             rendered: The repository paths of the templates that have objects in that render.
         """
         switches = self._find_subchart_switches(paths)
+        # `values` lacks the defaults of subcharts, and one template can edit the values of another.
+        shares_values = len(self._chart_yamls) > 1 or any(
+            _EDITS_MAP.search(action)
+            for text in self._files.values()
+            for action in ACTION.findall(remove_comments(text))
+        )
 
         templates = []
         for name in sorted(filter(_MANIFEST_TEMPLATE.search, self._files)):
@@ -135,6 +146,7 @@ class ChartTemplates:
                         )
                         for path in other_paths
                     },
+                    values_digest=None if shares_values else self._hash_values(code, name, values),
                 )
             )
         return templates
@@ -154,6 +166,13 @@ class ChartTemplates:
 
         uses = self._find_all_uses(code, name, paths)
         return {path for use in uses if use.passes_on or use.action in lines for path in use.paths}
+
+    def _hash_values(self, code: bytes, name: str, values: Mapping[str, Any]) -> str | None:
+        """Return a digest of the values that code reads, or None if it may read any."""
+        if any(map(_MAY_READ_ANY_VALUE.search, ACTION.findall(code))):
+            return None
+        keys = sorted({path[:1] for path in self._list_references(code, name)})
+        return digest("read-values", [get_field(values, *key) for key in keys])
 
     def _find_branches(
         self, name: str, paths: Sequence[ValuePath], values: Mapping[str, Any], *, has_output: bool
