@@ -521,3 +521,11 @@ async def test_a_condition_hides_only_values_that_its_template_may_read(
     }
 
     assert (await plan(shop, files, {"chart/values-prod.yaml": "size: a"})).risk == risk
+
+
+async def test_an_unknown_starts_with_the_value_that_the_template_names(shop: Shop) -> None:
+    files = workflow("db.a", "db.b", "db.c", "stage")
+
+    result = await plan_edit(shop, files, "{{ if .Values.db }}{{ end }}" + ONLY_IN_PROD, "small")
+
+    assert "depends on stage, db.a" in result.comment

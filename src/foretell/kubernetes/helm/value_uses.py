@@ -132,11 +132,13 @@ class ChartTemplates:
             branches = self._find_branches(name, read_paths, values, has_output=has_output)
             other_paths = self._list_branch_values(branches, name).difference(paths)
 
-            keys = {".".join(path) for path in reported_paths}
+            # Reports name only the first keys, so start with those that the template spells out.
+            named = reported_paths & self._list_references(remove_comments(self._files[name]), name)
+            ordered = [*sorted(named), *sorted(reported_paths - named)]
             templates.append(
                 ValueDependency(
                     template=self._remove_archive_version(name),
-                    keys=tuple(sorted(keys)),
+                    keys=tuple(".".join(path) for path in ordered),
                     is_conditional=bool(passed_on),
                     digest=digest("dependency", affected.decode(errors="replace")),
                     branches=tuple(digest("branch", branch.hex()) for branch in branches),
