@@ -204,7 +204,7 @@ CASES: dict[str, tuple[list[Object], list[Object], list[str]]] = {
     "built-in check has it": ([job("a")], [job("b")], ["fails `spec.template` is immutable"]),
     "recreated": ([job("a", FORCE)], [job("b", FORCE)], []),
     "old problem": ([web(resources=memory("2Gi"))], [web(resources=memory("3Gi"))], []),
-    "old unknown field": ([web(a=1, b=1)], [web(a=1, b=1, c=1)], ["fails [app].c`: unknown"]),
+    "old unknown field": ([web(a=1, b=1)], [web(a=1, b=1, c=1)], ["note [app].c`: unknown"]),
     "problem of a peer": (
         [service("a", 80)],
         [service("a", 80), service("b", 81)],
@@ -302,7 +302,7 @@ def test_verdict(validate: Validate, name: str) -> None:
     ("deployer_rules", "severity"),
     [
         (HELM, "note"),
-        (DeployerRules(is_server_side=True), "fails"),
+        (DeployerRules(DeployTool.APPLY), "fails"),
         (DeployerRules(DeployTool.FLUX), "note"),
         (DeployerRules(DeployTool.ARGO_CD), "note"),
         (DeployerRules(DeployTool.ARGO_CD, sync_options=("ServerSideApply=true",)), "fails"),
@@ -314,6 +314,27 @@ def test_deployer_decides_about_an_unknown_field(
     validate.expect(
         [web()], [web(prots=[1])], [f"{severity} unknown field"], deployer_rules=deployer_rules
     )
+
+
+TWICE = [{"name": "DIET", "value": diet} for diet in ("hay", "oats")]
+
+
+@pytest.mark.parametrize(
+    ("tool", "old", "severity"),
+    [
+        (DeployTool.HELM, {}, "note"),
+        (DeployTool.APPLY, {}, "note"),
+        (DeployTool.FLUX, {}, "fails"),
+        (DeployTool.FLUX, {"prots": [1]}, "fails"),
+        (DeployTool.FLUX, {"env": TWICE}, "note"),
+    ],
+)
+def test_a_duplicate_key_fails_only_with_evidence_of_server_side_apply(
+    validate: Validate, tool: DeployTool, old: Object, severity: str
+) -> None:
+    new = web(pod={"initContainers": [{"name": "prepare", "image": "app:1", "env": TWICE}]})
+    expected = [f"{severity} duplicate entries"]
+    validate.expect([web(**old)], [new], expected, deployer_rules=DeployerRules(tool))
 
 
 def stamp(value: Object, text: object, *path: str | int, key: str = "helm.sh/chart") -> Object:

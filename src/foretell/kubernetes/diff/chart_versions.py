@@ -89,7 +89,6 @@ class ChartVersion:
         asked_apis: The APIs whose presence it checks, or None if it may check any.
         tells_install_from_upgrade: It reads `IsInstall`, `IsUpgrade` or `Revision` of `.Release`.
         is_random: Two renders of the same input differ.
-        is_rendered_by_helm_4: Implies server-side apply if the user runs helm directly.
         ci_dependencies: The templates that read values which only CI sets.
         overridden_values: For each key that CI sets, a digest of its value in git. Never show it.
         assumed_names: The "namespace" and "release name" of the render, if CI may pass others.
@@ -120,7 +119,6 @@ class ChartVersion:
 
     # releases/renderer.py adds these after the render:
     is_random: bool = field(default=False, compare=False)
-    is_rendered_by_helm_4: bool = field(default=False, compare=False)
     ci_dependencies: tuple[ValueDependency, ...] = field(default=(), repr=False, compare=False)
     overridden_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     assumed_names: Mapping[str, str] = field(default_factory=dict, compare=False)

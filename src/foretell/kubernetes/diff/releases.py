@@ -90,7 +90,6 @@ class DeployerRules(Frozen):
         runs_after: The names of the releases that are upgraded first.
         reinstalls_for: If one of these settings changes, the old release is uninstalled.
         needs_new_chart_version: Chart edits are only deployed when Chart.yaml gets a new version.
-        is_server_side: The tool is known to be Helm 4, which uses server-side apply.
     """
 
     tool: DeployTool = DeployTool.HELM
@@ -117,7 +116,6 @@ class DeployerRules(Frozen):
     runs_after: tuple[str, ...] = ()
     reinstalls_for: tuple[ReleaseSetting, ...] = ()
     needs_new_chart_version: bool = False
-    is_server_side: bool = False
 
     @property
     def runs_helm(self) -> bool:

@@ -157,13 +157,7 @@ def _read_release(render: Render) -> ReleaseObjects:
     release = replace(render.source.rules, charts=render.charts)
     spec = render.source.helm_release
     if spec and render.charts:
-        chart = render.charts[0]
-        rules = release.deployer_rules
-        if render.source.deployer is None:
-            # The user's own helm deploys this release. Assume that it also installed it:
-            # Helm 4.2.0 installs with server-side apply, and upgrades keep the previous method.
-            rules = replace(rules, is_server_side=chart.is_rendered_by_helm_4)
-        return replace(release, chart=chart, deployer_rules=rules)
+        return replace(release, chart=render.charts[0])
     if spec and isinstance(spec.chart, RemoteChart):
         return replace(release, chart=ChartVersion(spec.chart.name.rpartition("/")[2]))
     return release

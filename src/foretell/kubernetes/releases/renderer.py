@@ -16,7 +16,6 @@ from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.chart_version import describe_chart
-from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
 from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, HelmOutput
@@ -140,7 +139,6 @@ async def _describe(
         # helmchart_controller.go (source-controller 1.10.3).
         version="+".join((description.version, *release.default_values)),
         is_random=result.second_render is not None,
-        is_rendered_by_helm_4=not (await get_helm(context.tools)).is_version_3,
     )
     if ci_keys:
         rendered = {document.file for document in result.documents}

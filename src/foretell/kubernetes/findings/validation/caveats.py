@@ -43,8 +43,14 @@ def list_caveats(
         yield f"{mutator} may add what is missing"
     if resource.identity.group_kind in read_crd_scopes(cluster.input.catalog_crds):
         yield "The catalog's schema may describe another version"
-    if problem.is_server_side_only and not _is_sent_server_side(refusal):
-        yield "The tool that deploys it may still apply it"
+    if problem.is_server_side_only:
+        # A strict deployer couldn't have applied a current version that has such a problem.
+        is_tolerant = any(
+            old.resource == candidate.old and old.problem.is_server_side_only and _is_enforced(old)
+            for old in current_refusals
+        )
+        if is_tolerant or not _is_enforced(refusal):
+            yield "The tool that deploys it may still apply it"
 
     peer = next((old.resource for old in current_refusals if old.is_like(refusal)), None)
     if peer and peer != candidate.old:
@@ -124,15 +130,14 @@ def _lacks_namespace_labels(resource: ClusterObject, state: ClusterState) -> boo
     return False
 
 
-def _is_sent_server_side(refusal: ObjectRefusal) -> bool:
-    """Return whether the refused field is sent with server-side apply. If unknown, assume so."""
+def _is_enforced(refusal: ObjectRefusal) -> bool:
+    """Return whether the deployer fails on a problem that only server-side apply has refused."""
     resource = refusal.resource
-    if resource.release is None:
-        return True
-    deployer_rules = resource.release.deployer_rules
-    match deployer_rules.tool:
+    tool = resource.release.deployer_rules.tool if resource.release else DeployTool.UNKNOWN
+    match tool:
         case DeployTool.HELM:
-            return deployer_rules.is_server_side
+            # Helm 3 applies client-side, and so does Helm 4 for a release that Helm 3 installed.
+            return False
         case DeployTool.ARGO_CD | DeployTool.APPLICATION_SET:
             return resource.is_synced_server_side
         case DeployTool.FLUX | DeployTool.FLUX_OPERATOR:
@@ -143,7 +148,8 @@ def _is_sent_server_side(refusal: ObjectRefusal) -> bool:
             is_built_in = "." not in group or group.endswith(".k8s.io")
             return not (is_built_in and refusal.problem.reason == UNKNOWN_FIELD)
         case _:
-            return True
+            # kubectl applies client-side by default, but with `--validate=strict`.
+            return refusal.problem.reason == UNKNOWN_FIELD
 
 
 def _needs_feature_gate(refusal: ObjectRefusal) -> bool:
