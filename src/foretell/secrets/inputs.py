@@ -27,7 +27,7 @@ from foretell.secrets.randomness import find_tokens, resembles_name
 from foretell.secrets.readable import is_ordinary_setting, may_be_object_name
 from foretell.secrets.search import find_substrings
 from foretell.secrets.tracing import SUSPICIOUS_KEY, may_be_credential
-from foretell.text.nested import find_strings, get_field
+from foretell.text.nested import find_maps, find_strings, get_field
 from foretell.text.yaml import load_documents
 
 _MAX_EMBEDDING_DEPTH = 3  # levels of YAML inside a string, such as an inline patch
@@ -79,13 +79,16 @@ def find_input_secrets(
     """
     secrets: set[str] = set()
     changed: set[_Setting] = set()
+    object_names: set[_Setting] = set()
     for old_content, new_content in inputs:
         old = set(_list_settings(old_content))
         new = set(_list_settings(new_content))
         secrets.update(setting.value for setting in old | new if setting.is_for_secret)
         changed |= old ^ new
+        object_names.update(_list_object_names([old_content, new_content]))
 
-    secret_keys = {setting.key for setting in changed if setting.value in known}
+    # `loginSecret: shop-login` makes the name of that Secret look secret, but not every `name`.
+    secret_keys = {setting.key for setting in changed - object_names if setting.value in known}
     for setting in _list_settings(related):
         if not _is_public_by_key(setting) and setting.value in known:
             secret_keys.add(setting.key)
@@ -96,6 +99,14 @@ def find_input_secrets(
         elif "\n" not in setting.value and not _is_public_by_key(setting):
             secrets.update(_find_random_parts(setting.value))
     return secrets
+
+
+def _list_object_names(content: Any) -> Iterator[_Setting]:
+    """Yield the `name` of each Kubernetes object, unless it looks random."""
+    for manifest in find_maps(content):
+        name = get_field(manifest, "metadata", "name")
+        if "kind" in manifest and isinstance(name, str) and may_be_object_name(name):
+            yield _Setting("name", name, is_for_secret=False)
 
 
 def find_transformed_secrets(old_values: Any, new_values: Any) -> set[str]:

@@ -93,3 +93,15 @@ def test_an_object_does_not_show_the_values_of_its_secret_fields() -> None:
 def test_a_weak_password_is_secret_whether_or_not_it_changes(key: str, canary: str) -> None:
     assert find_transformed_secrets({}, {key: canary}) == {canary}
     assert find_transformed_secrets({key: canary}, {key: canary}) == {canary}
+
+
+def test_a_secret_looking_object_name_does_not_mask_other_names() -> None:
+    objects = [{"kind": "Secret", "metadata": {"name": name}} for name in ("shop-login", "till")]
+    assert not find_input_secrets([([], objects)], related={}, known={"shop-login"})
+
+
+@pytest.mark.parametrize(("key", "old"), [("name", "plum-harbor"), ("salt", "shop-login")])
+def test_a_replaced_secret_is_masked_next_to_an_object(key: str, old: str) -> None:
+    manifest = {"kind": "Secret", "metadata": {"name": "shop-login"}}
+    inputs = [({}, manifest), ({key: old}, {key: "kiwi-7391-lantern"})]
+    assert "kiwi-7391-lantern" in find_input_secrets(inputs, related={}, known={old})
