@@ -118,6 +118,7 @@ class Validate:
         after: Sequence[Object],
         deployer_rules: DeployerRules | None = None,
         isolation: Isolation | None = None,
+        checks: Sequence[Check] = CHECKS,
         **facts: Any,
     ) -> list[Finding]:
         texts = ("\n---\n".join(map(json.dumps, side)) for side in (before, after))
@@ -129,7 +130,7 @@ class Validate:
         review = self.runner.run(
             collect_findings(cluster, isolation or ThreadIsolation(), self.servers)
         )
-        return [item for item in review.findings.get("", ()) if item.check in CHECKS]
+        return [item for item in review.findings.get("", ()) if item.check in checks]
 
     def expect(self, before: Any, after: Any, expected: Sequence[str], **options: Any) -> None:
         """Each expected text is a severity, and a part of the message."""
@@ -784,3 +785,14 @@ def test_a_forced_job_of_an_undetected_deployer_is_recreated(
     findings = validate.find([make_job("seed:1")], [make_job("seed:2")], DeployerRules(tool))
 
     assert "fails" not in [finding.severity for finding in findings]
+
+
+def test_a_refused_workload_keeps_its_endpoints(validate: Validate) -> None:
+    front = service("front", selector={"app": "web"})
+    relabeled = stamp(web(), "other", "spec", "template", "metadata", "labels", key="app")
+    before = [front, web()]
+    checks = [Check.EMPTY_SELECTOR, Check.RESTART]
+    validate.expect(before, [front, relabeled], [], checks=checks)
+
+    misdirected = service("front", selector={"app": "typo"})
+    validate.expect(before, [misdirected, relabeled], ["breaks no endpoints"], checks=checks)

@@ -12,7 +12,7 @@ with the same object and the same message, the later one is kept.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -205,7 +205,7 @@ def _publish_findings(
 
     configured_severities = dict(cluster.input.settings.checks)
     by_application = defaultdict[str, list[Finding]](list)
-    for raw in _drop_redundant(findings):
+    for raw in _drop_redundant(findings, configured_severities):
         severity = configured_severities.get(raw.check, raw.severity)
         if severity is None:  # the user has turned the check off
             continue
@@ -224,12 +224,25 @@ def _publish_findings(
     return {name: sort_findings(group) for name, group in by_application.items()}
 
 
-def _drop_redundant(findings: Sequence[RawFinding]) -> list[RawFinding]:
+def _drop_redundant(
+    findings: Sequence[RawFinding], configured_severities: Mapping[str, Severity | None]
+) -> list[RawFinding]:
     refused = {finding.subject for finding in findings if finding.severity is Severity.FAILS}
+    invalid = {
+        finding.subject
+        for finding in findings
+        if finding.check is Check.REFUSED
+        and finding.severity is Severity.FAILS
+        and configured_severities.get(finding.check, Severity.FAILS) is Severity.FAILS
+    }
+
     unique = {}
     for finding in findings:
         # A workload that fails to deploy needs no warning about its rollout.
         if finding.check in _ROLLOUT_CHECKS and finding.subject in refused:
+            continue
+        # The cluster keeps the current version of an invalid object, with its labels or selector.
+        if finding.check is Check.EMPTY_SELECTOR and finding.cause in invalid:
             continue
         # One object can have the same problem in several fields. The last one is kept.
         unique[finding.subject, finding.message] = finding
