@@ -796,3 +796,8 @@ def test_a_refused_workload_keeps_its_endpoints(validate: Validate) -> None:
 
     misdirected = service("front", selector={"app": "typo"})
     validate.expect(before, [misdirected, relabeled], ["breaks no endpoints"], checks=checks)
+
+
+def test_each_unchecked_object_is_named(validate: Validate) -> None:
+    cages = [make("zoo.test/v1", "Cage", name) for name in ("bears", "lions")]
+    assert [finding.name for finding in validate.find([], cages)] == ["bears", "lions"]

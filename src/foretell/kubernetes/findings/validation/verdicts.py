@@ -4,7 +4,6 @@ The server has tried each *candidate*: an object that changes, or whose CRD or p
 refusal is a mistake in the change: see `_Cause`.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -145,8 +144,7 @@ class _ResultReader:
     baseline: DryRunResult | None
 
     def check_candidates(self, built_in: Sequence[RawFinding]) -> Iterator[RawFinding]:
-        """Yield the refusals, and one "not checked" note for each application and reason."""
-        unchecked = defaultdict[tuple[str, str], list[ClusterObject]](list)
+        """Yield the refusals, and one "not checked" note for each skipped object."""
         for candidate, failure, _ in match_results(self.cluster, self.result):
             new = candidate.new
             verdict = self._check_candidate(candidate, failure)
@@ -154,11 +152,7 @@ class _ResultReader:
             verdict = _drop_reported(verdict, reported)
             yield from verdict.findings
             if verdict.skip_reason and candidate.change:
-                application = new.application.name if new.application else ""
-                unchecked[application, verdict.skip_reason].append(new)
-
-        for (_, skip_reason), objects in unchecked.items():
-            yield report_unchecked(skip_reason, objects)
+                yield report_unchecked(verdict.skip_reason, [new])
 
     def check_deletions(self) -> Iterator[RawFinding]:
         """Yield the deletions that a policy denies, and a note for each that couldn't be tried."""
