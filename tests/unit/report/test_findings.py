@@ -32,7 +32,7 @@ from foretell.report.markdown.annotations import ANNOTATIONS_LIMIT, Level
 from foretell.report.markdown.check import make_commit_check, make_plan_check, make_target_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.report.sections.findings import list_finding_lines
+from foretell.report.sections.findings import describe_findings, list_finding_lines
 from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange
@@ -295,3 +295,9 @@ def test_warnings_do_not_displace_the_annotation_of_a_failure() -> None:
 
 def test_an_amendment_of_an_older_stored_finding_matches_the_new_one() -> None:
     assert FAILS in {replace(FAILS, kind="", name="")}
+
+
+def test_a_suspension_is_called_downtime_only_if_that_check_blocks() -> None:
+    note = Finding(Severity.NOTE, "downtime", "CronJob/ns/feed", "spec.suspend", "It stops")
+    lines = describe_findings([note, replace(note, severity=Severity.FAILS)])
+    assert [line.note for line in lines] == ["", "downtime"]

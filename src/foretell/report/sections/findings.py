@@ -186,6 +186,11 @@ def _make_line(finding: Finding, note: str) -> FindingLine:
     if finding.check in PRIVILEGE_CHECKS and finding.severity is Severity.NOTE:
         return line._replace(severity=Severity.BREAKS, label=MORE_PRIVILEGES, note="")
 
+    # A suspended Job or CronJob serves no traffic, so the name of its check would mislead.
+    is_suspension = finding.check == Check.DOWNTIME and finding.field == "spec.suspend"
+    if is_suspension and finding.severity is Severity.NOTE:
+        return line._replace(note="")
+
     if line.is_preexisting:
         return line._replace(label=NOT_CHECKED)
     if finding.check == Check.NOT_CHECKED:
