@@ -21,8 +21,10 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind
 from foretell.model.state import ResultState, TargetState
 from foretell.model.verdict import evaluate_findings
+from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.sentences import format_predicate, list_facts
 from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
@@ -35,7 +37,7 @@ from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.sections.findings import describe_findings, list_finding_lines
 from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.terminal import print_report
-from foretell.text.diff.fields import FieldAction, FieldChange
+from foretell.text.diff.fields import FieldAction, FieldChange, LocatedValue, find_field_changes
 from tests.support.report.golden_plans import Scenario, make_invocation, make_target
 
 FAILS = Finding(
@@ -301,3 +303,15 @@ def test_a_suspension_is_called_downtime_only_if_that_check_blocks() -> None:
     note = Finding(Severity.NOTE, "downtime", "CronJob/ns/feed", "spec.suspend", "It stops")
     lines = describe_findings([note, replace(note, severity=Severity.FAILS)])
     assert [line.note for line in lines] == ["", "downtime"]
+
+
+@pytest.mark.parametrize(
+    ("other", "text"),
+    [("DIET", "changes the `DIET` entries in `env`"), ("BED", "loses `DIET` in `env`")],
+)
+def test_a_variable_is_not_lost_while_its_duplicate_stays(other: str, text: str) -> None:
+    env = [{"name": other, "value": "hay"}, {"name": "DIET", "value": "oats"}]
+    fields = find_field_changes(LocatedValue({"env": env}), LocatedValue({"env": env[:1]}))
+    change = ResourceChange("Job", "feed", Action.MODIFY, fields=fields)
+    (fact,) = list_facts(change, "feed", NewVersions([], []))
+    assert format_predicate(fact.predicate) == text

@@ -299,6 +299,9 @@ def _describe_added_or_deleted(field: FieldChange) -> Phrase:
     segments = split_path(field.path)
     if len(segments) >= 2 and segments[-1] == ".name" and segments[-2].startswith("["):
         segments.pop()  # `env[DEBUG].name` represents all of `env[DEBUG]`
+        if value and segments[-1].strip("[]").isdecimal():
+            # A named element has an index only if its name repeats, so another one may stay.
+            return Phrase(_CHANGES, f"the {format_code(value)} entries in {_name_parent(segments)}")
     if segments and _is_list_element(segments[-1]):
         element = format_code(value) if value else "an entry"
         return Phrase(verb, f"{element} in {_name_parent(segments)}")
