@@ -121,8 +121,13 @@ def _list_subjects(binding: ClusterObject) -> set[str]:
 def _list_new_grants(old: ClusterObject | None, new: ClusterObject) -> list[str]:
     old_grants = set(list_grants(old)) if old else set()
     grants = [grant for grant in list_grants(new) if not grant.is_covered_by(old_grants)]
-    # `join_names` shortens a long list, so grants such as `get secrets` go first.
+    # `join_names` shortens a long list, so `* *` goes first, and then grants like `get secrets`.
     grants.sort(
-        key=lambda grant: (not _is_powerful(grant), grant.api_group not in _KEY_GROUPS, grant)
+        key=lambda grant: (
+            (grant.verb, grant.resource) != ("*", "*"),
+            not _is_powerful(grant),
+            grant.api_group not in _KEY_GROUPS,
+            grant,
+        )
     )
     return list(dict.fromkeys(map(str, grants)))

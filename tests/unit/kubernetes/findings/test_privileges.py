@@ -45,6 +45,11 @@ HOST = {"hostPID": True, "volumes": [{"name": "a", "hostPath": {"path": "/"}}]}
             [role("get", "* secrets", apiGroups=["a.io", "b.io", ""])],
             "`get secrets`, `get *` in the API group `a.io` and 3 more",
         ),
+        (
+            [],
+            [role("* get", "* secrets", apiGroups=["", "a.io"])],
+            "`* *` in the API group `a.io`, `* secrets` and 5 more",
+        ),
         ([], [role("get", "*", apiGroups=["*"])], "`get *` in all API groups"),
         ([], [role("get", "secrets", resourceNames=["a"])], "`get secrets` named `a`"),
         (
