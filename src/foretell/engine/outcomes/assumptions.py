@@ -109,7 +109,23 @@ def _mark_as_assumed(done: Done, assumption: Assumption, context: DispatchContex
             done = _report_certain_errors(done, context)
 
     diagnostic = _make_diagnostic(done, assumption, context)
+    is_configured = Check.IMMUTABLE_FIELD in dict(context.compare.checks)
+    if diagnostic.reason is Reason.RENDERED_STANDALONE and not is_configured:
+        results = tuple(
+            replace(result, findings=sort_findings(map(_qualify_job_failure, result.findings)))
+            for result in done.results
+        )
+        done = replace(done, results=results)
     return replace(done, diagnostics=(*done.diagnostics, diagnostic))
+
+
+def _qualify_job_failure(finding: Finding) -> Finding:
+    """Make a Job's failed update conditional: without a deployer, nothing keeps the old Job."""
+    is_job_update = finding.kind == "Job" and finding.check == Check.IMMUTABLE_FIELD
+    if not is_job_update or finding.severity is not Severity.FAILS:
+        return finding
+    message = f"{finding.message}. The update fails if the Job still exists"
+    return replace(finding, severity=Severity.NOTE, message=message)
 
 
 def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContext) -> Diagnostic:
