@@ -11,11 +11,21 @@ A server stores `ChangedFile` as JSON: see `server/store/codec.py` before renami
 The values and the docstring of `Coverage` are part of the published JSON schema.
 """
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
+from foretell.model.file_formats import is_renderer_code
 from foretell.model.plan import TargetId
+
+_HIDDEN = re.compile(r"(?:^|/)\.(?!helmignore\Z)")
+"""Hidden files and directories configure CI systems and other tools."""
+_DOCUMENTATION = re.compile(r"(?:\.(?:md|rst|adoc|png|jpe?g|gif|drawio)|(?:^|/)LICENSE)\Z")
+_DEPLOYMENT_INPUT = re.compile(
+    r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|env|helmignore)|/NOTES\.txt)\Z"
+)
+"""File types that are only rendered. A script in a chart's directory may also run elsewhere."""
 
 
 class Coverage(StrEnum):
@@ -66,6 +76,14 @@ class ChangedFile:
     blocks: bool = False
     finding_lines: tuple[tuple[str, str, int], ...] = ()
     causes: tuple[tuple[str, int], ...] = ()
+
+    @property
+    def needs_review(self) -> bool:
+        """Whether it may have an effect besides documentation and the rendered objects."""
+        has_input_type = _DEPLOYMENT_INPUT.search(self.path) or is_renderer_code(self.path)
+        is_input = self.is_only_input and has_input_type
+        is_harmless = is_input or _DOCUMENTATION.search(self.path)
+        return not is_harmless or bool(_HIDDEN.search(self.path))
 
 
 def find_causes(files: Iterable[ChangedFile]) -> dict[str, list[tuple[str, int]]]:

@@ -14,7 +14,6 @@ lists, and everything else needs review. This module checks the rendered objects
 values behind them are checked during rendering, which sets `Evidence.is_fully_shown`.
 """
 
-import re
 from collections.abc import Sequence
 
 from foretell.model.change import Action, Effect, Impact, ResourceChange
@@ -22,7 +21,6 @@ from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.diagnostic import Consequence
 from foretell.model.evidence import RemoteChange
-from foretell.model.file_formats import is_renderer_code
 from foretell.model.finding import Check, Finding, is_preexisting_limit
 from foretell.model.impact import changes_image
 from foretell.model.rollup import TargetRollup, select_affected
@@ -31,14 +29,6 @@ from foretell.model.versions import NewVersions, is_version
 from foretell.secrets.masking import MASK, MASKED_VALUE_PATTERN
 from foretell.text.diff.fields import FieldChange
 from foretell.text.versions import is_image_update, is_minor_update
-
-_HIDDEN = re.compile(r"(?:^|/)\.(?!helmignore\Z)")
-"""Hidden files and directories configure CI systems and other tools."""
-_DOCUMENTATION = re.compile(r"(?:\.(?:md|rst|adoc|png|jpe?g|gif|drawio)|(?:^|/)LICENSE)\Z")
-_DEPLOYMENT_INPUT = re.compile(
-    r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|env|helmignore)|/NOTES\.txt)\Z"
-)
-"""File types that are only rendered. A script in a chart's directory may also run elsewhere."""
 
 
 def assess_risk(report: CommitReport) -> Risk:
@@ -68,11 +58,7 @@ def is_routine_update(targets: Sequence[TargetRollup]) -> bool:
 def _assess_file(file: ChangedFile) -> Risk:
     if file.coverage in (Coverage.NOT_COVERED, Coverage.OTHER_DEPLOYMENT):
         return Risk.UNKNOWN
-
-    has_input_type = _DEPLOYMENT_INPUT.search(file.path) or is_renderer_code(file.path)
-    is_input = file.is_only_input and has_input_type
-    is_harmless = is_input or _DOCUMENTATION.search(file.path)
-    return Risk.NONE if is_harmless and not _HIDDEN.search(file.path) else Risk.REVIEW
+    return Risk.REVIEW if file.needs_review else Risk.NONE
 
 
 def _assess_target(rollup: TargetRollup) -> Risk:

@@ -42,6 +42,13 @@ def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> No
     assert "1 changed file: 1 not deployment input" in output
 
 
+def test_a_review_without_changes_has_a_reason(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("README.md").write_text("The shop")
+    Path("tools.toml").write_text("linter = 2")
+    assert plan() == 0
+    assert "Review, because 1 file may have effects outside this plan" in capsys.readouterr().out
+
+
 def test_coverage_is_computed_for_each_file(capsys: pytest.CaptureFixture[str]) -> None:
     Path("web/service.yaml").write_text(SERVICE % "shop")
     Path("api/service.yaml").write_text(SERVICE % "gateway")

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from foretell.model.changed_file import Coverage
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.application_names import is_stack
@@ -24,9 +25,7 @@ def write_footer(
         affected: The targets (clusters, applications or stacks) whose inputs the commit changes.
         baselines: The result of `describe_baselines`.
     """
-    parts = []
-    if report.risk:
-        parts.append("No risk" if report.risk is Risk.NONE else report.risk.capitalize())
+    parts = [_describe_risk(report)]
     parts.append(_describe_unaffected(report, affected, destinations))
     if report.summary.suppressed:
         parts.append(f"{report.summary.suppressed:,} suppressed")
@@ -41,6 +40,18 @@ def write_footer(
     if baselines:
         parts.append(f"compared with {baselines}")
     return " · ".join(filter(None, parts))
+
+
+def _describe_risk(report: CommitReport) -> str:
+    """Name the risk. Next to "No changes", add the reason if that is a file which no plan reads."""
+    if not report.risk:
+        return ""
+    if report.risk is Risk.REVIEW and not report.summary.changed:
+        unread = (file for file in report.files if file.coverage is Coverage.NO_INPUT)
+        if count := sum(file.needs_review for file in unread):
+            files = format_count(count, "file")
+            return f"Review, because {files} may have effects outside this plan"
+    return "No risk" if report.risk is Risk.NONE else report.risk.capitalize()
 
 
 def _describe_unaffected(
