@@ -129,7 +129,7 @@ def _select_deployers(
             deployers.claims[path] = reach.deployed
             deployers.deployed |= reach.deployed
         if role.unused_because:
-            deployers.ambiguities.append(guess_not_deployed(path, role.unused_because))
+            deployers.ambiguities.append(guess_not_deployed(graph, path, role.unused_because))
         if not role.is_root:
             continue
 
@@ -241,9 +241,9 @@ def _select_leaves(
             reason = (
                 "Flux, Argo CD or helmfile deploys the directories next to it, but not this one"
             )
-            ambiguities.append(guess_not_deployed(path, reason))
+            ambiguities.append(guess_not_deployed(graph, path, reason))
         elif path in overlays and is_unused_base(layout, path, overlays):
-            ambiguities.append(guess_not_deployed(path, "it looks like an unused base"))
+            ambiguities.append(guess_not_deployed(graph, path, "it looks like an unused base"))
         else:
             roots.append(path)
     return roots, ambiguities

@@ -21,7 +21,11 @@ from foretell.planning.change import DeploymentSet, PlannedChange
 from foretell.planning.coverage import compute_coverage
 from foretell.planning.fallback.draft import DraftReport
 from foretell.planning.fallback.renderer import render_remaining_files
-from foretell.planning.guessed_targets import remove_unproven_targets, remove_unused_defaults
+from foretell.planning.guessed_targets import (
+    remove_unproven_targets,
+    remove_unused_defaults,
+    select_relevant_ambiguities,
+)
 from foretell.planning.options import (
     LocalPlanOptions,
     PlanObserver,
@@ -98,6 +102,7 @@ async def conclude_commit(
     draft = DraftReport(reports, files)
     if is_whole:
         draft = await render_remaining_files(change, planner, draft)
+    change = replace(change, ambiguities=select_relevant_ambiguities(change, draft.reports))
 
     # Only CI pipelines use these hashes, to authorize an apply. A server's lack the first round.
     approvals = {
