@@ -142,20 +142,20 @@ def _list_new_clusters(
 def _choose_target_paths(builder: PathTargetBuilder, manifests: Set[str]) -> dict[str, str]:
     """Map each manifest to the path of its target, omitting those of a declared directory."""
     declared = {path for path in builder.apps.deployed if not builder.layout.is_package(path)}
-    undeclared = [file for file in manifests - declared if _find_directory(file, declared) is None]
+    undeclared = [file for file in manifests - declared if find_directory(file, declared) is None]
 
     # The repository root ("") also has unrelated files, so each manifest there gets its own target.
     parents = set(map(posixpath.dirname, undeclared)) - {""}
     directories = {parent for parent in parents if not is_within(parent, builder.gitops_paths)}
-    return {file: _find_directory(file, directories) or file for file in sorted(undeclared)}
+    return {file: find_directory(file, directories) or file for file in sorted(undeclared)}
 
 
-def _find_directory(file: str, directories: Set[str]) -> str | None:
+def find_directory(file: str, directories: Set[str]) -> str | None:
     """Return the outermost of `directories` that contains the file and names its environment.
 
-    >>> _find_directory("k8s/db/pvc.yaml", {"k8s", "k8s/db"})
+    >>> find_directory("k8s/db/pvc.yaml", {"k8s", "k8s/db"})
     'k8s'
-    >>> _find_directory("k8s/prod/pvc.yaml", {"k8s", "k8s/prod"})
+    >>> find_directory("k8s/prod/pvc.yaml", {"k8s", "k8s/prod"})
     'k8s/prod'
     """
     environment = read_names(file).environment

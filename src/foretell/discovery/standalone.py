@@ -20,6 +20,7 @@ from typing import NamedTuple
 
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
+from foretell.discovery.moved_manifests import build_shared_targets
 from foretell.discovery.proposals import make_entry
 from foretell.discovery.references import simplify
 from foretell.discovery.standalone_sources import (
@@ -29,7 +30,7 @@ from foretell.discovery.standalone_sources import (
 )
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget
-from foretell.discovery.targets import build_graph, build_targets_at
+from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at
 from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
@@ -76,11 +77,15 @@ def find_standalone_sources(
     """Return the outermost overlays, charts and manifests that read the changed files."""
     graph, aliases = build_graph(files, url, settings)
     apps = AppList(settings.apps, graph.layout)
+    unused_files = {file for file in uses if not uses[file]}
+    shared_targets = build_shared_targets(PathTargetBuilder(graph, settings), unused_files)
 
     sources: list[StandaloneSource] = []
     strays = set()
     for file, file_uses in uses.items():
-        if not file_uses and _is_stray(graph, file):
+        if targets := shared_targets.get(file):
+            sources += (_make_source_without_deployer(target, file) for target in targets)
+        elif not file_uses and _is_stray(graph, file):
             strays.add(file)
         else:
             sources += _list_sources(graph, file, file_uses, settings)

@@ -48,3 +48,30 @@ async def test_a_rendered_deployer_answers_the_question(shop: Shop) -> None:
 
     assert [change["name"] for change in result.changes] == ["mail"]
     assert "Do you deploy" not in result.text
+
+
+LAB = manifest("Namespace", "lab")
+WIKI = manifest("Namespace", "wiki")
+MAIL = manifest("Namespace", "mail")
+
+
+@pytest.mark.parametrize("directory", ["setup", "apps/setup"])
+@pytest.mark.parametrize(
+    ("edits", "changed"),
+    [
+        ({"a.yaml": None, "b.yaml": LAB + WIKI}, []),
+        ({"a.yaml": LAB, "b.yaml": WIKI}, []),
+        ({"a.yaml": None, "b.yaml": LAB + WIKI + MAIL}, ["mail"]),
+        ({"a.yaml": None, "b.yaml": LAB}, ["wiki"]),
+    ],
+    ids=["renamed", "split", "extended", "shortened"],
+)
+async def test_an_object_that_moves_to_another_file_is_not_added(
+    shop: Shop, directory: str, edits: dict[str, str | None], changed: list[str]
+) -> None:
+    files = FLEET | {f"{directory}/a.yaml": LAB + WIKI}
+
+    result = await shop.plan(files, {f"{directory}/{name}": edits[name] for name in edits})
+
+    assert [change["name"] for change in result.changes] == changed
+    assert result.risk == ("review" if changed else "unknown")
