@@ -75,3 +75,23 @@ async def test_an_object_that_moves_to_another_file_is_not_added(
 
     assert [change["name"] for change in result.changes] == changed
     assert result.risk == ("review" if changed else "unknown")
+
+
+@pytest.mark.parametrize(
+    ("files", "path", "count"),
+    [
+        (FLEET, "setup/a.yaml", 1),
+        ({"setup/kustomization.yaml": "resources: [a.yaml]"}, "setup/a.yaml", 1),
+        ({"db/Chart.yaml": "apiVersion: v2\nname: db\nversion: 1.0.0"}, "db/templates/a.yaml", 0),
+        (FLEET, "apps/db/a.yaml", 0),
+    ],
+    ids=["manifests", "Kustomize", "Helm", "Argo CD"],
+)
+async def test_a_deletion_by_an_unknown_tool_states_its_condition_once(
+    shop: Shop, files: dict[str, str], path: str, count: int
+) -> None:
+    result = await shop.plan(files | {path: LAB + WIKI + MAIL}, {path: LAB})
+
+    visible = result.comment.partition("<details>")[0]
+    assert visible.count("deleted only if") == count
+    assert "Loses data" in visible or not count

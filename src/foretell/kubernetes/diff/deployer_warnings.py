@@ -19,7 +19,7 @@ from foretell.kubernetes.diff.identity import (
     summarize_titles,
 )
 from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, ReleaseSetting
-from foretell.model.change import DEPLOYER_KINDS, Impact
+from foretell.model.change import DEPLOYER_KINDS, Effect, Impact
 from foretell.text.wording import join_names
 
 
@@ -90,6 +90,20 @@ def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
             is_parent = obj.diff.identity.kind in DEPLOYER_KINDS
             subject = deployer.title if is_parent else f"the {deployer.latest.kind}"
             yield f"{subject} applies its changes {deployer.delay}"
+
+
+def list_pruning_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
+    """Yield a warning for each deletion that depends on an unknown tool, such as kubectl in CI."""
+    for obj in objects:
+        # An object is deleted with its Namespace or CRD in any case, and that gets the warning.
+        if obj.prediction != Prediction(Effect.DELETED):
+            continue
+        deployer = obj.case.deployer
+        if deployer.is_direct and deployer.rules.tool is DeployTool.APPLY:
+            yield (
+                "removed objects are deleted only if the tool that applies these manifests prunes "
+                "them. A plain `kubectl apply` leaves them in the cluster"
+            )
 
 
 def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:

@@ -23,6 +23,7 @@ from foretell.kubernetes.diff.deployer_warnings import (
     list_delay_warnings,
     list_deployer_warnings,
     list_ownership_warnings,
+    list_pruning_warnings,
 )
 from foretell.kubernetes.diff.effects import ObjectCase, Prediction, decide_effect
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, ObjectKey, read_hook_phases
@@ -226,6 +227,7 @@ class Deployers:
             if not deployer.blocker:
                 warnings += moves.make_warnings(deployer.rules)
         warnings += list_delay_warnings(objects)
+        warnings += list_pruning_warnings(objects)
         warnings += list_ownership_warnings(objects)
         return list(dict.fromkeys(warnings))
 
