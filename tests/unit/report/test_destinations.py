@@ -34,3 +34,8 @@ def test_a_stack_is_not_called_a_cluster() -> None:
 
 def test_all_clusters_are_not_spelled_out_because_a_stack_is_missing() -> None:
     assert spell_out_counts([PRODUCTION], Destinations([*PRODUCTION, *STACKS])) == []
+
+
+def test_an_environment_of_another_name_does_not_stand_for_production() -> None:
+    fleet = [*make_targets("fleet", "qa", 1), *make_targets("fleet", "prod", 1)]
+    assert Destinations([*fleet, *STAGING]).describe(fleet) == "qa-0 and prod-0"

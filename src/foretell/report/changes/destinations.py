@@ -162,7 +162,9 @@ class Destinations:
             members = self._by_environment[environment] & peers
             # The name of an environment adds nothing if it has one destination, or all of them.
             is_informative = 1 < len(members) < len(peers)
-            if is_informative and members <= remaining:
+            # In `clusters/fleet/{staging,production}`, the environment `fleet` is only a directory.
+            hides_production = any(map(is_production, members)) and not is_production(environment)
+            if is_informative and not hides_production and members <= remaining:
                 size = f" ({len(members):,})" if counts else ""
                 labels.append(quote_name(environment) + size)
                 remaining -= members
