@@ -129,6 +129,8 @@ def classify_file(path: str, files: ComparedFiles) -> FileType | None:
         return nearby_tool if nearby_tool is InputType.OTHER_TOOL else None
     if nearby_tool in (None, InputType.KUSTOMIZE) and _is_component_config(path, files):
         return None
+    if nearby_tool is InputType.HELM and _is_plain_manifest(path, files):
+        return InputType.MANIFEST
     return nearby_tool or _classify_standalone_file(path, files)
 
 
@@ -289,6 +291,13 @@ def _classify_standalone_file(path: str, files: ComparedFiles) -> InputType | No
 
 def _is_values_name(name: str) -> bool:
     return name.endswith((".yaml", ".yml", ".json")) and bool(_VALUES_WORD.search(name))
+
+
+def _is_plain_manifest(path: str, files: ComparedFiles) -> bool:
+    """Return whether a file in a chart's directory has objects that Helm doesn't install."""
+    if {"templates", "crds"}.intersection(path.split("/")) or _VALUES_WORD.search(path):
+        return False
+    return any(_KIND.search(text) and _API_VERSION.search(text) for text in files.read(path))
 
 
 def _is_component_config(path: str, files: ComparedFiles) -> bool:
