@@ -31,7 +31,9 @@ def test_init_writes_ambiguities_that_can_be_resolved_by_removing_comment_signs(
     files = {f"charts/web/values-{name}.yaml": "a: b" for name in ("base", "harbor", "summit")}
     commit_files(Path(), CHART | files | {"infra/main.tf": 'provider "aws" {}'}, tag="first")
     assert run(["init", "--no-plan"]) == run(["inventory", "validate"]) == 0
-    assert "web    helm             base, defaults, harbor, summit" in capsys.readouterr().out
+    output = capsys.readouterr().out
+    assert "web    helm             base, defaults, harbor, summit" in output
+    assert "foretell.yaml has guesses for you to confirm" in output
     write_files(Path(), {"charts/web/values-base.yaml": "a: c"})
     report = plan(capsys)
     assert "3 other environments are unaffected" in report

@@ -31,7 +31,6 @@ from foretell.planning.options import LocalPlanOptions
 from foretell.reasons import Reason
 from foretell.system.tree import WORKTREE, find_work_tree
 from foretell.text.invisible import escape_invisible
-from foretell.text.wording import pluralize
 
 
 def init(
@@ -112,8 +111,8 @@ def _print_discovered(repository: DiscoveredRepository, file: Path) -> None:
     typer.echo("Foretell has found these deployments:\n")
     print_deployments(repository)
 
-    if count := len(repository.app_ambiguities):
-        typer.echo(f"\n{file} has {pluralize(count, 'guess', 'guesses')} for you to confirm.")
+    if repository.app_ambiguities:
+        typer.echo(f"\n{file} has guesses for you to confirm.")
     if any(target.tool is Tool.TERRAFORM for target in repository.targets):
         typer.echo(
             f"\nTo plan Terraform, correct the list of stacks in {file}, and set `enabled: true`."
