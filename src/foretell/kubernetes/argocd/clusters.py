@@ -21,11 +21,14 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoCluster, DeploySpec
 from foretell.model.inventory import CLUSTER_LABEL
-from foretell.text.nested import find_maps
+from foretell.text.nested import find_maps, get_map
 
 LOCAL_CLUSTER = ArgoCluster("in-cluster", "https://kubernetes.default.svc")
 _INVENTORY_NAMESPACE = "default"
 """The `namespace` of the clusters from Foretell's config, which have no Secret."""
+_UNSET_NAMESPACE = "default"
+"""The namespace of a manifest without one, which `kubectl apply -n` can put anywhere."""
+_NAMESPACE_PARAMETERS = ("application.namespaces", "applicationsetcontroller.namespaces")
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
@@ -80,6 +83,27 @@ def _read_data(secret: Fields, key: str) -> str:
     return secret.get_map("stringData").get_str(key) or b64decode(encoded, validate=True).decode()
 
 
+def mark_confined_clusters(
+    clusters: Sequence[ArgoCluster], objects: Sequence[RenderedObject]
+) -> list[ArgoCluster]:
+    """Set `is_confined` for the clusters whose Argo CD has such settings among `objects`."""
+    confined = {(obj.cluster, obj.namespace) for obj in objects if _confines_argo_cd(obj)}
+    return [
+        replace(cluster, is_confined=(cluster.host, cluster.namespace) in confined)
+        for cluster in clusters
+    ]
+
+
+def _confines_argo_cd(manifest: RenderedObject) -> bool:
+    """Return whether these are Argo CD's settings, without "ApplicationSet in any namespace"."""
+    if (manifest.group, manifest.kind) == ("argoproj.io", "ArgoCD"):
+        # The operator accepts `sourceNamespaces`, a flag or an environment variable.
+        return "namespaces" not in manifest.text.lower()
+    if (manifest.kind, manifest.name) == ("ConfigMap", "argocd-cmd-params-cm"):
+        return not any(map(get_map(manifest.value, "data").get, _NAMESPACE_PARAMETERS))
+    return False
+
+
 def add_clusters(
     spec: DeploySpec, clusters: Sequence[ArgoCluster], deployer: RenderedObject
 ) -> DeploySpec:
@@ -94,11 +118,14 @@ def add_clusters(
 
 def select_clusters(
     clusters: Sequence[ArgoCluster], application_set: RenderedObject
-) -> tuple[ArgoCluster, ...]:
+) -> tuple[ArgoCluster, ...] | None:
     """Return the clusters of the Argo CD instance that manages this ApplicationSet.
 
     A repository may have several instances. A cluster's `host` and `namespace` locate its Secret.
     Clusters from Foretell's config belong to every instance.
+
+    Returns:
+        None if all Secrets belong to other instances, so that this one's clusters are unknown.
     """
     clusters = [
         cluster
@@ -112,8 +139,19 @@ def select_clusters(
         namespaces = (application_set.namespace, _INVENTORY_NAMESPACE)
         clusters = [cluster for cluster in clusters if cluster.namespace in namespaces]
 
-    last_by_name = {cluster.name: cluster for cluster in clusters}
+    visible = [cluster for cluster in clusters if _may_be_visible(cluster, application_set)]
+    if clusters and not visible:
+        return None
+
+    # Reset the flag, or an edit of Argo CD's settings would affect its own ApplicationSets.
+    last_by_name = {cluster.name: replace(cluster, is_confined=False) for cluster in visible}
     return tuple(last_by_name.values())
+
+
+def _may_be_visible(cluster: ArgoCluster, application_set: RenderedObject) -> bool:
+    if _UNSET_NAMESPACE in (cluster.namespace, application_set.namespace):
+        return True
+    return not cluster.is_confined or cluster.namespace == application_set.namespace
 
 
 def has_cluster_generator(spec: Fields) -> bool:

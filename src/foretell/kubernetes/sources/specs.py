@@ -212,6 +212,7 @@ class ArgoCluster(Frozen):
             the Secret.
         namespace: The namespace of the Secret.
         host: The cluster that contains the Secret, or None for an entry of the inventory.
+        is_confined: Its Argo CD is known to manage only the ApplicationSets in `namespace`.
     """
 
     name: str
@@ -221,6 +222,7 @@ class ArgoCluster(Frozen):
     annotations: NoRepr[Mapping[str, str]] = msgspec.field(default_factory=dict)
     namespace: str = "default"
     host: str | None = None
+    is_confined: bool = False
 
     @property
     def is_readable(self) -> bool:

@@ -8,7 +8,12 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.application_set import generate_applications
-from foretell.kubernetes.argocd.clusters import may_define_cluster, read_clusters, select_clusters
+from foretell.kubernetes.argocd.clusters import (
+    mark_confined_clusters,
+    may_define_cluster,
+    read_clusters,
+    select_clusters,
+)
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import (
     RenderedObject,
@@ -227,3 +232,28 @@ def test_the_clusters_of_another_argo_cd_are_left_out() -> None:
     ]
     deployer = RenderedObject("argoproj.io", "ApplicationSet", "argocd", "all", "", {})
     assert select_clusters(clusters, deployer) == tuple(clusters[:2])
+
+
+@pytest.mark.parametrize(
+    ("kind", "settings", "namespace", "is_visible"),
+    [
+        ("ArgoCD", {}, "team", False),
+        ("ArgoCD", {}, "argocd", True),
+        ("ArgoCD", {}, "default", True),
+        ("ArgoCD", {"spec": {"applicationSet": {"sourceNamespaces": ["team"]}}}, "team", True),
+        ("ConfigMap", {"data": {"application.namespaces": ""}}, "team", False),
+        ("ConfigMap", {"data": {"applicationsetcontroller.namespaces": "*"}}, "team", True),
+        ("Service", {}, "team", True),
+    ],
+)
+def test_the_settings_of_an_argo_cd_can_confine_its_clusters(
+    kind: str, settings: dict[str, Any], namespace: str, is_visible: bool
+) -> None:
+    group = "argoproj.io" if kind == "ArgoCD" else ""
+    argo = RenderedObject(group, kind, "argocd", "argocd-cmd-params-cm", dump(settings), settings)
+    cluster = ArgoCluster("eu", "https://eu", namespace="argocd", host="")
+    deployer = RenderedObject("argoproj.io", "ApplicationSet", namespace, "all", "", {})
+
+    selected = select_clusters(mark_confined_clusters([cluster], [argo]), deployer)
+
+    assert selected == ((cluster,) if is_visible else None)

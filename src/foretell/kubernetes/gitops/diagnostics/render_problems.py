@@ -118,10 +118,16 @@ def _uses_guessed_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
     """
     deployer = pair.source.deployer
     parent = deployer.deployed_by if deployer else None
-    if change.knows_clusters or not (deployer and parent and parent.kind == "ApplicationSet"):
+    if not (deployer and parent and parent.kind == "ApplicationSet"):
+        return False
+    if change.knows_clusters and not any(map(_lacks_clusters, change.find_ancestors(pair))):
         return False
     sources = [get_field(deployer.value, "spec", key) for key in ("source", "sources")]
     return any(LOCAL_CLUSTER.name in text for text in find_strings(sources))
+
+
+def _lacks_clusters(pair: SourcePair) -> bool:
+    return any(problem.reason is Reason.UNKNOWN_CLUSTERS for problem in pair.problems)
 
 
 def _is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_sources: bool) -> bool:

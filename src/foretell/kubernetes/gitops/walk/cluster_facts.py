@@ -16,7 +16,12 @@ from msgspec import field
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.argocd.clusters import may_define_cluster, may_use_clusters, read_clusters
+from foretell.kubernetes.argocd.clusters import (
+    mark_confined_clusters,
+    may_define_cluster,
+    may_use_clusters,
+    read_clusters,
+)
 from foretell.kubernetes.diff.identity import CRD
 from foretell.kubernetes.gitops.incomparable import find_left_out_objects
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
@@ -212,6 +217,7 @@ async def _find_clusters(
         clusters += await _read_clusters_at(context, path)
     secrets = list(filter(may_define_cluster, objects))
     clusters += await context.tools.isolation.run(read_clusters, secrets)
+    clusters = mark_confined_clusters(clusters, objects)
 
     configured = _list_configured_clusters(context)
     if not configured:
