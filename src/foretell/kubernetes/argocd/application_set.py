@@ -29,7 +29,9 @@ from foretell.kubernetes.sources.specs import ApplicationSet
 from foretell.kubernetes.sources.steps import StepContext, map_together
 from foretell.model.config_merge import merge_config
 from foretell.model.diagnostic import make_suggestion
+from foretell.model.digest import digest
 from foretell.reasons import Reason
+from foretell.text.wording import join_names
 from foretell.text.yaml import dump
 
 _HOW_TO_LIST_CLUSTERS = (
@@ -201,10 +203,15 @@ def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
                 ]
             ),
         )
-    for cluster in source.clusters or ():
-        if not cluster.is_readable:
-            yield RenderProblem(
-                f"cannot read the name and the server of the cluster in {cluster.name}. List the "
-                "clusters under `clusters` in the inventory",
-                Reason.UNKNOWN_CLUSTERS,
-            )
+
+    unreadable = sorted(
+        cluster.name for cluster in source.clusters or () if not cluster.is_readable
+    )
+    if unreadable:
+        names = join_names(unreadable, limit=1)
+        yield RenderProblem(
+            f"cannot read the name and the server of the cluster in {names}. "
+            "List the clusters under `clusters` in the inventory",
+            Reason.UNKNOWN_CLUSTERS,
+            fingerprint=digest("clusters", *unreadable),
+        )

@@ -257,3 +257,12 @@ def test_the_settings_of_an_argo_cd_can_confine_its_clusters(
     selected = select_clusters(mark_confined_clusters([cluster], [argo]), deployer)
 
     assert selected == ((cluster,) if is_visible else None)
+
+
+def test_unreadable_clusters_are_one_problem_that_depends_on_all(tmp_path: Path) -> None:
+    identities = set()
+    for names in ("abc", "abd"):
+        clusters = tuple(ArgoCluster(name, server="") for name in names)
+        (problem,) = generate(tmp_path, {"clusters": {}}, "web", clusters).problems
+        identities.add(problem.identity)
+    assert len(identities) == 2
