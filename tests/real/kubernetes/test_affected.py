@@ -296,6 +296,12 @@ async def test_a_plugin_shows_the_diff_of_its_files(planner: Planner) -> None:
         (application(path="overlays/production", targetRevision="release"), Reason.OTHER_REVISION),
         (application_set({"clusters": {}}, path="overlays/{{name}}"), Reason.UNKNOWN_CLUSTERS),
         (
+            application_set(
+                {"clusters": {"values": {"top": "overlays"}}}, path="{{values.top}}/{{name}}"
+            ),
+            Reason.UNKNOWN_CLUSTERS,
+        ),
+        (
             manifest("Kustomization", "web", sourceRef=OWN_SOURCE, path="overlays/${STAGE}"),
             Reason.CLUSTER_DATA,
         ),

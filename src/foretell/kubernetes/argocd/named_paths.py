@@ -13,9 +13,10 @@ from foretell.errors import ForetellError
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.helm_options import locate_file
+from foretell.kubernetes.argocd.known_parameters import fill_known_parameters
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath
-from foretell.text.nested import find_maps, find_strings, get_field, get_maps
+from foretell.text.nested import find_maps, find_strings, get_field, get_map, get_maps
 
 _REF_OR_ROOT = re.compile(r"\$[\w-]+/|/")
 
@@ -50,19 +51,23 @@ def estimate_paths(deployer: RenderedObject) -> list[GitPath]:
     templates and wildcards.
     """
     sources = [fields for fields in find_maps(deployer.value.get("spec")) if "repoURL" in fields]
-    paths = [path for source in sources for path in _estimate_source_paths(source)]
+    spec = get_map(deployer.value, "spec")
+    paths = [path for source in sources for path in _estimate_source_paths(source, spec)]
     if any("directories" in source for source in sources):
         # A path such as `{{path}}` stands for the generator's directories, not for any path.
         return [location for location in paths if not location.path.startswith("{{")]
     return paths
 
 
-def _estimate_source_paths(source: dict[str, Any]) -> Iterator[GitPath]:
+def _estimate_source_paths(source: dict[str, Any], spec: dict[str, Any]) -> Iterator[GitPath]:
+    def locate(repository: GitPath, template: str) -> list[GitPath]:
+        return [replace(repository, path=path) for path in fill_known_parameters(spec, template)]
+
     revision = source.get("targetRevision") or source.get("revision") or ""
     directory = GitPath(str(source.get("path", "")), str(source["repoURL"]), str(revision))
     generator_rules = (*get_maps(source, "directories"), *get_maps(source, "files"))
     for path in find_strings([fields.get("path") for fields in (source, *generator_rules)]):
-        yield replace(directory, path=path)
+        yield from locate(directory, path)
 
     option_paths = [
         get_field(source, "helm", "valueFiles"),
@@ -73,6 +78,8 @@ def _estimate_source_paths(source: dict[str, Any]) -> Iterator[GitPath]:
     for name in find_strings(option_paths):
         # Assume that `$values/prod.yaml` and `/prod.yaml` are in the planned repository.
         if prefix := _REF_OR_ROOT.match(name):
-            yield GitPath(name[prefix.end() :])
-        elif "path" in source:
+            yield from locate(GitPath(""), name[prefix.end() :])
+        elif "path" in source and not name.startswith("{{"):
+            yield from locate(directory, f"{directory.path}/{name}")
+        elif "path" in source:  # the name may turn out to start with `/` or `../`
             yield replace(directory, path=f"{directory.path}/{name}")
