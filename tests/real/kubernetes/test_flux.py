@@ -105,7 +105,7 @@ async def test_variables_are_substituted_in_the_text(planner: Planner) -> None:
     ],
     ids=["variable", "namespace", "duplicate", "encrypted", "values"],
 )
-async def test_a_new_fault_is_an_error_and_an_old_one_a_note(
+async def test_a_new_fault_is_an_error_and_an_untouched_one_is_omitted(
     planner: Planner, edits: Files, reason: str
 ) -> None:
     files = {ROOT: flux(postBuild={"substitute": {"A": "a"}}), "apps/web.yaml": config_map()}
@@ -114,7 +114,19 @@ async def test_a_new_fault_is_an_error_and_an_old_one_a_note(
     assert (list_changes(done), reason in done.failure) == ([], True)
     done = await planner.commit({**files, **edits}, other)
     assert_complete(done, "add ConfigMap/default/other")
-    assert reason in describe_preexisting(done)
+    assert reason not in describe_preexisting(done)
+
+
+async def test_another_fault_of_a_tolerated_kind_has_a_conditional_note(planner: Planner) -> None:
+    files = {
+        ROOT: flux(postBuild={"substitute": {"A": "a"}}),
+        "apps/a.yaml": config_map(a="${OLD}"),
+    }
+    done = await planner.commit(files, {"apps/b.yaml": config_map("b", a="${NEW}")})
+    note = describe_preexisting(done)
+    assert "depending on its version, Flux may refuse" in note
+    assert '"NEW"' in note
+    assert '"OLD"' not in note
 
 
 async def test_only_the_application_with_an_old_fault_has_its_note(planner: Planner) -> None:
@@ -123,7 +135,7 @@ async def test_only_the_application_with_an_old_fault_has_its_note(planner: Plan
         "apps/web.yaml": config_map(a="${OLD}"),
         "jobs/a.yaml": config_map("a"),
     }
-    edits = {"apps/b.yaml": config_map("b"), "jobs/c.yaml": config_map("c")}
+    edits = {"apps/web.yaml": config_map(a="${OLD}", b="b"), "jobs/c.yaml": config_map("c")}
     applications = (await planner.commit(files, edits, applicationRows=True)).applications
     notes = {
         name: join_details(application, Reason.NOTE, preexisting=True)

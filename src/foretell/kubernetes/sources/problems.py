@@ -142,8 +142,8 @@ class RenderProblem:
             replaces. `is_undeployable` leaves out that uncertain case.
         lacks_objects: Objects may be missing. If false, at most some of their fields are unknown.
         has_placeholder: The source was rendered with a substitute for a missing or hidden input.
-        file: The repository path of the one file that is missing or unreadable, or "". The scope
-            `FILE` requires it.
+        file: The repository path of the one file that is missing, unreadable or refused, or "".
+            The scope `FILE` requires it.
         fingerprint: A digest of the unreadable text, which shows whether a pull request edits it.
             The scope `FINGERPRINT` requires it.
         suggestion: YAML for the inventory that would solve the problem.

@@ -62,7 +62,9 @@ def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> 
     if deploy_spec.variables:
         substitution = Substitution(deploy_spec.variables, deploy_spec.placeholders)
         entries = [_substitute(document, substitution) for document in _split_documents(documents)]
-        result.refusals += [entry.refusal for entry in entries if entry.refusal]
+        result.refusals += [
+            replace(entry.refusal, file=entry.document.file) for entry in entries if entry.refusal
+        ]
         result.variable_sources = substitution.sources
     else:
         entries = [_Substituted(document) for document in documents]
@@ -78,7 +80,8 @@ def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> 
             if deploy_spec.is_applied_by_flux:
                 manifest, namespace_refusals = _apply_flux_namespace(manifest, scopes)
                 manifest, sops_refusals = _apply_flux_decryption(manifest, deploy_spec)
-                result.refusals += namespace_refusals + sops_refusals
+                for refusal in namespace_refusals + sops_refusals:
+                    result.refusals.append(replace(refusal, file=entry.document.file))
             result.objects.append(_make_object(manifest, entry, deploy_spec))
 
     if deploy_spec.is_applied_by_flux:

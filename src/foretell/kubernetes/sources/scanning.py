@@ -174,7 +174,7 @@ class _Scanner:
                 "Add a kustomization.yaml without it, or list it in .sourceignore"
             )
             problem = RenderProblem(
-                message, is_error=True, lacks_objects=False, cause=FluxCheck.FILES
+                message, is_error=True, lacks_objects=False, file=name, cause=FluxCheck.FILES
             )
             self.reader.problems.append(problem)
 

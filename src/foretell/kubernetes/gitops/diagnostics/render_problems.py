@@ -181,10 +181,12 @@ def _diagnose_remaining_problems(
     for problem in problems:
         match _classify_remaining(problem, pair, change):
             case _Remaining.FLUX_CHECK:
-                if problem.flux_check in reported_checks:
+                if problem.flux_check in reported_checks or not _concerns_change(
+                    problem, pair, change
+                ):
                     continue
                 reported_checks.add(problem.flux_check)
-                detail = f"Flux would refuse {title} with or without this change: {problem.message}"
+                detail = f"depending on its version, Flux may refuse {title}: {problem.message}"
                 yield Diagnostic(Reason.NOTE, detail, title, is_preexisting=True)
             case _Remaining.BROKEN_SINCE_DEPLOYED:
                 yield Diagnostic(Reason.NEW_ERROR, problem.message, title)
@@ -201,6 +203,13 @@ def _diagnose_remaining_problems(
                     is_preexisting=is_untouched and not change.has_mandatory_rules,
                     suggestion=problem.suggestion,
                 )
+
+
+def _concerns_change(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
+    """Return whether the change may add this failure of a Flux check, or edit its file."""
+    if not (pair.base and change.pairs.tracks_files) or problem.file in pair.changed_files:
+        return True
+    return all(problem.message != old.message for old in pair.base.problems)
 
 
 def _classify_remaining(
