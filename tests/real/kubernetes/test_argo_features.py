@@ -282,3 +282,10 @@ async def test_the_last_source_of_an_object_wins(planner: Planner) -> None:
         "override/a.yml": DEPLOYMENT,
     }
     assert (await planner.commit(files, SCALED)).results[0].has_changes is False
+
+
+async def test_a_preexisting_problem_names_its_application(planner: Planner) -> None:
+    root = application("web", path="apps/web", misspelled=True)
+    done = await planner.commit(APP | {ROOT: root}, SCALED, applicationRows=True)
+    (diagnostic,) = done.applications["web"].diagnostics
+    assert (diagnostic.is_preexisting, diagnostic.subject) == (True, "Application/default/web")

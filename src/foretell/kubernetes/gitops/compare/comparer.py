@@ -294,7 +294,8 @@ def _mask_diagnostics(
     """Mask the texts, and drop each subject that only repeats the application's name.
 
     The report already names the application. Without a subject such as `Application/argocd/web`, it
-    can merge the equal diagnostics of several applications.
+    can merge the equal diagnostics of several applications. A pre-existing problem keeps its
+    subject, because it's listed apart from the applications.
     """
     source_titles = {pair.source.title for pair in application.pairs}
     for diagnostic in diagnostics:
@@ -302,6 +303,7 @@ def _mask_diagnostics(
             diagnostic.subject in source_titles
             and diagnostic.subject.endswith(f"/{application.name}")
             and diagnostic.reason not in _REASONS_THAT_KEEP_SUBJECT
+            and not (diagnostic.is_preexisting and diagnostic.hides_objects)
         )
         yield replace(
             diagnostic,
