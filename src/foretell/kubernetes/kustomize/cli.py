@@ -58,6 +58,10 @@ _QUOTED_INPUT = re.compile(
 """Matches the patches, objects and literals that kustomize's errors quote. They may be secret."""
 _LOG_LINE = re.compile(r'^E\d{4} [^\]\n]++\] "command failed" err=(".*")$', re.MULTILINE)
 """Matches the log line in which some builds of kubectl report an error."""
+_LOG_BLOCK = re.compile(
+    r'^E\d{4} [^\]\n]++\] "command failed" err=<\n((?>\t.*+\n)*+) >$', re.MULTILINE
+)
+"""The same for an error of several lines, each of which is indented with a tab."""
 _MAX_ERROR_LENGTH = 1500
 _NOISE = re.compile(
     r"""
@@ -202,6 +206,7 @@ def _format_error(
     'apps/base has map…'
     """
     text = _LOG_LINE.sub(_unquote_error, output.decode("utf-8", "replace"))
+    text = _LOG_BLOCK.sub(lambda match: match[1][1:].replace("\n\t", "\n"), text)
     text = _QUOTED_INPUT.sub("…", _NOISE.sub("", text))
     text = _restore_paths_in_error(text, directory, build)
 
