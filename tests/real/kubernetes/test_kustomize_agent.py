@@ -63,6 +63,9 @@ REFERENCES = [
     'transformers: ["{}"]'.format(PLUGIN % ("PatchTransformer", "path: '@'")),
     'transformers: ["{}"]'.format(PLUGIN % ("PatchStrategicMergeTransformer", "paths: ['@']")),
     "helmCharts: [{name: x, valuesFile: '@'}]",
+    'generators: ["{}"]'.format(
+        PLUGIN % ("HelmChartInflationGenerator", "name: x, valuesFile: '@'")
+    ),
 ]
 """Every field that names a file or a directory, with `@` in its place."""
 
@@ -168,6 +171,11 @@ CHART_IN_BASE = CHART | {
         "ConfigMap", "b", data={"a": "{{ .Release.Namespace }}"}
     ),
 }
+CHART_GENERATOR = CHART_IN_BASE | {
+    "base/kustomization.yaml": "resources: [web.yaml]\ngenerators: [chart.yaml]",
+    "base/chart.yaml": PLUGIN
+    % ("HelmChartInflationGenerator", "name: web, releaseName: a, chartHome: ../charts"),
+}
 ANNOTATED = {
     KUSTOMIZATION: OVERLAY[KUSTOMIZATION]
     + "\nbuildMetadata: [originAnnotations, transformerAnnotations]",
@@ -177,8 +185,14 @@ ANNOTATED = {
 
 @pytest.mark.parametrize(
     ("tool", "files"),
-    [("kustomize", CHART_IN_BASE), ("kubectl", CHART_IN_BASE), ("kustomize", ANNOTATED)],
-    ids=["charts in 5.8", "charts in 5.7", "buildMetadata"],
+    [
+        ("kustomize", CHART_IN_BASE),
+        ("kubectl", CHART_IN_BASE),
+        ("kustomize", ANNOTATED),
+        ("kustomize", CHART_GENERATOR),
+        ("kubectl", CHART_GENERATOR),
+    ],
+    ids=["charts in 5.8", "charts in 5.7", "buildMetadata", "generator in 5.8", "generator in 5.7"],
 )
 async def test_the_output_is_that_of_the_installed_kustomize(
     real_tool: Callable[[str], Path], tmp_path: Path, tool: str, files: dict[str, str]
@@ -334,3 +348,9 @@ async def test_a_server_plans_two_versions_from_git(planner: Planner, repository
         head = CommitRef(owner="acme", repo=repository, sha="a" * 40)
         done, _ = await plan_until_done(KustomizeAgent(planner.tools), replace(context, head=head))
     assert [change.file for change in done.results[0].resources] == [file]
+
+
+async def test_an_edit_of_a_chart_affects_its_generator(planner: Planner) -> None:
+    edits = {"charts/web/templates/new.yaml": manifest("ConfigMap", "new, namespace: shop")}
+    done = await planner.kustomize(OVERLAY | CHART_GENERATOR, edits)
+    assert (list_changes(done), list_reasons(done)) == (["add ConfigMap/shop/new"], [])

@@ -25,7 +25,11 @@ from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.kustomize import ksops
 from foretell.kubernetes.kustomize.build import BuildChart, KustomizeBuild
-from foretell.kubernetes.kustomize.helm_charts import ChartNamespaces, read_helm_charts
+from foretell.kubernetes.kustomize.helm_charts import (
+    ChartNamespaces,
+    read_chart_generators,
+    read_helm_charts,
+)
 from foretell.kubernetes.kustomize.kustomization import (
     MAX_DEPTH,
     KustomizationDirectory,
@@ -130,7 +134,7 @@ class KustomizationCopier:
     """Copies one kustomization into a build. Each of its bases gets a copier of its own.
 
     The `_copy_*` methods take a reference as the user wrote it, and return its replacement. If they
-    return None, they have recorded a problem, and the build goes on without that entry.
+    return None, they have recorded a problem or a chart, and the entry is dropped.
 
     Args:
         parents: The directories of the kustomizations that include this one, outermost first.
@@ -156,6 +160,7 @@ class KustomizationCopier:
         self._outermost = parents[0] if parents else directory.path
         self._is_remote = not self._outermost.is_relative_to(self._reader.root)
         self._namespaces = ChartNamespaces(kustomization.get_str("namespace"), inherited_namespace)
+        self._charts: list[BuildChart] = []
 
     def copy(self) -> str:
         """Copy the kustomization, and return the path by which a parent refers to the copy."""
@@ -173,11 +178,12 @@ class KustomizationCopier:
         # Foretell runs helm itself, and passes its output to kustomize as ordinary resources.
         content.pop("helmGlobals", None)
         if content.pop("helmCharts", None):
-            for number, release in enumerate(read_helm_charts(self._directory, kustomization)):
-                file = f"chart-{number}.yaml"
-                chart = BuildChart(release, self._namespaces)
-                self._build.charts[f"{self._copy_name}/{file}"] = chart
-                content.setdefault("resources", []).append(file)
+            for release in read_helm_charts(self._directory, kustomization):
+                self._charts.append(BuildChart(release, self._namespaces))
+        for number, chart in enumerate(self._charts):
+            file = f"chart-{number}.yaml"
+            self._build.charts[f"{self._copy_name}/{file}"] = chart
+            content.setdefault("resources", []).append(file)
 
         for key in content:
             if key.lower() not in _KUSTOMIZATION_FIELDS:
@@ -396,6 +402,11 @@ class KustomizationCopier:
         try:
             if generators := ksops.convert_to_builtin(self._directory, entry):
                 return self._add_inline_file("---\n".join(map(dump, generators)))
+            if releases := read_chart_generators(self._directory, entry):
+                # Kustomize passes its namespace only to the entries of `helmCharts`.
+                namespaces = ChartNamespaces(own="", inherited="")
+                self._charts += [BuildChart(release, namespaces) for release in releases]
+                return None
             return self._copy_plugin(entry)
         except NotRenderable as error:
             cause = SkippedGenerator(digest_plugin_config(self._directory, entry))

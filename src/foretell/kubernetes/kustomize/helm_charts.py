@@ -12,6 +12,7 @@ from typing import Any
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory
+from foretell.kubernetes.kustomize.plugins import load_plugin_configs
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import GitPath, Release, RemoteChart
 from foretell.text.yaml import check_key_case
@@ -58,6 +59,22 @@ def read_helm_charts(directory: KustomizationDirectory, kustomization: Fields) -
         _read_release(directory, entry, _find_chart(directory, entry, chart_home))
         for entry in kustomization.get_maps("helmCharts")
     ]
+
+
+def read_chart_generators(directory: KustomizationDirectory, entry: str) -> list[Release] | None:
+    """Return the releases of an entry of `generators`, or None if it has other generators.
+
+    A HelmChartInflationGenerator has the fields of `helmGlobals` and of one `helmCharts` entry.
+    """
+    releases = []
+    for config in load_plugin_configs(directory, entry):
+        match config:
+            case {"apiVersion": "builtin", "kind": "HelmChartInflationGenerator", "name": str()}:
+                fields = Fields({"helmGlobals": config, "helmCharts": [config]})
+                releases += read_helm_charts(directory, fields)
+            case _:
+                return None
+    return releases
 
 
 def _find_chart(
