@@ -47,8 +47,18 @@ async def plan_bump(shop: Shop, files: dict[str, str]) -> Run:
         {"git": {"url": URL, "path": "./other"}, "apps": ["./base"]},
         {"repo": URL.removeprefix("https://"), "path": "./base"},
         {"url": URL, "image": "clusters/staging"},
+        {"url": URL, "href": URL},
     ],
-    ids=["URL and path", "URL", "source and path", "source", "list", "no scheme", "coincidence"],
+    ids=[
+        "URL and path",
+        "URL",
+        "source and path",
+        "source",
+        "list",
+        "no scheme",
+        "coincidence",
+        "URL and hyperlink",
+    ],
 )
 async def test_a_chart_that_may_deploy_the_file_is_unknown(
     shop: Shop, values: dict[str, Any]
@@ -75,8 +85,9 @@ async def test_a_values_file_can_name_the_repository(shop: Shop) -> None:
         {"url": "https://github.example.com/acme/other.git", "path": "./base"},
         {"url": URL, "path": "./other"},
         {"source": {"namespace": "flux-system"}},
+        {"menu": [{"href": URL}]},
     ],
-    ids=["no repository", "another repository", "another path", "namespace"],
+    ids=["no repository", "another repository", "another path", "namespace", "hyperlink"],
 )
 async def test_an_unrelated_chart_does_not_affect_the_result(
     shop: Shop, values: dict[str, Any]

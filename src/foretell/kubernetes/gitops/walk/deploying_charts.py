@@ -37,6 +37,8 @@ from foretell.text.yaml import load_documents
 
 _PATH_KEY = re.compile(r"(?i)(?:paths?|dirs?|director(?:y|ies)|folders?)\Z")
 _SOURCE_KEY = re.compile(r"(?i)source|repo")
+_HYPERLINK_KEYS = ("href", "homepage")
+"""A URL under these keys is a link for people, as on a dashboard, and not a git source."""
 _CHART_METADATA = re.compile(r"(?:^|/)(?:Chart\.yaml\Z|templates/|crds/)")
 _VALUES_KEY = re.compile(rb"""\bvalues(?:\.yaml)?["']?:""")  # `values:` or `"values.yaml":`
 _SOURCE_NAME = re.compile(
@@ -82,7 +84,7 @@ class RepositoryNames(Frozen):
     def is_in_field(self, value: _Field) -> bool:
         """Return whether a field of the values names the repository."""
         if value.text not in self.git_repositories:
-            return self.is_url(value.text)
+            return value.key not in _HYPERLINK_KEYS and self.is_url(value.text)
 
         # A name needs a fitting key, as in `sourceRef: {name: flux-system}`, because `flux-system`
         # is also a namespace.
