@@ -28,6 +28,9 @@ _CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
 DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")
 """Objects whose change mostly shows in the objects that they deploy."""
 
+CLUSTER_NOTE = "cluster "
+"""Starts the note of an object that Argo CD or Flux deploys to another cluster than its own."""
+
 INSTALL_ONLY = "the hook runs only at install"
 """The reason why an upgrade skips a Helm hook. A new release would still run it."""
 

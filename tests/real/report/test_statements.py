@@ -363,3 +363,24 @@ async def test_a_restarting_workload_is_not_counted_as_another_object(shop: Shop
     run = await plan(shop, files, {"chart/Chart.yaml": chart.format("1.0.1")})
 
     assert "In 1 object, only version labels change" in run.comment
+
+
+def write_hub(**clusters: str) -> Files:
+    """Return an Application with a workload for each keyword, which goes to the given cluster."""
+    files = {}
+    for name, cluster in clusters.items():
+        source = {"repoURL": URL, "path": f"apps/{name}"}
+        spec = {"project": "default", "source": source, "destination": {"name": cluster}}
+        files[f"hub/{name}.yaml"] = write("argoproj.io/v1alpha1", "Application", name, spec=spec)
+        files[f"apps/{name}/workload.yaml"] = workload(name)
+    return files
+
+
+HUB = write_hub(till="harbor", menu="airport")
+SCALED_TILL: Files = {"apps/till/workload.yaml": workload("till", replicas=2)}
+
+
+async def test_the_headline_names_the_cluster_that_a_hub_deploys_to(shop: Shop) -> None:
+    run = await plan(shop, HUB, SCALED_TILL)
+
+    assert run.document["headline"] == "till: replicas 1 → 2 on harbor"

@@ -11,6 +11,7 @@ uses only two names: the application, and the *destination*, which is a cluster 
 
 A discovered cluster may have no name. If there are several, each is named after its root directory.
 A chart or directory whose path names no destination has none: it changes "wherever web runs".
+If a hub deploys an application to another cluster, that remote cluster is the destination.
 
 Terraform stacks have destinations too, which are counted separately. So "8 of 9 clusters" and
 "production" describe the Kubernetes targets in the same way with and without stacks in the report.
@@ -20,7 +21,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import filterfalse
 
-from foretell.model.change import DEPLOYER_KINDS, ResourceChange
+from foretell.model.change import CLUSTER_NOTE, DEPLOYER_KINDS, ResourceChange
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.names import DEFAULTS_DESTINATION, is_collection
 from foretell.model.rollup import ASSUMED, TargetRollup
@@ -53,6 +54,9 @@ class Destinations:
     def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
         self._targets_by_id = {rollup.target.id: rollup for rollup in targets}
         self._root_names = _name_unnamed_clusters(targets)
+        self._remote_names = {
+            rollup.target.id: name for rollup in targets if (name := _find_remote_cluster(rollup))
+        }
 
         self._by_target_id: dict[str, str] = {}
         self._by_environment = defaultdict[str, set[str]](set)
@@ -66,7 +70,7 @@ class Destinations:
         self._stack_destinations = set(
             self.list_names(rollup for rollup in targets if is_stack(rollup) or not rollup.agents)
         )
-        named = filterfalse(self._is_unnamed, targets)
+        named = filterfalse(self.is_unnamed, targets)
         self._cluster_destinations = set(self.list_names(filterfalse(is_stack, named)))
 
         self.namer = ApplicationNamer(targets, deployment, names.union(self._by_environment))
@@ -78,7 +82,7 @@ class Destinations:
         locations = []
         for rollup in targets:
             root = self._find_root(rollup)
-            if name := self._root_names.get(root.target.id):
+            if name := self._get_substitute_name(rollup):
                 locations.append((name, name))
             else:
                 locations.append((rollup.target.environment_name, _name_cluster(root, deployment)))
@@ -92,6 +96,11 @@ class Destinations:
                 yield environment
             else:
                 yield f"{environment}/{cluster}"
+
+    def _get_substitute_name(self, rollup: TargetRollup) -> str | None:
+        """Return the destination of a target whose own names don't identify one."""
+        root = self._find_root(rollup)
+        return self._remote_names.get(rollup.target.id) or self._root_names.get(root.target.id)
 
     def _find_root(self, rollup: TargetRollup) -> TargetRollup:
         """Return the target that planned an application's cluster, or else the target itself."""
@@ -116,10 +125,10 @@ class Destinations:
             limit: With more names than this, the destinations are only counted.
             counts: Add sizes and totals: `production (4)`, `8 of 9 clusters`, `all 9 clusters`.
         """
-        unnamed = list(filter(self._is_unnamed, targets))
+        unnamed = list(filter(self.is_unnamed, targets))
         if unnamed and self.count > 1:
             applications = list(dict.fromkeys(map(self.namer.name_target, unnamed)))
-            named = list(filterfalse(self._is_unnamed, targets))
+            named = list(filterfalse(self.is_unnamed, targets))
             if not named:
                 return join_applications(applications)
             verb = "runs" if len(applications) == 1 else "run"
@@ -132,15 +141,16 @@ class Destinations:
 
         count = len(self.list_names(targets))
         noun = self.choose_noun(targets)
-        if not counts:
+        # Only the remote clusters with changes are known, so there is no total.
+        if not counts or self._remote_names:
             return format_count(count, noun)
 
-        total = len(self.find_peers(targets))
+        total = len(self._find_peers(targets))
         if count < total:
             return f"{count:,} of {format_count(total, noun)}"
         return f"all {format_count(count, noun)}"
 
-    def find_peers(self, targets: Sequence[TargetRollup]) -> set[str]:
+    def _find_peers(self, targets: Sequence[TargetRollup]) -> set[str]:
         """Return all destinations of the same type as these targets: stacks, clusters or both."""
         if all(map(is_stack, targets)):
             return self._stack_destinations
@@ -148,15 +158,20 @@ class Destinations:
             return self._stack_destinations | self._cluster_destinations
         return self._cluster_destinations
 
-    def is_counted(self, targets: Sequence[TargetRollup]) -> bool:
-        """Return whether `describe` only counts these destinations."""
-        return len(self._list_labels(targets, counts=False)) > _MAX_NAMES
+    def spell_out(self, targets: Sequence[TargetRollup]) -> str | None:
+        """Return "4 of 9 clusters: a, b, c, d", or None if `describe` leaves no name open."""
+        named = list(filterfalse(self.is_unnamed, targets))
+        names = sorted(self.list_names(named))
+        has_all = len(names) == len(self._find_peers(named)) and not self._remote_names
+        if has_all or len(self._list_labels(named, counts=False)) <= _MAX_NAMES:
+            return None
+        return f"{self.describe(named, counts=True)}: {', '.join(map(quote_name, names))}"
 
     def _list_labels(self, targets: Sequence[TargetRollup], *, counts: bool) -> list[str]:
         """Return quoted destinations, replacing those that make up an environment with its name."""
         names = self.list_names(targets)
         remaining = set(names)
-        peers = self.find_peers(targets)
+        peers = self._find_peers(targets)
         labels = []
         for environment in dict.fromkeys(rollup.target.environment_name for rollup in targets):
             members = self._by_environment[environment] & peers
@@ -177,7 +192,7 @@ class Destinations:
         preposition: str = "on",
     ) -> str:
         """Return ` on prod-eu` to append to a clause, or "" if the destination needs no name."""
-        if all(map(self._is_unnamed, targets)):
+        if all(map(self.is_unnamed, targets)):
             return ""
 
         # The only destination is obvious, but is still shown if the user's inventory declares it.
@@ -186,8 +201,9 @@ class Destinations:
             return ""
         return f" {preposition} {self.describe(targets, limit)}"
 
-    def _is_unnamed(self, rollup: TargetRollup) -> bool:
-        if self._find_root(rollup).target.id in self._root_names:
+    def is_unnamed(self, rollup: TargetRollup) -> bool:
+        """Return whether a target's destination is only a placeholder, such as the repository."""
+        if self._get_substitute_name(rollup):
             return False
         return rollup.names is not None and not rollup.names.destination
 
@@ -309,6 +325,22 @@ def _list_shared_namespaces(changes: Iterable[ResourceChange]) -> list[str]:
     if len(set(map(frozenset, objects.values()))) > 1:
         return []
     return sorted(objects, key=lambda name: not is_production(name))
+
+
+def _find_remote_cluster(rollup: TargetRollup) -> str | None:
+    """Return the cluster to which a hub deploys an application, if the hub isn't for one stage."""
+    is_for_stage = rank_stage(rollup.target.environment_name) is not None
+    if is_for_stage or not (rollup.names and is_application(rollup)):
+        return None
+
+    # An Application or ApplicationSet is in the hub, wherever its objects go.
+    clusters = {
+        note.removeprefix(CLUSTER_NOTE)
+        for change in rollup.resources
+        for note in change.notes
+        if note.startswith(CLUSTER_NOTE) and not change.kind.startswith("Application")
+    }
+    return clusters.pop().removeprefix("https://") if len(clusters) == 1 else None
 
 
 def _name_unnamed_clusters(targets: Sequence[TargetRollup]) -> dict[str, str]:

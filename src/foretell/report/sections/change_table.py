@@ -20,7 +20,6 @@ from foretell.report.changes.change_groups import (
     ChangeGroup,
 )
 from foretell.report.changes.destinations import Destinations, Scopes
-from foretell.report.changes.quoting import quote_name
 from foretell.report.changes.sentences import (
     Predicate,
     format_sentence,
@@ -95,11 +94,4 @@ def spell_out_counts(
     target_groups: Iterable[Sequence[TargetRollup]], destinations: Destinations
 ) -> list[str]:
     """Return a line such as "4 of 9 clusters: a, b, c, d" for each group that is only counted."""
-    lines = []
-    for targets in target_groups:
-        names = sorted(destinations.list_names(targets))
-        has_all = len(names) == len(destinations.find_peers(targets))
-        if destinations.is_counted(targets) and not has_all:
-            where = destinations.describe(targets, counts=True)
-            lines.append(f"{where}: {', '.join(map(quote_name, names))}")
-    return list(dict.fromkeys(lines))
+    return list(dict.fromkeys(filter(None, map(destinations.spell_out, target_groups))))

@@ -34,7 +34,7 @@ from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.managed_namespaces import changes_managed_namespace
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
-from foretell.model.change import Action
+from foretell.model.change import CLUSTER_NOTE, Action
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import KindResult
 
@@ -114,7 +114,7 @@ class ClusterComparer(Frozen):
 
         if cluster != OWN_CLUSTER:
             mask = target.make_mask(secrets)
-            result = _add_note_to_changes(result, f"cluster {mask(cluster)}")
+            result = _add_note_to_changes(result, CLUSTER_NOTE + mask(cluster))
         return ClusterDiff(
             cluster,
             result,
