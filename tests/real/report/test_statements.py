@@ -384,3 +384,11 @@ async def test_the_headline_names_the_cluster_that_a_hub_deploys_to(shop: Shop) 
     run = await plan(shop, HUB, SCALED_TILL)
 
     assert run.document["headline"] == "till: replicas 1 → 2 on harbor"
+
+
+async def test_the_headline_is_conditional_without_a_deployer(shop: Shop) -> None:
+    path = "spare/web.yaml"
+
+    run = await plan(shop, {**HUB, path: WEB}, {path: workload("web", replicas=2)})
+
+    assert run.document["headline"].endswith(" (if deployed)")

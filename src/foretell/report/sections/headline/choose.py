@@ -11,7 +11,7 @@ that fits is used:
 docs/reference/reports.md lists all forms. Keep it in sync with the code.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
@@ -72,16 +72,28 @@ def _choose_form(context: HeadlineContext) -> Headline:
     if headline is None:
         return unknown or _describe_empty_result(context)
 
+    qualifiers = list(_list_conditions(context))
     problem_count = sum(problem.distinct_count for problem in problems)
     if problem_count > 1:
-        return headline.append(f" (and {format_count(problem_count - 1, 'other problem')})")
-    if unknown:
-        return headline.append(" (partly unknown)")
+        qualifiers.append(f"and {format_count(problem_count - 1, 'other problem')}")
+    elif unknown:
+        qualifiers.append("partly unknown")
+    return headline.append("".join(f" ({qualifier})" for qualifier in qualifiers))
 
-    reasons = {diagnostic.reason for rollup in context.targets for diagnostic in rollup.diagnostics}
-    if Reason.OVERRIDDEN_VALUE in reasons:
-        return headline.append(" (CI may override a value)")
-    return headline
+
+def _list_conditions(context: HeadlineContext) -> Iterator[str]:
+    """Yield the reasons why the described change may not happen at all."""
+    reasons_by_target = [
+        {diagnostic.reason for diagnostic in rollup.diagnostics}
+        for rollup in context.targets
+        if rollup.resources
+    ]
+    if any(Reason.OVERRIDDEN_VALUE in reasons for reasons in reasons_by_target):
+        yield "CI may override a value"
+
+    are_standalone = [Reason.RENDERED_STANDALONE in reasons for reasons in reasons_by_target]
+    if are_standalone and all(are_standalone):
+        yield "if deployed"
 
 
 def _describe_unknown(context: HeadlineContext) -> Headline | None:
