@@ -392,3 +392,17 @@ async def test_the_headline_is_conditional_without_a_deployer(shop: Shop) -> Non
     run = await plan(shop, {**HUB, path: WEB}, {path: workload("web", replicas=2)})
 
     assert run.document["headline"].endswith(" (if deployed)")
+
+
+async def test_the_headline_has_no_cause_that_only_some_applications_have(shop: Shop) -> None:
+    hub = dict(HUB)
+    hub["hub/till.yaml"] = str(hub["hub/till.yaml"]).replace("path:", "plugin: {}\n    path:")
+    hub["apps/menu/kustomization.yaml"] = "resources: ['https://a.invalid/x.git?ref=v1']"
+    edits = {
+        "apps/till/settings.yaml": "size: 2",
+        "apps/menu/kustomization.yaml": "resources: ['https://a.invalid/x.git?ref=v2']",
+    }
+
+    run = await plan(shop, hub, edits)
+
+    assert run.document["headline"] == "Can't tell what changes in menu and till"

@@ -71,8 +71,11 @@ class ApplicationNamer:
         If several applications of a collection change, the statement may be true of only one. The
         collection is named then.
         """
+        target_name = self.name_target(rollup)
+        if is_application(rollup) and not is_collection(target_name):
+            return target_name  # and not a child Application that it changes
         first, *others = set(self._name_changed_applications(rollup))
-        return self.name_target(rollup) if others else first
+        return target_name if others else first
 
     def _name_changed_applications(self, rollup: TargetRollup) -> list[str]:
         if rollup.resources:

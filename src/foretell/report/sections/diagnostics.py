@@ -4,7 +4,7 @@ Each reason that makes a result unknown needs an entry in `_EXPLANATIONS`.
 docs/reference/unknown.md describes the reasons in detail.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from foretell.model.diagnostic import Diagnostic
@@ -72,10 +72,15 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
 }
 
 
-def name_cause(rollup: TargetRollup) -> str:
-    """Return why a target is unknown in a few words, or "" if it has no diagnostic."""
-    diagnostics = list_open_diagnostics(rollup)
-    return _EXPLANATIONS[diagnostics[0].reason].cause if diagnostics else ""
+def name_common_cause(targets: Iterable[TargetRollup]) -> str | None:
+    """Return why all these targets are unknown in a few words, or None if their reasons differ."""
+    first, *others = (
+        [diagnostic.reason for diagnostic in list_open_diagnostics(rollup)] for rollup in targets
+    )
+    for reason in first:
+        if all(reason in reasons for reasons in others):
+            return _EXPLANATIONS[reason].cause
+    return None
 
 
 def explain_diagnostic(diagnostic: Diagnostic) -> str:

@@ -21,7 +21,7 @@ from foretell.reasons import Reason
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.target_status import is_unknown
-from foretell.report.sections.diagnostics import name_cause
+from foretell.report.sections.diagnostics import name_common_cause
 from foretell.report.sections.headline.changes import describe_main_change
 from foretell.report.sections.headline.context import HeadlineContext, Occurrence, join_files
 from foretell.report.sections.headline.counts import describe_no_change, summarize_plan
@@ -107,8 +107,8 @@ def _describe_unknown(context: HeadlineContext) -> Headline | None:
         subject = context.name_subject([Occurrence(rollup) for rollup in unknown])
         headline = Headline(f"Can't tell what changes in {subject.text}", DisplayStatus.UNKNOWN)
         headline = context.add_destination(headline, unknown)
-        first_cause = next(filter(None, map(name_cause, unknown)), None)
-        return headline.append(f": {first_cause}") if first_cause else headline
+        cause = name_common_cause(unknown)
+        return headline.append(f": {cause}") if cause else headline
 
     paths = [file.path for file in context.report.uncovered_files if not file.blocks]
     if paths:
