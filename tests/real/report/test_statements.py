@@ -300,8 +300,7 @@ async def test_an_error_is_not_blamed_on_each_changed_application(shop: Shop) ->
     run = await plan(shop, TWO_APPLICATIONS, {**NEW_QUEUE, "apps/web/web.yaml": "kind: ["})
 
     assert run.document["headline"].startswith("apps can't be rendered")
-    (error,) = re.findall(r".*\*\*Error.*", run.comment)
-    assert "unknown" not in error
+    assert "unknown" not in run.comment.lower()
 
 
 async def test_a_deletion_names_each_copy_of_a_base_in_one_cluster(shop: Shop) -> None:

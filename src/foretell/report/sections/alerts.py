@@ -169,13 +169,14 @@ def _list_diagnostic_lines(
 
 def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
     """Yield the diagnostics that the change causes, unless another alert already reports them."""
-    has_error_line = rollup.status is Status.ERRORED
-    has_finding = has_render_finding(rollup)
-    for diagnostic in list_open_diagnostics(rollup):
-        is_in_error_line = has_error_line and diagnostic.reason is Reason.NEW_ERROR
-        is_in_finding = has_finding and diagnostic.is_certain
-        if not (is_in_error_line or is_in_finding):
-            yield diagnostic
+    diagnostics = list_open_diagnostics(rollup)
+    reasons = {diagnostic.reason for diagnostic in diagnostics}
+    # A render error makes everything below it unknown. That is noise until the error is fixed.
+    if not (rollup.status is Status.ERRORED and Reason.NEW_ERROR in reasons):
+        has_finding = has_render_finding(rollup)
+        for diagnostic in diagnostics:
+            if not (has_finding and diagnostic.is_certain):
+                yield diagnostic
 
     for diagnostic in rollup.diagnostics:
         if diagnostic.is_assumption and not diagnostic.is_preexisting:
