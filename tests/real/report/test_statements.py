@@ -385,6 +385,19 @@ async def test_the_headline_names_the_cluster_that_a_hub_deploys_to(shop: Shop) 
     assert run.document["headline"] == "till: replicas 1 → 2 on harbor"
 
 
+async def test_the_footer_does_not_count_the_root_as_an_application(shop: Shop) -> None:
+    run = await plan(shop, HUB, SCALED_TILL)
+
+    assert "1 other application is unaffected" in run.comment
+
+
+async def test_the_footer_claims_nothing_beside_an_uncovered_file(shop: Shop) -> None:
+    run = await plan(shop, HUB, {**SCALED_TILL, "deploy/values-prod.yaml": "replicas: 2"})
+
+    assert "Not covered" in run.comment
+    assert "unaffected" not in run.comment
+
+
 async def test_the_headline_is_conditional_without_a_deployer(shop: Shop) -> None:
     path = "spare/web.yaml"
 

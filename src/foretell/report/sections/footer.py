@@ -1,11 +1,12 @@
 """Write the last line of a report: "Routine · 43 other applications are unaffected · 04e7f92"."""
 
 from collections.abc import Sequence
+from itertools import filterfalse
 
 from foretell.model.changed_file import Coverage
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.rollup import TargetRollup
-from foretell.report.changes.application_names import is_stack
+from foretell.report.changes.application_names import is_application, is_stack
 from foretell.report.changes.destinations import Destinations
 from foretell.report.sections.files import describe_files
 from foretell.text.wording import abbreviate_hashes, format_count
@@ -58,6 +59,9 @@ def _describe_unaffected(
     report: CommitReport, affected: Sequence[TargetRollup], destinations: Destinations
 ) -> str:
     """Count the applications that change nowhere, or else the clusters where nothing changes."""
+    if report.uncovered_files:
+        return ""  # those may affect any application
+
     # `has_changes` is None for an unknown result, which must not count as unchanged.
     maybe_changed = [rollup for rollup in affected if rollup.has_changes is not False]
     unchanged = [rollup for rollup in report.targets if rollup.has_changes is False]
@@ -65,11 +69,18 @@ def _describe_unaffected(
         # The sentence below "No changes" already covers the targets that were rendered.
         unchanged = [rollup for rollup in unchanged if not rollup.is_affected]
 
-    names = set(map(destinations.namer.name_target, unchanged))
+    # Beside Flux and Argo CD applications, a discovered directory only holds them, or is unused.
+    applications = unchanged
+    if any(map(is_application, report.targets)):
+        applications = [
+            rollup for rollup in unchanged if is_application(rollup) or not rollup.names
+        ]
+
+    names = set(map(destinations.namer.name_target, applications))
     names -= set(map(destinations.namer.name_target, maybe_changed))
-    noun = "stack" if all(map(is_stack, unchanged)) else "application"
+    noun = "stack" if all(map(is_stack, applications)) else "application"
     if not names:
-        names = set(destinations.list_names(unchanged))
+        names = set(destinations.list_names(filterfalse(destinations.is_unnamed, unchanged)))
         names -= set(destinations.list_names(maybe_changed))
         noun = destinations.choose_noun(unchanged)
     if not names:
