@@ -55,9 +55,16 @@ class DraftReport(Frozen):
             if identify_across_rounds(rollup) in new_keys and not is_blocked(rollup)
         }
         rendered = {path for rollup in new_targets for path in rollup.changed_files}
-        no_longer_unknown = {
-            rollup.target.id for rollup in self.targets if is_only_unknown_for(rollup, rendered)
-        }
+        # The render of one deployer doesn't show what another one makes of the same files. It only
+        # resolves a target that tracks another revision, such as the parent of that deployer.
+        standalone = rendered.difference(
+            *(use.files for rollup in new_targets for use in rollup.uses if use.deployer)
+        )
+        no_longer_unknown = set()
+        for rollup in self.targets:
+            has_other_source = any(use.diagnostic and use.has_other_source for use in rollup.uses)
+            if is_only_unknown_for(rollup, rendered if has_other_source else standalone):
+                no_longer_unknown.add(rollup.target.id)
 
         targets = [*deployment.targets, *map(detach_application, new_targets)]
         reports_by_slug[report.deployment_slug] = replace_targets(deployment, targets)
