@@ -48,6 +48,10 @@ async def plan_bump(shop: Shop, files: dict[str, str]) -> Run:
         {"repo": URL.removeprefix("https://"), "path": "./base"},
         {"url": URL, "image": "clusters/staging"},
         {"url": URL, "href": URL},
+        {"fleet": URL, "branch": "main"},
+        {"fleet": URL, "apps": [{"path": "base"}]},
+        {"repositories": {"shop": {"address": URL}}},
+        {"configs": {"repositories": {"shop": {"url": URL}}}, "extra": [{"repoURL": URL}]},
     ],
     ids=[
         "URL and path",
@@ -58,6 +62,10 @@ async def plan_bump(shop: Shop, files: dict[str, str]) -> Run:
         "no scheme",
         "coincidence",
         "URL and hyperlink",
+        "any key and branch",
+        "any key and path",
+        "below a git key",
+        "credentials and source",
     ],
 )
 async def test_a_chart_that_may_deploy_the_file_is_unknown(
@@ -86,8 +94,18 @@ async def test_a_values_file_can_name_the_repository(shop: Shop) -> None:
         {"url": URL, "path": "./other"},
         {"source": {"namespace": "flux-system"}},
         {"menu": [{"href": URL}]},
+        {"githubProjectUrl": URL, "probe": {"path": "/ready"}},
+        {"configs": {"repositories": {"shop": {"url": URL}}}},
     ],
-    ids=["no repository", "another repository", "another path", "namespace", "hyperlink"],
+    ids=[
+        "no repository",
+        "another repository",
+        "another path",
+        "namespace",
+        "hyperlink",
+        "other purpose",
+        "credentials",
+    ],
 )
 async def test_an_unrelated_chart_does_not_affect_the_result(
     shop: Shop, values: dict[str, Any]

@@ -39,6 +39,12 @@ _PATH_KEY = re.compile(r"(?i)(?:paths?|dirs?|director(?:y|ies)|folders?)\Z")
 _SOURCE_KEY = re.compile(r"(?i)source|repo")
 _HYPERLINK_KEYS = ("href", "homepage")
 """A URL under these keys is a link for people, as on a dashboard, and not a git source."""
+_GIT_KEY = re.compile(r"(?i)git(?!hub|lab)|repo|source|sync|clone|remote")
+_REVISION_KEY = re.compile(r"(?i)branch|revision|commit|\A(?:ref|tag)\Z")
+_NEUTRAL_KEYS = ("url", "urls", "uri", "value")
+"""These keys don't reveal the purpose of a URL, so it may be a git source."""
+_ARGO_CD_CREDENTIALS = (("configs", "repositories"), ("configs", "credentialTemplates"))
+"""Argo CD's own chart only turns the entries of these maps into Secrets."""
 _CHART_METADATA = re.compile(r"(?:^|/)(?:Chart\.yaml\Z|templates/|crds/)")
 _VALUES_KEY = re.compile(rb"""\bvalues(?:\.yaml)?["']?:""")  # `values:` or `"values.yaml":`
 _SOURCE_NAME = re.compile(
@@ -54,9 +60,9 @@ _MAX_FILE_BYTES = 1024**2
 
 
 class _Field(NamedTuple):
-    """A string in Helm values, such as `parent_key: {key: text}`. A missing key is ""."""
+    """A string in Helm values, with the keys that lead to it. A missing key is ""."""
 
-    parent_key: str
+    parents: tuple[str, ...]
     key: str
     text: str
 
@@ -90,7 +96,7 @@ class RepositoryNames(Frozen):
         # is also a namespace.
         if "namespace" in value.key.lower():
             return False
-        return any(map(_SOURCE_KEY.search, (value.parent_key, value.key)))
+        return any(map(_SOURCE_KEY.search, (*value.parents[-1:], value.key)))
 
     def is_url(self, text: str) -> bool:
         """Return whether a text is one of the URLs, with any scheme or without one."""
@@ -165,7 +171,8 @@ def find_deploying_charts(
             # The paths may be in another file than the repository's name.
             for path in chart.files & values_files:
                 fields += _list_fields(_parse_values(read_input(root, path)))
-            deploying_charts[key] = _estimate_deployed_files(root, fields)
+            if estimate := _estimate_deployed_files(root, fields, repository):
+                deploying_charts[key] = estimate
     return deploying_charts
 
 
@@ -191,20 +198,39 @@ def _parse_values(content: str | bytes) -> list[dict[str, Any]]:
     return []
 
 
-def _list_fields(value: object, parent_key: str = "", key: str = "") -> Iterator[_Field]:
+def _list_fields(value: object, parents: tuple[str, ...] = (), key: str = "") -> Iterator[_Field]:
     if isinstance(value, Mapping):
         for child_key, child in value.items():
-            yield from _list_fields(child, key, str(child_key))
+            yield from _list_fields(child, (*parents, key), str(child_key))
     elif isinstance(value, list | tuple):
         for child in value:
-            yield from _list_fields(child, parent_key, key)
-    elif isinstance(value, str) and (parent_key, key) == ("helm", "values"):
+            yield from _list_fields(child, parents, key)
+    elif isinstance(value, str) and (*parents[-1:], key) == ("helm", "values"):
         yield from _list_fields(_parse_values(value))  # Argo CD also accepts values as text
     elif isinstance(value, str):
-        yield _Field(parent_key, key, value)
+        yield _Field(parents, key, value)
 
 
-def _estimate_deployed_files(root: Path, fields: Iterable[_Field]) -> DeployingChart:
+def _has_git_source(fields: Sequence[_Field], repository: RepositoryNames) -> bool:
+    """Return whether the values may name the repository in order to check out its files.
+
+    That is so for `{gitUrl: URL}` and `{fleet: URL, branch: main}`, but not for `{helpUrl: URL}`.
+    """
+    checkouts = {
+        parents for parents, key, _ in fields if _PATH_KEY.search(key) or _REVISION_KEY.search(key)
+    }
+    for parents, key, _ in filter(repository.is_in_field, fields):
+        if parents in checkouts:
+            return True
+        may_be_source = key.lower() in _NEUTRAL_KEYS or any(map(_GIT_KEY.search, (*parents, key)))
+        if may_be_source and parents[-3:-1] not in _ARGO_CD_CREDENTIALS:
+            return True
+    return False
+
+
+def _estimate_deployed_files(
+    root: Path, fields: Sequence[_Field], repository: RepositoryNames
+) -> DeployingChart | None:
     """Limit a chart to the existing directories that its values name.
 
     At least one must be under a key such as `path`, because another match may be a coincidence:
@@ -212,6 +238,8 @@ def _estimate_deployed_files(root: Path, fields: Iterable[_Field]) -> DeployingC
         {path: apps/web}                     may deploy apps/web
         {path: apps/web, extra: apps/db}     may deploy apps/db and apps/web
         {image: apps/web}                    may deploy any file
+
+    Returns None if the values have neither a directory nor a git source.
     """
     directories = set()
     has_path_field = False
@@ -229,6 +257,8 @@ def _estimate_deployed_files(root: Path, fields: Iterable[_Field]) -> DeployingC
         if path and path.is_dir():
             directories.add(name)
             has_path_field |= is_path_field
+    if not (directories or _has_git_source(fields, repository)):
+        return None
     if not has_path_field:
         return DeployingChart(may_deploy_any_file=True)
     return DeployingChart(sorted(directories))
