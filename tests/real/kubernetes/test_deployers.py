@@ -87,6 +87,7 @@ def describe(done: Done, name: str) -> list[str]:
 DATA = {"data/claim.yaml": CLAIM, "other/a.yaml": manifest("Service", "a")}
 RELEASE = {**CHART, "chart/templates/claim.yaml": CLAIM, "apps/release.yaml": release()}
 NESTED = {**DATA, "apps/child.yaml": flux("child", "data"), "apps/a.yaml": settings("slow")}
+MANUAL_PARENT = {ROOT: application("apps", "apps", syncPolicy={}), "apps/a.yaml": settings("slow")}
 BOOTSTRAP = flux("flux-system", "cluster") + repository(suspend=True)
 CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
     "storage namespace": (
@@ -178,6 +179,16 @@ CLAIM_CASES: dict[str, tuple[Files, Files, list[str]]] = {
         {**DATA, ROOT: application_set("web", preserveResourcesOnDeletion=True)},
         {ROOT: application_set(preserveResourcesOnDeletion=True)},
         ["kept: its Application has no finalizer"],
+    ),
+    "parent that is pruned by hand": (
+        {**DATA, **MANUAL_PARENT, "apps/web.yaml": application("web", "data")},
+        {"apps/web.yaml": None},
+        ["kept: until a manual sync prunes its Application"],
+    ),
+    "pruned by hand without a finalizer": (
+        {**DATA, **MANUAL_PARENT, "apps/web.yaml": application("web", "data", cascades=False)},
+        {"apps/web.yaml": None},
+        ["kept: its Application stays"],
     ),
     "set that doesn't delete": (
         {**DATA, ROOT: application_set("web", applicationsSync="create-update")},

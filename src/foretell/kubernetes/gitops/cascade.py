@@ -20,9 +20,11 @@ these fields of each deployer's `ReleaseObjects` (ADR 27), each with a reason fo
 from collections.abc import Collection, Iterator, Mapping
 
 from foretell.frozen import Frozen, replace
+from foretell.kubernetes.argocd.deployer import UNTIL_MANUAL_PRUNE
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deployers
+from foretell.kubernetes.diff.effects import Prediction
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.changed_objects import (
     CascadeState,
@@ -180,7 +182,7 @@ def _add_consequences(
     old = deployer.old
     new = deployer.new
     if new is None:
-        removed = _qualify_removal(deployer.latest, prediction.effect, is_in_head=is_in_head)
+        removed = _qualify_removal(deployer.latest, prediction, is_in_head=is_in_head)
         return DeployerChange(removed, None)
 
     # A manifest that is still in git can be deleted too, for example with its Namespace.
@@ -210,17 +212,19 @@ def _add_consequences(
 
 
 def _qualify_removal(
-    release: ReleaseObjects, manifest_effect: Effect, *, is_in_head: bool
+    release: ReleaseObjects, manifest: Prediction, *, is_in_head: bool
 ) -> ReleaseObjects:
     """Mark a removed deployer as keeping its objects, unless its manifest is really deleted.
 
     For example, a HelmRelease that is removed from git stays if its Kustomization doesn't prune.
     """
-    if manifest_effect in (Effect.DELETED, Effect.RECREATED):
+    if manifest.effect in (Effect.DELETED, Effect.RECREATED):
         return release
-    if manifest_effect is Effect.NOT_APPLIED:
+    if manifest.effect is Effect.NOT_APPLIED:
         return replace(release, hold=f"the change of its {release.kind} isn't applied")
     reason = "its destination changes" if is_in_head else f"its {release.kind} stays"
+    if manifest.reason.startswith(UNTIL_MANUAL_PRUNE) and not release.deployer_rules.no_cascade:
+        reason = f"{UNTIL_MANUAL_PRUNE} its {release.kind}"
     return replace(release, deployer_rules=replace(release.deployer_rules, no_cascade=reason))
 
 
