@@ -40,13 +40,17 @@ def check_blocked_rollouts(cluster: Transition) -> Iterator[RawFinding]:
     Example: change the image of a Deployment with `replicas: 1` and a `ReadWriteOnce` claim. A new
     pod on another node waits for the volume, while the old pod stays until the new one is ready.
     """
+    old_versions = {new.identity: old for old, new, _ in cluster.updates}
     for workload in list_changed_templates(cluster):
         if workload.identity.group_kind != DEPLOYMENT or not rolls_gradually(workload):
             continue
         if workload.replicas not in (None, 1):
             continue  # `find_shared_claims` reports this if it's new
 
+        old_targets = {link.target for link in list_links(old_versions[workload.identity])}
         for link, mode in _list_exclusive_claims(cluster.head, workload):
+            if link.target not in old_targets:
+                continue
             message = f"The rolling update of {workload} can hang: {link.target} is `{mode}`"
             yield workload.report(Severity.NOTE, Check.SHARED_CLAIM, link.path, message)
 

@@ -164,6 +164,7 @@ CASES: dict[str, tuple[list[KubeObject], list[KubeObject], list[str]]] = {
         [with_disk(1)[0], replace_at(with_disk(1)[1], {("spec", "template", "metadata"): {}})],
         ["note shared-claim"],
     ),
+    "old pod lacks the claim": ([workload(replicas=1)], with_disk(1), []),
     "probe stays behind": (
         [workload(container=PROBE)],
         [workload(container=PROBE | MOVED)],
