@@ -74,8 +74,8 @@ def _require_pin(location: GitPath) -> None:
     """Refuse another branch of the planned repository. A commit or tag is allowed."""
     if not find_pin(location):
         raise NotRenderable(
-            f"the source tracks {location.revision}. If you merge into that branch, set `branch` "
-            "in the agent's config to its name",
+            f"the source tracks {location.revision}. If you merge into that branch, set "
+            "`discovery.branch`, or the agent's `branch` for a deployment that you list yourself",
             Reason.OTHER_REVISION,
             suggestion=make_suggestion(branch=location.revision.removeprefix("refs/heads/")),
         )
