@@ -78,6 +78,26 @@ async def test_a_missing_object_is_reported_only_if_all_related_sources_are_rend
     assert done.results[0].has_changes
 
 
+@pytest.mark.parametrize("is_mandatory", [False, True])
+async def test_a_mandatory_rule_needs_all_sources_of_an_application(
+    planner: Planner, is_mandatory: bool
+) -> None:
+    chart = {"repoURL": "https://charts.invalid", "chart": "db", "targetRevision": "1.0.0"}
+    application = manifest("Application", "web", sources=[chart, {"repoURL": URL, "path": "web"}])
+    files = {"cluster/web.yaml": application, "web/a.yaml": manifest("ConfigMap", "a")}
+    edits = {"web/b.yaml": manifest("ConfigMap", "b")}
+    context = planner.make_context(files, edits, path="cluster", repoAliases=[URL])
+    base, head = (side.checkout for side in (context.current, context.proposed) if side)
+    assert base
+    assert head
+    context = replace(context, revisions=Revisions(base, head), has_mandatory_rules=is_mandatory)
+
+    done, _ = await plan_until_done(ManifestsAgent(planner.tools), context)
+
+    (hidden,) = (diagnostic for diagnostic in done.diagnostics if diagnostic.hides_objects)
+    assert hidden.is_preexisting is not is_mandatory
+
+
 async def test_a_mandatory_rule_gets_the_findings_of_all_related_sources(
     planner: Planner, remote: FakeRemote
 ) -> None:

@@ -111,6 +111,8 @@ class Render(Frozen):
         replaced_by: The title of a Flux Kustomization that deploys this same directory, as
             `flux-system` does, or "". The objects are then in that Kustomization's render.
         has_origins: The file of each object was tracked. Otherwise, objects may lack their `file`.
+        source_fingerprints: For an incomplete render of several `DeploySpec.sources`, a digest of
+            each one's settings, or None if it reads a changed file.
     """
 
     source: ObjectSource
@@ -126,6 +128,7 @@ class Render(Frozen):
     variable_sources: Mapping[str, str] = msgspec.field(default_factory=dict)
     replaced_by: str = ""
     has_origins: bool = False
+    source_fingerprints: tuple[str | None, ...] = ()
 
     @property
     def lacks_objects(self) -> bool:

@@ -61,13 +61,14 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
         values=(spec.variables.values,) if spec.variables else (),
     )
     try:
-        for source_spec in spec.sources:
+        for index, source_spec in enumerate(spec.sources):
             apis = _get_cluster_apis(context, source_spec, source.cluster)
             try:
                 output = await replace(context, cluster_apis=apis).render(source_spec)
             except NotRenderable as error:  # the spec's other directories and charts still count
                 output = RenderResult(problems=(RenderProblem.from_error(error),))
-            render = await add_output(context, render, spec, output)
+            problems = tuple(replace(problem, source_index=index) for problem in output.problems)
+            render = await add_output(context, render, spec, replace(output, problems=problems))
             check_render_size(render.measure_bytes())
     except (AgentUnavailable, MachineFailure):
         raise

@@ -147,6 +147,7 @@ class RenderProblem:
         fingerprint: A digest of the unreadable text, which shows whether a pull request edits it.
             The scope `FINGERPRINT` requires it.
         suggestion: YAML for the inventory that would solve the problem.
+        source_index: The entry of `DeploySpec.sources` that it comes from, if only from one.
     """
 
     message: str
@@ -159,6 +160,7 @@ class RenderProblem:
     fingerprint: str = field(default="", repr=False)
     suggestion: str = field(default="", compare=False)
     cause: ProblemCause | None = None
+    source_index: int | None = field(default=None, compare=False)
 
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:

@@ -235,6 +235,8 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
     if problem.scope is ProblemScope.FINGERPRINT:
         # The unreadable text is unchanged, or else the problem would count as new.
         return _has_same_post_processing(pair)
+    if problem.source_index is not None and _changes_only_other_sources(pair, problem.source_index):
+        return True
 
     # The other scopes depend on the spec and on files.
     if not (change.pairs.tracks_files and pair.has_same_spec):
@@ -250,6 +252,24 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
         manifests = {file for file in files if posixpath.basename(file) not in KUSTOMIZATION_FILES}
         return pair.changed_files <= manifests
     return False
+
+
+def _changes_only_other_sources(pair: SourcePair, index: int) -> bool:
+    """Return whether the change leaves one of an Application's several sources alone.
+
+    The last source that defines an object wins. So a hidden definition may take effect if another
+    source loses an object, or if an object moves from one side of this source to the other.
+    """
+    if not (pair.base and pair.head):
+        return False
+    if {obj.key for obj in pair.base.objects} - {obj.key for obj in pair.head.objects}:
+        return False
+
+    old, new = pair.base.source_fingerprints, pair.head.source_fingerprints
+    if len(old) != len(new):
+        return False
+    changed = [position for position, key in enumerate(new) if key is None or key != old[position]]
+    return bool(changed) and not changed[0] <= index <= changed[-1]
 
 
 def _has_same_post_processing(pair: SourcePair) -> bool:

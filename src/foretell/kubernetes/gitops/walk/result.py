@@ -16,7 +16,7 @@ from foretell.kubernetes.gitops.walk.pairing import make_pairs
 from foretell.kubernetes.gitops.walk.policies import has_admission_policies
 from foretell.kubernetes.gitops.walk.related import count_over_budget
 from foretell.kubernetes.gitops.walk.state import WalkState
-from foretell.kubernetes.gitops.walk.tree import Node, Tree
+from foretell.kubernetes.gitops.walk.tree import Node, Tree, fingerprint_sources
 from foretell.kubernetes.gitops.walk.unrendered_policies import (
     find_unrendered_policies,
     has_enforcing_source,
@@ -75,12 +75,15 @@ async def build_result(state: WalkState, *, has_final_facts: bool) -> SourcePair
 
 async def _pair_with_unrendered_data(state: WalkState, finder: InputFinder) -> SourcePairs:
     values: dict[Node, list[Mapping[str, Any]]] = {}
+    fingerprints = {}
     for tree in state.trees:
         values |= await _read_unrendered_values(state, tree, finder)
+        for node in filter(state.is_affected, tree.admitted):
+            fingerprints[node] = await fingerprint_sources(tree, node)
     problems = _find_old_spec_problems(state, finder.changes)
 
     def get_render(node: Node) -> Render:
-        render = node.result
+        render = replace(node.result, source_fingerprints=fingerprints.get(node, ()))
         return render.extend(values=values.get(node, ()), problems=problems.get(node, ()))
 
     pairs = make_pairs(state.trees, state.is_affected, get_render)

@@ -299,6 +299,24 @@ def _make_fingerprint(source: ObjectSource, context_settings: str) -> str:
     return digest("node", context_settings, *source.key, definition, source.inputs.settings)
 
 
+async def fingerprint_sources(tree: Tree, node: Node) -> tuple[str | None, ...]:
+    """Return a node's `Render.source_fingerprints`, or none if its inputs are uncertain."""
+    spec = node.source.spec
+    if not (tree.finder and isinstance(spec, DeploySpec) and len(spec.sources) > 1):
+        return ()
+    if node.has_hidden_inputs or not node.result.lacks_objects:
+        return ()
+
+    inspector = SourceInspector(tree.finder, tree.context)
+    fingerprints = []
+    for source_spec in spec.sources:
+        source = replace(node.source, spec=replace(spec, sources=(source_spec,)))
+        inputs = await find_source_inputs(inspector, source, tree.definitions.objects)
+        fingerprint = _make_fingerprint(source, tree.context.settings_key)
+        fingerprints.append(None if inputs.are_changed_by(tree.finder.changes) else fingerprint)
+    return tuple(fingerprints)
+
+
 def _replaces_parent(child: ObjectSource, parent: ObjectSource, context: RenderContext) -> bool:
     """Return whether a Flux Kustomization deploys the very directory that it was found in.
 
