@@ -171,8 +171,7 @@ def find_deploying_charts(
             # The paths may be in another file than the repository's name.
             for path in chart.files & values_files:
                 fields += _list_fields(_parse_values(read_input(root, path)))
-            if estimate := _estimate_deployed_files(root, fields, repository):
-                deploying_charts[key] = estimate
+            deploying_charts[key] = _estimate_deployed_files(root, fields, repository)
     return deploying_charts
 
 
@@ -230,7 +229,7 @@ def _has_git_source(fields: Sequence[_Field], repository: RepositoryNames) -> bo
 
 def _estimate_deployed_files(
     root: Path, fields: Sequence[_Field], repository: RepositoryNames
-) -> DeployingChart | None:
+) -> DeployingChart:
     """Limit a chart to the existing directories that its values name.
 
     At least one must be under a key such as `path`, because another match may be a coincidence:
@@ -239,7 +238,7 @@ def _estimate_deployed_files(
         {path: apps/web, extra: apps/db}     may deploy apps/db and apps/web
         {image: apps/web}                    may deploy any file
 
-    Returns None if the values have neither a directory nor a git source.
+    With neither a directory nor a git source, the chart is rendered, but its failure hides nothing.
     """
     directories = set()
     has_path_field = False
@@ -258,7 +257,7 @@ def _estimate_deployed_files(
             directories.add(name)
             has_path_field |= is_path_field
     if not (directories or _has_git_source(fields, repository)):
-        return None
+        return DeployingChart()
     if not has_path_field:
         return DeployingChart(may_deploy_any_file=True)
     return DeployingChart(sorted(directories))
