@@ -195,7 +195,9 @@ def test_an_assumed_render_never_proves_no_changes(plan: Plan) -> None:
 
 
 def test_its_findings_do_not_block(plan: Plan) -> None:
-    code, (target,), _ = plan({**SWITCHED_OFF, "apps/web/base/web.yaml": JOB}, BUMP)
+    path = "apps/web/base/web.yaml"
+    frozen = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\nimmutable: true\ndata: {a: b}"
+    code, (target,), _ = plan({**SWITCHED_OFF, path: frozen}, {path: frozen.replace("b}", "c}")})
     assert (code, target["findings"][0]["severity"]) == (0, "fails")
 
 
