@@ -357,3 +357,49 @@ async def test_the_environment_can_move_a_release_to_another_cluster(planner: Pl
     )
     done = await plan(planner, old, new)
     assert done.results[0].has_changes
+
+
+@pytest.mark.parametrize("ignored", ["vault", ""])
+async def test_a_missing_file_affects_only_its_release(planner: Planner, ignored: str) -> None:
+    db = release("db", values=["db.yaml"], secrets=["vault/db.yaml"])
+    files = {**helmfile(release(), db), "db.yaml": "a: old", ".gitignore": ignored}
+    done = await plan(planner, files, LARGE)
+    assert (list_changes(done), done.message) == (["modify ConfigMap/default/web"], "")
+    assert "vault/db.yaml" not in repr(done)
+
+    done = await plan(planner, files, {"db.yaml": "a: new"})
+    assert (list_changes(done), done.failure) == (["modify ConfigMap/default/db"], "")
+    assert "vault/db.yaml" in join_details(done, Reason.PLACEHOLDER, preexisting=True)
+
+
+async def test_a_missing_file_never_proves_no_changes(planner: Planner) -> None:
+    files = {**helmfile(release(secrets=["vault/web.yaml"])), ".gitignore": "vault"}
+    template = "{{ if .Values.private }}\nkind: Pod\n{{ end }}"
+    for edits in (
+        {"charts/web/templates/extra.yaml": template},
+        helmfile(release(secrets=["vault/other.yaml"])),
+    ):
+        done = await plan(planner, files, edits)
+        assert (done.results[0].has_changes, done.failure) == (None, "")
+
+
+@pytest.mark.parametrize("fields", [{}, {"jsonPatches": ["patch.yaml"]}])
+@pytest.mark.parametrize("ignored", ["plain.yaml", ""])
+async def test_deleting_a_needed_values_file_is_an_error(
+    planner: Planner, fields: dict[str, Any], ignored: str
+) -> None:
+    files = {**helmfile(BOTH_FILES | fields), "plain.yaml": "a: b"}
+    done = await plan(planner, files, {"plain.yaml": None, ".gitignore": ignored})
+    assert "plain.yaml doesn't exist" in done.failure
+
+
+async def test_a_computed_path_gets_no_empty_file(planner: Planner) -> None:
+    files = {**helmfile(release(values=["{{ requiredEnv `SITE` }}.yaml"])), "eu.yaml": "a: old"}
+    done = await plan(planner, files, {"eu.yaml": "a: new"})
+    assert (done.results[0].has_changes, done.failure) == (None, "")
+
+
+async def test_the_name_of_a_secrets_file_is_not_masked(planner: Planner) -> None:
+    done = await plan(planner, helmfile(release(secrets=["../vault/web.yaml"])), LARGE)
+    assert "../vault/web.yaml" in done.message
+    await plan(planner, helmfile(release(secrets=[f"../{CANARY}"])), LARGE)

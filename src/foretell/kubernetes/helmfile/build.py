@@ -30,7 +30,6 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helmfile.command import BuildCommand, find_binary
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
@@ -38,12 +37,13 @@ from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFil
 from foretell.kubernetes.helmfile.values_files import (
     ORIGINAL_SUFFIX,
     State,
-    create_unused_files,
+    create_missing_files,
     embed_values,
     wrap_templates,
 )
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.system.checkout_provider import CheckoutTree
@@ -53,7 +53,9 @@ from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.reads import Reads
 from foretell.system.toolchain import HELM, HELMFILE
 from foretell.system.tree import safe_join
+from foretell.text.nested import get_maps
 from foretell.text.wording import shorten
+from foretell.text.yaml import load_documents
 
 _CANNOT_CONFINE = (
     "Foretell can confine helmfile only on Linux 5.13 or newer with Landlock. If you trust both "
@@ -86,6 +88,7 @@ _CONFINED = re.compile(
 """Matches the errors that the confinement or the edits can cause."""
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 """Matches the mistakes in a template that don't depend on the value of a variable."""
+_SUFFIXES = (".yaml", ".yml", ".json", ".gotmpl")
 _MAX_ERROR_LENGTH = 1000
 
 _MAX_EDITED_BYTES = 1024**2
@@ -99,6 +102,7 @@ class Build(Frozen):
             Empty after a `failure`, and also if the environment is undefined or has no release.
         opened: The files that helmfile has read.
         edited: Those of them that use something that a plan can't evaluate.
+        missing_files: The problem of each values file that was replaced with an empty one.
         failure: Why the helmfile couldn't be evaluated.
         is_error: The real deployment would have that failure too.
         has_hidden_variable: The result depends on a variable that no call of `env` names.
@@ -108,6 +112,7 @@ class Build(Frozen):
     states: Sequence[State] = ()
     opened: frozenset[str] = frozenset()
     edited: NoRepr[Mapping[str, EditedFile]] = field(default_factory=dict)
+    missing_files: Mapping[str, RenderProblem] = field(default_factory=dict)
     failure: str | None = None
     is_error: bool = False
     has_hidden_variable: bool = False
@@ -142,6 +147,7 @@ class _Runs(Frozen):
     command: BuildCommand
     first: CompletedProcess
     last: CompletedProcess
+    missing_files: Mapping[str, RenderProblem] = field(default_factory=dict)
 
 
 async def build_helmfile(
@@ -252,10 +258,10 @@ async def _run_and_watch(
     """Return helmfile's output, and the files that it has opened."""
     if not can_confine():
         estimate = await tools.isolation.run(_estimate_opened_files, root, path)
-        return await _list_and_embed(tools, command), estimate
+        return await _list_and_embed(tools, command, root), estimate
 
     with closing(OpenedFiles(copy.root, copy.directories)) as watch:
-        runs = await _list_and_embed(tools, command)
+        runs = await _list_and_embed(tools, command, root)
         return runs, frozenset(file.removesuffix(ORIGINAL_SUFFIX) for file in watch.list_paths())
 
 
@@ -271,20 +277,22 @@ def _estimate_opened_files(root: Path, path: str) -> frozenset[str]:
     return frozenset(name for name in reads.paths if (root / name).is_file())
 
 
-async def _list_and_embed(tools: AgentTools, command: BuildCommand) -> _Runs:
+async def _list_and_embed(tools: AgentTools, command: BuildCommand, root: Path) -> _Runs:
     command, first = await command.run_first()
     if first.returncode != 0:
         return _Runs(command, first, last=first)
 
+    missing = {}
     with suppress(NotRenderable):  # `_read_outputs` reports it
-        await tools.isolation.run(_prepare_embedding, command.copy, first.stdout)
-    return _Runs(command, first, last=await command.run("--embed-values"))
+        missing = await tools.isolation.run(_prepare_embedding, root, command.copy, first.stdout)
+    return _Runs(command, first, last=await command.run("--embed-values"), missing_files=missing)
 
 
-def _prepare_embedding(copy: Path, output: bytes) -> None:
+def _prepare_embedding(root: Path, copy: Path, output: bytes) -> dict[str, RenderProblem]:
     states = _parse_output(copy, output)
-    create_unused_files(copy, states)
+    missing_files = create_missing_files(root, copy, states)
     wrap_templates(copy, states)
+    return missing_files
 
 
 def _read_outputs(copy: Path, build: Build, runs: _Runs, secret_names: SecretNames) -> Build:
@@ -299,7 +307,8 @@ def _read_outputs(copy: Path, build: Build, runs: _Runs, secret_names: SecretNam
     try:
         states = _parse_output(copy, runs.first.stdout)
         wrapped = _parse_output(copy, runs.last.stdout)
-        return replace(build, states=embed_values(copy, states, wrapped))
+        embedded = embed_values(copy, states, wrapped)
+        return replace(build, states=embedded, missing_files=runs.missing_files)
     except NotRenderable as error:
         return replace(build, failure=error.message)
     except InvalidRequest as error:
@@ -332,8 +341,19 @@ def _format_error(
     secrets = Secrets(secret_names)
     for path in opened:
         for name in (path, path + ORIGINAL_SUFFIX):
-            collect_secrets(read_input(copy, name).decode(errors="replace"), secrets)
+            _collect_secrets(read_input(copy, name).decode(errors="replace"), secrets)
     return shorten(secrets.mask_text(" ".join(text.split())), _MAX_ERROR_LENGTH)
+
+
+def _collect_secrets(text: str, secrets: Secrets) -> None:
+    """Collect a file's secrets, but not the file names in the `secrets` of a release."""
+    with suppress(InvalidRequest):
+        for document in load_documents(text, source="a file"):
+            value = deepcopy(document.value)
+            for release in get_maps(value, "releases"):
+                if "chart" in release and isinstance(entries := release.get("secrets"), list):
+                    entries[:] = [entry for entry in entries if not str(entry).endswith(_SUFFIXES)]
+            secrets.collect(value)
 
 
 def _parse_output(copy: Path, output: bytes) -> list[State]:

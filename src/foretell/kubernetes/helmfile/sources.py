@@ -79,6 +79,7 @@ class HelmfileSources(Frozen):
             release.deployer,
             spec,
             release.rules,
+            inputs=await self._find_inputs([problem.file for problem in spec.problems]),
             notes=self._list_notes(),
             settings=release.settings,
         )
@@ -86,10 +87,14 @@ class HelmfileSources(Frozen):
     async def _make_step(
         self, deployer: RenderedObject | None, step: UnevaluatedStep
     ) -> ObjectSource:
-        inputs = Inputs()
-        if self.finder:
-            inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, step.paths)
+        inputs = await self._find_inputs(step.paths)
         return ObjectSource(deployer, step.problem, rules=None, inputs=inputs)
+
+    async def _find_inputs(self, paths: Sequence[str]) -> Inputs:
+        if not (self.finder and paths):
+            return Inputs()
+        inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, tuple(paths))
+        return inputs
 
     def _list_notes(self) -> tuple[Diagnostic, ...]:
         notes = []

@@ -31,7 +31,12 @@ from foretell.kubernetes.helmfile.fields import (
 )
 from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, SECRET
 from foretell.kubernetes.helmfile.releases import HelmfileRelease, ReleaseSet, UnevaluatedStep
-from foretell.kubernetes.helmfile.values_files import UNREADABLE_KEY, State, UnreadableValues
+from foretell.kubernetes.helmfile.values_files import (
+    REQUIRED_FILES_KEY,
+    UNREADABLE_KEY,
+    State,
+    UnreadableValues,
+)
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
@@ -70,6 +75,7 @@ _NOT_IN_SETTINGS = (
     "set",
     "setString",
     "setTemplate",
+    REQUIRED_FILES_KEY,
     UNREADABLE_KEY,
 )
 """The fields to leave out of a release's settings, which are both reported and hashed."""
@@ -105,6 +111,7 @@ def read_releases(
             namespace=namespace,
             environment=environment,
             has_placeholders=bool(build.features),
+            missing_files=build.missing_files,
         )
         steps += translator.read_hooks(state.fields)
         steps += translator.read_unsupported_fields()
@@ -141,6 +148,7 @@ class _Translator(Frozen):
     namespace: str
     environment: str
     has_placeholders: bool
+    missing_files: Mapping[str, RenderProblem]
 
     def is_selected(self, release: Fields) -> bool:
         """Evaluate a `condition` such as `web.enabled`. Mirrors `ConditionEnabled`."""
@@ -182,7 +190,9 @@ class _Translator(Frozen):
 
     def translate(self, entry: Fields) -> HelmfileRelease:
         """Translate an entry of `releases`. If it can't be rendered, its spec has the reason."""
-        with_defaults = Fields({**self.state.fields.get_map("helmDefaults").value, **entry.value})
+        fields = {**self.state.fields.get_map("helmDefaults").value, **entry.value}
+        required_files = fields.pop(REQUIRED_FILES_KEY)
+        with_defaults = Fields(fields)
         release = self._identify(with_defaults, self._choose_kube_context(entry))
         if with_defaults.value.get("installed") is False:
             return release
@@ -203,6 +213,13 @@ class _Translator(Frozen):
                 spec = self._make_spec(with_defaults, release.deployer.namespace, settings)
             except (AgentRejected, InvalidRequest) as error:
                 spec = self._describe_failure(error, with_defaults, settings, unreadable=None)
+
+        missing = tuple(filter(None, map(self.missing_files.get, required_files)))
+        if isinstance(spec, DeploySpec):
+            lacks_values = any(not problem.is_error for problem in missing)
+            spec = replace(spec, problems=missing, may_fail=spec.may_fail or lacks_values)
+        else:
+            steps += (UnevaluatedStep(problem, (problem.file,)) for problem in missing)
         return replace(release, spec=spec, settings=settings, unevaluated_steps=tuple(steps))
 
     def _identify(self, fields: Fields, kube_context: str) -> HelmfileRelease:

@@ -24,10 +24,18 @@ from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
 from foretell.frozen import Frozen
+from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.inputs import encode
+from foretell.kubernetes.sources.artifacts import is_ignored_by_git
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.problems import (
+    MissingFile,
+    RenderProblem,
+    make_placeholder_problem,
+)
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 from foretell.model.digest import digest
+from foretell.system.reads import Reads
 from foretell.system.tree import safe_join
 from foretell.text.yaml import load_plain_values
 
@@ -37,6 +45,9 @@ B = TypeVar("B")
 ORIGINAL_SUFFIX = ".original"
 UNREADABLE_KEY = "foretell: unreadable values"
 """The extra field of a release that holds its `UnreadableValues`."""
+REQUIRED_FILES_KEY = "foretell: required files"
+"""The extra field of a release that lists the paths of the values files that must exist."""
+_WORD = re.compile(r"""[^\s"',\[\]]++""")
 _VALUES_FIELDS = ("values", "secrets")
 _REFERENCE = rf"ref\+|{PLACEHOLDER_PREFIX}[\w%]{{1,40}}://"
 """If a file has a secret reference, helmfile parses it in a deployment too."""
@@ -68,36 +79,60 @@ class UnreadableValues(Frozen):
     digest: str
 
 
-def create_unused_files(copy: Path, states: Sequence[State]) -> None:
-    """Create the missing values files that only releases with `installed: false` name.
+def create_missing_files(
+    root: Path, copy: Path, states: Sequence[State]
+) -> dict[str, RenderProblem]:
+    """Create empty values files for missing ones, which would fail the run for all releases.
 
-    A deployment never opens them, but `--embed-values` does.
+    A path that a template computes may be wrong in a plan, and an empty file would then hide the
+    edits of the real one. So such a file is created only if git ignores it, or if its release has
+    `installed: false`: a deployment never opens it then, but `--embed-values` does.
+
+    Returns:
+        The problem of each created file, by its path in the checkout `root`.
     """
-    used = set[str]()
-    unused = set[str]()
+    reads = Reads(root.resolve())
+    paths = set[str]()
+    computed = set[str]()
     for state in states:
+        words = set(_WORD.findall(read_input(root, state.file).decode(errors="replace")))
         for release in state.fields.get_maps("releases"):
-            paths = _list_literal_paths(state, release)
-            if release.value.get("installed") is False:
-                unused.update(paths)
-            else:
-                used.update(paths)
+            for path, entry in _map_required_files(state, release).items():
+                paths.add(path)
+                if entry not in words and release.value.get("installed") is not False:
+                    computed.add(path)
 
-    for name in unused - used:
-        with suppress(AgentRejected, OSError):  # it exists, or helmfile will report the error
-            path = safe_join(copy, name)
-            path.parent.mkdir(parents=True, exist_ok=True)
-            with path.open("x") as file:
-                file.write("{}\n")
+    problems = {}
+    for path in sorted(paths):
+        with suppress(AgentRejected, OSError):  # helmfile will report the error
+            file = safe_join(copy, path)
+            if os.path.lexists(file):
+                continue
+            is_ignored = is_ignored_by_git(reads, path)
+            if path in computed and not is_ignored:
+                continue
+
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text("{}\n")
+            problems[path] = make_placeholder_problem(
+                f"{path} doesn't exist: check the path", MissingFile(path), is_expected=is_ignored
+            )
+    return problems
 
 
-def _list_literal_paths(state: State, release: Fields) -> Iterator[str]:
+def _map_required_files(state: State, release: Fields) -> dict[str, str]:
+    """Map the path of each values file that must exist to its entry. Globs are left out."""
+    if release.get_str("missingFileHandler") not in ("", "Error"):
+        return {}
+
     directory = os.path.dirname(state.file)
     prefix = release.get_str("valuesPathPrefix")
-    for key in _VALUES_FIELDS:
-        for entry in release.value.get(key) or ():
-            if isinstance(entry, str) and "*" not in entry:
-                yield os.path.normpath(os.path.join(directory, prefix + entry))
+    return {
+        os.path.normpath(os.path.join(directory, prefix + entry)): prefix + entry
+        for key in _VALUES_FIELDS
+        for entry in release.value.get(key) or ()
+        if isinstance(entry, str) and set(prefix + entry).isdisjoint("*?[:")  # `:` is in URLs
+    }
 
 
 def wrap_templates(copy: Path, states: Sequence[State]) -> None:
@@ -141,6 +176,10 @@ def embed_values(
 def _embed_release(copy: Path, state: State, release: Fields, embedded: Fields) -> dict[str, Any]:
     fields = dict(release.value)
     fields.pop(UNREADABLE_KEY, None)  # only this function may set it
+    fields[REQUIRED_FILES_KEY] = []
+    handler = release.get_str("missingFileHandler") or state.fields.get_str("missingFileHandler")
+    if handler in ("", "Error"):
+        fields[REQUIRED_FILES_KEY] = list(_map_required_files(state, release))
 
     files: list[str] = []
     try:

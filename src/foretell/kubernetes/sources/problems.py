@@ -77,7 +77,7 @@ class MissingValue(Frozen):
 
 
 class MissingFile(Frozen):
-    """A Kustomize generator reads a file that isn't in git. `path` is its repository path."""
+    """A Kustomize generator or a release lacks a file in git. `path` is its repository path."""
 
     path: str
 
