@@ -403,3 +403,19 @@ async def test_the_name_of_a_secrets_file_is_not_masked(planner: Planner) -> Non
     done = await plan(planner, helmfile(release(secrets=["../vault/web.yaml"])), LARGE)
     assert "../vault/web.yaml" in done.message
     await plan(planner, helmfile(release(secrets=[f"../{CANARY}"])), LARGE)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("{{ if true }}\nbases: [absent.yaml]\n{{ end }}", "absent.yaml"),
+        (f"releases: [{release(values=['{{`{{ .Release.Name }}`}}.yaml'])}]", "add .gotmpl"),
+    ],
+)
+async def test_an_old_helmfile_fails_with_the_real_cause(
+    planner: Planner, text: str, expected: str
+) -> None:
+    files = {"helmfile.yaml": f"{ENVIRONMENTS}---\n{text}"}
+    done = await plan(planner, files, LARGE, path="helmfile.yaml")
+    assert expected in done.message
+    assert ".foretell" not in done.message

@@ -31,7 +31,7 @@ from foretell.errors import (
 )
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.file_search import read_input
-from foretell.kubernetes.helmfile.command import BuildCommand, find_binary
+from foretell.kubernetes.helmfile.command import LINK_SUFFIX, BuildCommand, find_binary
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
 from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFile, edit_file
 from foretell.kubernetes.helmfile.values_files import (
@@ -88,6 +88,7 @@ _CONFINED = re.compile(
 """Matches the errors that the confinement or the edits can cause."""
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 """Matches the mistakes in a template that don't depend on the value of a variable."""
+_UNEVALUATED_TEMPLATE = re.compile(r'(?:matching|exec:) "[^"{]*+\{\{')
 _SUFFIXES = (".yaml", ".yml", ".json", ".gotmpl")
 _MAX_ERROR_LENGTH = 1000
 
@@ -301,7 +302,9 @@ def _read_outputs(copy: Path, build: Build, runs: _Runs, secret_names: SecretNam
         return build
     if runs.last.returncode != 0:
         reason = _format_error(runs.last.stderr, copy, build.opened, secret_names)
-        message = f"helmfile failed: {reason}"
+        message = f"helmfile failed: {reason.replace(LINK_SUFFIX, '')}"
+        if _UNEVALUATED_TEMPLATE.search(reason):
+            message += " For helmfile 1, add .gotmpl to the name of the file with this template"
         return replace(build, failure=message, is_error=_fails_deployment(build, message))
 
     try:

@@ -21,6 +21,7 @@ from foretell.system.isolation.landlock import can_confine, confine
 from foretell.system.isolation.process import CompletedProcess, Limits, run
 from foretell.system.toolchain import ExternalTool
 
+LINK_SUFFIX = ".foretell.gotmpl"
 _MISSING_HELM = re.compile(rb'exec: "(helm[\w.-]{1,40})": executable file not found')
 _MAX_HELM_NAMES = 5
 _NEEDS_TEMPLATE_SUFFIX = b"Add the .gotmpl file extension"
@@ -62,7 +63,7 @@ class BuildCommand:
 
     @property
     def _template_link(self) -> Path:
-        return self.file.with_name(f"{self.file.name}.foretell.gotmpl")
+        return self.file.with_name(self.file.name + LINK_SUFFIX)
 
     async def run_first(self) -> tuple["BuildCommand", CompletedProcess]:
         """Set up `work_dir` and run helmfile. Return the command for later runs, and the output."""
@@ -77,8 +78,7 @@ class BuildCommand:
 
         self._template_link.symlink_to(self.file.name)
         as_version_0 = replace(self, is_version_0=True)
-        retried = await as_version_0._run_with_any_helm()
-        return as_version_0, retried if retried.returncode == 0 else completed
+        return as_version_0, await as_version_0._run_with_any_helm()
 
     async def run(self, *arguments: str, variables: Iterable[str] = ()) -> CompletedProcess:
         """Run helmfile again after `run_first`, with the environment `variables` set to "true"."""
