@@ -14,7 +14,7 @@ from foretell.kubernetes.diff.immutable import remove_defaults
 from foretell.kubernetes.diff.quantities import normalize_quantities
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.links import Link, LinkVerb, list_config_links, list_mounts
-from foretell.kubernetes.findings.pods import ROLLING_KINDS, STATEFUL_SET
+from foretell.kubernetes.findings.pods import ROLLING_KINDS, STATEFUL_SET, list_images
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.text.nested import get_at, get_field, get_map
@@ -45,6 +45,9 @@ def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
     All old pods stop before a new one starts. With `paused: true`, they would keep running `api:1`.
     """
     for workload in list_changed_templates(cluster):
+        if not list_images(workload.pod):
+            continue  # the API server rejects a template without containers
+
         restart, reason = _predict_rollout(workload)
         if restart is _Restart.NEVER:
             message = f"The pod template of {workload} changes, but nothing restarts it: {reason}"

@@ -321,3 +321,8 @@ def test_a_null_in_the_selector_of_a_new_service_is_tolerated() -> None:
 def test_the_probe_of_a_workload_without_pods_breaks_nothing() -> None:
     probe = {"readinessProbe": {"httpGet": {"port": "http"}}}
     assert not summarize(find([workload(replicas=0)], [workload(container=probe, replicas=0)]))
+
+
+@pytest.mark.parametrize("template", [None, {"spec": {"containers": []}}])
+def test_a_workload_without_containers_does_not_restart(template: Any) -> None:
+    assert "restart" not in [item.check for item in find([API], [workload(template=template)])]
