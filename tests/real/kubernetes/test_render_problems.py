@@ -256,3 +256,16 @@ async def test_a_duplicate_in_two_templates_is_located_in_the_output(planner: Pl
     (note,) = (note for note in done.notes if "defined twice" in note)
     assert "in the output of charts/web" in note
     assert "line" not in note
+
+
+@pytest.mark.parametrize(("names", "reported"), [(["second"], "second"), ([], "first")])
+async def test_replaced_secret_values_are_unknown_once(
+    planner: Planner, names: list[str], reported: str
+) -> None:
+    def release(*secrets: str) -> dict[str, str]:
+        sources = [{"kind": "Secret", "name": name} for name in secrets]
+        return {ROOT: manifest("HelmRelease", "web", chart=OWN_CHART, valuesFrom=sources)}
+
+    done = await planner.manifests(CHART | release("first"), release(*names))
+    details = join_details(done, Reason.HIDDEN_VALUE)
+    assert [name for name in ("first", "second") if name in details] == [reported]

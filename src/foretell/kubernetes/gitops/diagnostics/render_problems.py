@@ -73,7 +73,7 @@ def diagnose_render_problems(pair: SourcePair, change: TargetChange) -> Iterator
         remaining = [problem for problem in pair.head.problems if problem not in new_problems]
         yield from _diagnose_remaining_problems(remaining, pair, change)
 
-    yield from _diagnose_removed_problems(pair)
+    yield from _diagnose_removed_problems(pair, new_problems)
 
 
 def _diagnose_new_problem(
@@ -283,7 +283,9 @@ def _has_same_post_processing(pair: SourcePair) -> bool:
     return has_same_edits and old.namespace == new.namespace
 
 
-def _diagnose_removed_problems(pair: SourcePair) -> Iterator[Diagnostic]:
+def _diagnose_removed_problems(
+    pair: SourcePair, new_problems: Iterable[RenderProblem]
+) -> Iterator[Diagnostic]:
     """Report the problems of the base only, which leave nothing to compare the head with."""
     title = pair.source.title
     problems = list_removed_problems(pair)
@@ -293,7 +295,10 @@ def _diagnose_removed_problems(pair: SourcePair) -> Iterator[Diagnostic]:
         return
 
     is_yaml_repair = only_repairs_yaml(pair)
+    head_needs_values = any(map(_needs_hidden_values, new_problems))
     for problem in problems:
+        if head_needs_values and _needs_hidden_values(problem):
+            continue  # the values are already reported as unknown, with their new source
         if is_yaml_repair:
             yield Diagnostic(Reason.UNREADABLE_BASE, problem.message, title)
         elif problem.missing_input:
@@ -301,6 +306,10 @@ def _diagnose_removed_problems(pair: SourcePair) -> Iterator[Diagnostic]:
         elif problem.lacks_objects or not problem.flux_check:  # a Flux check alone hides nothing
             prefix = "the old version fails to render: " if problem.is_error else ""
             yield Diagnostic(_get_blameless_reason(problem), prefix + problem.message, title)
+
+
+def _needs_hidden_values(problem: RenderProblem) -> bool:
+    return problem.reason is Reason.HIDDEN_VALUE and problem.lacks_objects
 
 
 def _get_blameless_reason(problem: RenderProblem) -> Reason:
