@@ -55,8 +55,8 @@ class ReferenceResolver(Frozen):
         if (kind, name) == ("GitRepository", BOOTSTRAP_REPOSITORY):
             return _PLANNED_REPOSITORY_SPEC
         raise NotRenderable(
-            f"{kind}/{resolver.namespace}/{name} isn't defined in the planned files. To see the "
-            "change, commit its manifest in the cluster's directory",
+            f"{kind}/{resolver.namespace}/{name} isn't defined in the planned files. If it should "
+            "exist, commit its manifest in the cluster's directory",
             Reason.MISSING_SOURCE,
         )
 
