@@ -154,6 +154,8 @@ def shorten_path(path: str) -> str:
     'replicas'
     >>> shorten_path("spec.containers[web].env[LOG_LEVEL].value")
     'LOG_LEVEL'
+    >>> shorten_path("spec.values.backup.image.tag"), shorten_path("spec.values.image.tag")
+    ('backup.image.tag', 'image.tag')
     """
     segments = split_path(FINAL_INDEX.sub("", path))
     last = segments[-1] if segments else ""
@@ -165,6 +167,11 @@ def shorten_path(path: str) -> str:
         return _get_name(parent if last == ".value" and is_named else last)
     if not parent or parent in _GENERIC_KEYS or "[" in last:
         return _get_name(last)
+    if parent == "image" and len(segments) > 2:
+        # A chart can have many images, and `image.tag` alone reads as the main one.
+        component = segments[-3].removeprefix(".")
+        if component not in (*_GENERIC_KEYS, "values", "valuesObject") and "[" not in component:
+            return f"{component}.{parent}{last}"
     return parent + last
 
 
