@@ -9,10 +9,16 @@ it looks for such a cause, and reports a diagnostic.
 """
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.chart_versions import ChartVersion, ValueDependency, ValuesFingerprint
+from foretell.kubernetes.diff.chart_versions import (
+    ChartVersion,
+    TemplateLines,
+    ValueDependency,
+    ValuesFingerprint,
+)
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
@@ -104,6 +110,15 @@ def _assess_chart(
     if diagnostics := tuple(_diagnose_ci_values(old, new, changes)):
         return ChartUpdates(is_fully_shown=False, diagnostics=diagnostics)
 
+    has_changes = changes or release.has_other_changes
+    if lacks_values and has_changes and (templates := list(_find_skipped_edits(old, new))):
+        detail = (
+            f"the chart {new.name} has changed lines in {join_names(templates)} that aren't "
+            "rendered. The plan uses only the chart's default values, and yours may enable them"
+        )
+        diagnostics = (Diagnostic(Reason.UNSEEN_CHANGE, detail),)
+        return ChartUpdates(is_fully_shown=False, diagnostics=diagnostics)
+
     # The checks below need all of the release's changes, but some are in another application.
     if release.has_other_changes:
         return ChartUpdates(is_fully_shown=_has_only_minor_updates(old, new))
@@ -116,6 +131,31 @@ def _assess_chart(
 
     is_minor = _has_only_minor_updates(old, new)
     return ChartUpdates(is_fully_shown=is_minor and _shows_new_versions(old, new, changes))
+
+
+def _find_skipped_edits(old: ChartVersion, new: ChartVersion) -> Iterator[str]:
+    """Yield each template with an edit in lines that the render skipped."""
+    if not (old.templates and new.templates):
+        return
+
+    for name in sorted({*old.templates, *new.templates}):
+        before = old.templates.get(name, TemplateLines())
+        after = new.templates.get(name, TemplateLines())
+        # A template that comes or goes shows in the diff, unless all of it is skipped.
+        is_in_both = before.lines and after.lines
+        if not is_in_both and before.lines + after.lines != before.skipped + after.skipped:
+            continue
+
+        # A line that only starts or stops being rendered shows in the diff too.
+        edited = _find_unpaired(before.lines, after.lines)
+        is_reordered = not edited and before.lines != after.lines
+        has_moved_lines = is_reordered and before.skipped != after.skipped
+        if has_moved_lines or edited & _find_unpaired(before.skipped, after.skipped):
+            yield name
+
+
+def _find_unpaired(old: Sequence[bytes], new: Sequence[bytes]) -> set[bytes]:
+    return {line for line, _ in Counter(old).items() ^ Counter(new).items()}
 
 
 def _diagnose_overridden_values(old: ChartVersion, new: ChartVersion) -> Iterator[Diagnostic]:

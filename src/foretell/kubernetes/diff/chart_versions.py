@@ -52,6 +52,13 @@ class ValueDependency:
     values_digest: str | None = field(repr=False, compare=False)
 
 
+class TemplateLines(Frozen):
+    """The `lines` of a template, and those of them that a render `skipped`. Never show them."""
+
+    lines: NoRepr[tuple[bytes, ...]] = ()
+    skipped: NoRepr[tuple[bytes, ...]] = ()
+
+
 class ValuesFingerprint(Frozen):
     """Helm values, in a form that separates version updates from other edits. Never show it.
 
@@ -90,6 +97,7 @@ class ChartVersion:
         tells_install_from_upgrade: It reads `IsInstall`, `IsUpgrade` or `Revision` of `.Release`.
         is_random: Two renders of the same input differ.
         ci_dependencies: The templates that read values which only CI sets.
+        templates: The chart's own templates, if it has no deployer and no values files.
         overridden_values: For each key that CI sets, a digest of its value in git. Never show it.
         assumed_names: The "namespace" and "release name" of the render, if CI may pass others.
     """
@@ -120,6 +128,7 @@ class ChartVersion:
     # releases/renderer.py adds these after the render:
     is_random: bool = field(default=False, compare=False)
     ci_dependencies: tuple[ValueDependency, ...] = field(default=(), repr=False, compare=False)
+    templates: Mapping[str, TemplateLines] = field(default_factory=dict, repr=False, compare=False)
     overridden_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     assumed_names: Mapping[str, str] = field(default_factory=dict, compare=False)
 

@@ -21,6 +21,7 @@ from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
+from foretell.kubernetes.helm.skipped_code import find_skipped_code
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import find_value_dependencies
 from foretell.kubernetes.inputs import Inputs
@@ -108,6 +109,11 @@ class ReleaseRenderer(Renderer[Release]):
             overridden_values=_hash_values(inputs, ci_keys),
             assumed_names=_find_assumed_names(inputs, ci_settings),
         )
+        if source.is_installed_by_ci and not source.values_files:
+            values = attempt.inputs.computed_values
+            templates = await run_isolated(find_skipped_code, chart, values, attempt.output.text)
+            description = replace(description, templates=templates)
+
         problems = [
             *result.problems,
             *attempt.problems,

@@ -1,0 +1,49 @@
+"""A chart without a deployer is planned with guessed values, which limits what a plan proves."""
+
+import pytest
+
+from foretell.reasons import Reason
+from tests.support.everyday.plans import Shop
+
+TEMPLATE = "chart/templates/web.yaml"
+CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: web}\ndata:\n  color: red\n"
+CHART = {
+    "chart/Chart.yaml": "apiVersion: v2\nname: web\nversion: 1.0.0",
+    "chart/values.yaml": "{lit: true, dark: false, small: a, large: b}",
+}
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_hidden"),
+    [
+        ("{{ if .Values.dark }}\n  size: small\n{{ end }}", True),
+        ('{{ if eq .Values.large "c" }}\n  size: small\n{{ end }}', True),
+        ("  size: {{ if .Values.lit }}c{{ else }}{{ .Values.small }}{{ end }}", True),
+        ('{{ define "size" }}small{{ end }}', True),
+        ("{{ if .Values.lit }}\n  size: {{ .Values.small }}\n{{ end }}", False),
+        ("  size: {{ if .Values.dark }}c{{ else }}small{{ end }}", False),
+        ("{{ if .Values.dark }}\n  a: b # small\n{{ end }}\n  size: small", False),
+        ('{{ define "size" }}small{{ end }}\n  size: {{ include "size" . }}', False),
+    ],
+)
+async def test_a_visible_edit_hides_no_edit_of_skipped_code(
+    shop: Shop, lines: str, is_hidden: bool
+) -> None:
+    old = CONFIG_MAP + lines
+    new = old.replace("red", "blue").replace("small", "large")
+
+    result = await shop.plan(CHART | {TEMPLATE: old}, {TEMPLATE: new})
+
+    assert len(result.changes) == 1
+    assert (Reason.UNSEEN_CHANGE in result.reasons) is is_hidden
+
+
+@pytest.mark.parametrize("file", ["values.yaml", "values-prod.yaml"])
+async def test_code_that_a_values_file_turns_on_is_shown(shop: Shop, file: str) -> None:
+    old = CONFIG_MAP + "{{ if .Values.dark }}\n  size: small\n{{ end }}"
+    new = old.replace("red", "blue").replace("small", "large")
+    files = CHART | {TEMPLATE: old, f"chart/{file}": "dark: true"}
+
+    result = await shop.plan(files, {TEMPLATE: new})
+
+    assert result.risk == "review"
