@@ -42,7 +42,7 @@ class _Release:
 
     def add(self, command: HelmCommand, target: DiscoveredTarget) -> None:
         self.versions.setdefault(target.revision, target)
-        if target.revision == BASE and not command.is_in_task_file:
+        if target.revision == BASE and not (command.is_in_task_file or command.is_preview):
             self.is_in_pipeline = True
             if target.files or not command.may_pass_files:
                 self.commands.append(command)
@@ -165,7 +165,10 @@ class _ChartTargets:
         if is_guessed and not changes_files:
             return
 
-        name = _name_release(_get_oldest(release.versions), taken={*self._guessed, *self._from_ci})
+        taken = {*self._guessed, *self._from_ci}
+        if oldest.environment in taken:  # its first target is named after the deployment
+            taken.add(oldest.deployment)
+        name = _name_release(_get_oldest(release.versions), taken)
         environment = oldest.environment or name
         self._from_ci[name] = {
             revision: replace(
@@ -229,7 +232,11 @@ def _has_all_files(target: _Versions, *, of: _Versions) -> bool:
 def _name_release(release: DiscoveredTarget, taken: Container[str]) -> str:
     """Name a release after its environment, or else after a file, as in `green`."""
     stems = [posixpath.splitext(posixpath.basename(file))[0] for file in release.files]
-    names = (release.environment, *stems[-1:], release.release_name, "+".join(release.files))
+    names = [release.environment, *stems[-1:], release.release_name]
+    if release.environment and stems:
+        suffix = "ci" if stems[-1] == release.environment else stems[-1]
+        names.append(f"{release.environment}-{suffix}")
+    names.append("+".join(release.files))
     return next((name for name in names if name and name not in taken), "ci")
 
 

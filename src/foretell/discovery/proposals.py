@@ -87,6 +87,9 @@ def _list_ci_releases(
     has_values_files = any(guess.files for guess in guesses)
     releases: dict[tuple[str, str], DiscoveredTarget] = {}  # by environment and resource
     for command in commands:
+        if command.is_preview:
+            continue  # it has no release name to tell it apart, and `guesses` has its target
+
         # A command without values files is probably a test, unless `--set` is all the chart gets.
         is_configured_by_set = not has_values_files and any(command.list_set_keys())
         for release in list_releases_of(command, guesses[-1], files):

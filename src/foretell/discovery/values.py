@@ -193,9 +193,9 @@ def _guess_shared_files(
         if not possible_users:
             continue
 
-        # A file is an ordinary environment if it contains its own name, as the sampled files do:
+        # A file is an ordinary environment if it has its own name where the sampled files do:
         # `site: base` in `values-base.yaml`, like `site: dev` in `values-dev.yaml`.
-        if all(name in find_words(files.read(path)) for path, name in (file, *sample)):
+        if set.intersection(*(_find_naming_keys(files, other) for other in (file, *sample))):
             continue
 
         # `base` is shared only next to a stage like `dev`. Next to `harbor`, it may name a place.
@@ -209,3 +209,9 @@ def _guess_shared_files(
         )
         ambiguities.append(Ambiguity(text, (file.path,), source=chart))
     return sorted(shared, key=lambda file: file.name), ambiguities
+
+
+def _find_naming_keys(files: RepositoryFiles, file: _NamedFile) -> set[str]:
+    """Return the keys whose value has the file's name, such as `site` for `site: dev`."""
+    lines = files.read(file.path).splitlines()
+    return {line.partition(":")[0].strip() for line in lines if file.name in find_words(line)}

@@ -181,3 +181,35 @@ def test_only_a_command_without_files_confirms_defaults(discover: Discover, opti
     inventories = discover(files | workflow(deploy=f"{INSTALL} {options}"))
 
     assert bool(inventories.guessed_defaults) is bool(inventories.assumptions) is bool(options)
+
+
+@pytest.mark.parametrize("assignment", ["NAME=green", "NAME := green"])
+def test_a_preview_in_a_makefile_adds_its_layers(discover: Discover, assignment: str) -> None:
+    makefile = f"{assignment}\nshow:\n\thelm template x web/ -f {PROD} -f deploy/$(NAME).json\n"
+
+    inventories = discover(FILES | {"Makefile": makefile})
+
+    assert list_files(inventories.head) == GUESS | {"prod/green": [PROD, GREEN]}
+
+
+@pytest.mark.parametrize("assignment", ["NAME ?= blue", "ifndef CI\nNAME = blue\nendif"])
+def test_a_make_default_hides_no_file(discover: Discover, assignment: str) -> None:
+    makefile = f"{assignment}\nship:\n\t{INSTALL} -f deploy/$(NAME).json\n"
+
+    assert list_files(discover(FILES | {"Makefile": makefile}).head) == GUESS | {"green": [GREEN]}
+
+
+def test_a_second_release_gets_a_name_of_its_own(discover: Discover) -> None:
+    makefile = f"ship:\n\t{INSTALL} -f {PROD} -f ops/web.yaml\n"
+
+    inventories = discover(FILES | {"Makefile": makefile, "ops/web.yaml": "size: 2"})
+
+    assert list_files(inventories.head) == GUESS | {"prod/prod-web": [PROD, "ops/web.yaml"]}
+
+
+def test_a_shared_file_may_mention_its_own_name(discover: Discover) -> None:
+    shared = "web/values/default.yaml"
+
+    inventories = discover(FILES | {shared: "storageClass: default", PROD: "stage: prod"})
+
+    assert list_files(inventories.head) == {"prod": [shared, PROD]}

@@ -17,6 +17,7 @@ from foretell.kubernetes.releases.command_parser import (
     list_path_patterns,
     parse_helm_commands,
 )
+from foretell.kubernetes.releases.shell_variables import convert_make_variables
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.nested import get_field
 from foretell.text.paths import join
@@ -122,7 +123,7 @@ def _list_commands_for(
             is_for_chart = chart == join(directory)
         else:
             is_for_chart = command.may_install(directory) or command.may_install(chart_name)
-        if is_for_chart:
+        if is_for_chart and not command.is_preview:
             yield command
 
 
@@ -133,7 +134,13 @@ def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:
 
 
 def _read_commands(files: RepositoryFiles, path: str) -> Iterator[HelmCommand]:
-    for command in parse_helm_commands(files.read(path)):
+    text = files.read(path)
+    if path.endswith(("Makefile", ".mk")):
+        text = convert_make_variables(text)
+
+    for command in parse_helm_commands(text):
+        if command.is_preview and _WORKFLOW.fullmatch(path):
+            continue  # a lint step
         patterns = command.options.get("--values", ())
         has_test_values = any(_is_test_values(join(pattern), files) for pattern in patterns)
         yield replace(
@@ -186,7 +193,7 @@ def _read_assignments(files: RepositoryFiles, path: str) -> dict[str, Counter[st
     """Return the `--set` options in one CI file, by release name."""
     assignments: dict[str, Counter[str]] = {}
     for command in _read_commands(files, path):
-        if not command.may_be_test:
+        if not (command.may_be_test or command.is_preview):
             assignments.setdefault(command.release, Counter()).update(command.list_assignments())
     return assignments
 

@@ -93,6 +93,7 @@ class HelmCommand(Frozen):
         options: The values of each long option, which may be secrets.
         may_be_test: Its job starts a temporary cluster, or its values are named for tests.
         is_in_task_file: It's in a Makefile or the like, so it may only be for local use.
+        is_preview: It's a `helm template` that deploys nothing, but layers several values files.
         has_unknown_options: A variable may hold further options.
     """
 
@@ -101,6 +102,7 @@ class HelmCommand(Frozen):
     options: NoRepr[Mapping[str, Sequence[str]]]
     may_be_test: bool = False
     is_in_task_file: bool = False
+    is_preview: bool = False
     has_unknown_options: bool = False
 
     @property
@@ -134,7 +136,7 @@ class HelmCommand(Frozen):
 
 
 def parse_helm_commands(text: str) -> Iterator[HelmCommand]:
-    """Yield the commands in a file that may deploy a chart, without lint commands and dry runs."""
+    """Yield the commands in a file that may deploy or preview a chart, without dry runs."""
     text = _HELM_VARIABLE.sub("helm", _COMMENT_LINE.sub("", text))
     if "helm" not in text:
         return
@@ -162,10 +164,14 @@ def _parse_expanded(text: str) -> Iterator[HelmCommand]:
     for job in _JOB_START.split(text):
         may_be_test = bool(_STARTS_TEST_CLUSTER.search(job)) and not _USES_REAL_CLUSTER.search(job)
         for leading_options, verb, arguments in _COMMAND.findall(job):
-            if not _may_deploy(verb, arguments, applies_manifests=applies_manifests):
+            positional, options = _parse_arguments(f"{leading_options} {arguments}")
+            may_deploy = _may_deploy(verb, arguments, applies_manifests=applies_manifests)
+            files = options.get("--values", [])
+            is_fragment = arguments.count('"') % 2 == 1  # as in `RENDER="helm template …"`
+            shows_layers = verb == "template" and len(files) > 1 and not is_fragment
+            if not (may_deploy or shows_layers):
                 continue
 
-            positional, options = _parse_arguments(f"{leading_options} {arguments}")
             if verb == "template" and len(positional) == 1:
                 positional.insert(0, UNKNOWN_TEXT)  # the release's name is optional
             # In `helm upgrade web ./chart $ARGS`, the variable may hold any `--set` of the file.
@@ -174,10 +180,11 @@ def _parse_expanded(text: str) -> Iterator[HelmCommand]:
             if len(positional) >= 2:
                 release, chart, *others = positional
                 yield HelmCommand(
-                    release,
+                    release if may_deploy else UNKNOWN_TEXT,  # a preview's name is arbitrary
                     chart,
                     dict(options),
                     may_be_test=may_be_test,
+                    is_preview=not may_deploy,
                     has_unknown_options=bool(others),
                 )
 

@@ -1,4 +1,4 @@
-"""Substitute the variables that a shell script sets to a single word, such as a chart's path.
+"""Substitute the variables that a script or Makefile sets to one word, such as a chart's path.
 
 A wrong value could hide a values file, so a variable stays unknown if the script may get it from
 elsewhere: if its first assignment is indented, as in an `if`, or if `read` or `for` names it.
@@ -11,11 +11,24 @@ from collections.abc import Mapping
 _ASSIGNMENT = re.compile(
     r"""(?m)^([ \t]*+)(?:export |readonly )?(\w++)=("?)([\w./$][\w./${}-]*+|'\w[\w./-]*+')\3\r?$"""
 )
+_MAKE_OPERATOR = re.compile(r"(?m)^(\w++) *+:{0,2}= *+")
+_MAKE_REFERENCE = re.compile(r"(?<!\$)\$\((\w++)\)")
+_MAKE_CONDITIONAL = re.compile(r" *+ifn?(?:eq|def)\b")
 _REFERENCE = re.compile(r"\$(\w++|\{\w++\})")
 _BARE_NAME = re.compile(r"(?<![\w${/.-])\w++")
 _MAX_LENGTH = 200
 _MAX_ALTERNATIVES = 8
 _MAX_REFERENCES = 2000
+
+
+def convert_make_variables(makefile: str) -> str:
+    """Rewrite Make's variables as a shell's. A `?=` stays unknown, because callers override it."""
+    lines = []
+    depth = 0
+    for line in _MAKE_REFERENCE.sub(r"${\1}", makefile).split("\n"):
+        depth += bool(_MAKE_CONDITIONAL.match(line)) - line.lstrip().startswith("endif")
+        lines.append(_MAKE_OPERATOR.sub(r" \1=" if depth else r"\1=", line))
+    return "\n".join(lines)
 
 
 def expand_variables(script: str, commands: str) -> list[str]:
