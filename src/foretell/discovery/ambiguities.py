@@ -34,6 +34,7 @@ class Ambiguity(Frozen):
         suggestion: The settings that would resolve it.
         source: The chart, overlay or manifest whose entry in `discovery.apps` resolves it, if any.
         unplanned: Set if the guess is that a path isn't deployed, which a render can disprove.
+        is_unused_file: The guess is that no target loads a values file.
     """
 
     text: str
@@ -41,6 +42,7 @@ class Ambiguity(Frozen):
     suggestion: Suggestion = field(default_factory=Suggestion)
     source: str | None = None
     unplanned: UnplannedPath | None = None
+    is_unused_file: bool = False
 
 
 def guess_not_deployed(graph: SourceGraph, path: str, reason: str) -> Ambiguity:

@@ -106,6 +106,10 @@ def discover_repository(
         path for one in targets if one.is_installed_by_ci for path in (one.path, *one.files)
     }
     ambiguities = [ambiguity for ambiguity in ambiguities if ambiguity.paths[0] not in used_by_ci]
+    loaded = {file for target in targets for file in target.files}
+    ambiguities = [
+        guess for guess in ambiguities if not (guess.is_unused_file and guess.paths[0] in loaded)
+    ]
     detected = {"repo_aliases": aliases.setting, "branch": origin.choose_branch(settings)}
     return DiscoveredRepository(
         targets=targets,

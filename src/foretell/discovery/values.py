@@ -140,8 +140,8 @@ class EnvironmentFiles:
         title = self._chart or "the chart"
         for file in candidates:
             if file not in used:
-                text = f"Do you deploy {title} with {file}? Foretell assumes that you don't."
-                yield Ambiguity(text, (file,), source=self._chart)
+                text = f"Which environment of {title} loads {file}? Foretell found none."
+                yield Ambiguity(text, (file,), source=self._chart, is_unused_file=True)
             elif not self._is_clearly_related(file):  # such as `envs/prod.yaml`
                 text = f"Does {file} have values for {title}? Foretell assumes so."
                 yield Ambiguity(text, (file,), source=self._chart)

@@ -44,6 +44,8 @@ UNRENDERED = Kind("unrendered")
 Without it, policy rules couldn't detect a partial render whose main result has changes.
 """
 
+UNUSED_VALUES_NOTE = "the Helm values change, but no object does"
+
 _CASCADING_DELETES = {
     "CustomResourceDefinition": "all its custom resources",
     "Namespace": "all objects in that namespace",
@@ -239,7 +241,8 @@ def require_proof_of_no_changes(done: Done) -> Done:
         result if result.kind in input_kinds else replace(result, has_changes=None)
         for result in done.results
     )
-    return replace(done, results=results, diagnostics=diagnostics)
+    notes = tuple(note for note in done.notes if note != UNUSED_VALUES_NOTE)
+    return replace(done, results=results, diagnostics=diagnostics, notes=notes)
 
 
 def _get_evidence_fields(evidence: Evidence) -> dict[str, Any]:

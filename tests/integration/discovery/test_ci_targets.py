@@ -213,3 +213,11 @@ def test_a_shared_file_may_mention_its_own_name(discover: Discover) -> None:
     inventories = discover(FILES | {shared: "storageClass: default", PROD: "stage: prod"})
 
     assert list_files(inventories.head) == {"prod": [shared, PROD]}
+
+
+def test_a_file_that_a_makefile_loads_is_not_called_unused(discover: Discover) -> None:
+    extra = "web/values/prod/worker.yaml"
+    files = FILES | {extra: "size: 2"}
+    makefile = {"Makefile": f"ship:\n\t{INSTALL} -f {PROD} -f {extra}\n"}
+
+    assert not discover(files | makefile, {extra: "size: 3"}).ambiguities

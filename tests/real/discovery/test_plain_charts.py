@@ -38,6 +38,34 @@ async def test_a_visible_edit_hides_no_edit_of_skipped_code(
     assert (Reason.UNSEEN_CHANGE in result.reasons) is is_hidden
 
 
+async def test_an_unknown_result_claims_only_what_the_plan_lacks(shop: Shop) -> None:
+    files = CHART | {TEMPLATE: CONFIG_MAP + "  key: {{ required `it` .Values.key }}"}
+
+    result = await shop.plan(files, {"chart/values.yaml": "lit: false"})
+
+    assert "the planned values lack key" in result.comment
+    assert "but no object does" not in result.comment
+
+
+async def test_an_app_version_is_not_a_value(shop: Shop) -> None:
+    edit = {"chart/Chart.yaml": CHART["chart/Chart.yaml"] + "\nappVersion: 2.0.0"}
+
+    result = await shop.plan(CHART | {TEMPLATE: CONFIG_MAP}, edit)
+
+    assert "Helm values change" not in result.messages
+
+
+async def test_declaring_no_values_files_resolves_the_warning(shop: Shop) -> None:
+    old = CONFIG_MAP + "{{ if .Values.dark }}\n  size: small\n{{ end }}"
+    settings = "discovery: {apps: {paths: {chart: {environments: [default], valuesFiles: []}}}}"
+    files = CHART | {TEMPLATE: old, "foretell.yaml": settings}
+
+    result = await shop.plan(files, {TEMPLATE: old.replace("small", "large")})
+
+    assert result.code == 0
+    assert result.risk != "unknown"
+
+
 @pytest.mark.parametrize("file", ["values.yaml", "values-prod.yaml"])
 async def test_code_that_a_values_file_turns_on_is_shown(shop: Shop, file: str) -> None:
     old = CONFIG_MAP + "{{ if .Values.dark }}\n  size: small\n{{ end }}"

@@ -127,7 +127,8 @@ def _assess_chart(
         if diagnostic := _diagnose_empty_diff(old, new, release, lacks_values=lacks_values):
             return ChartUpdates(is_fully_shown=False, diagnostics=(diagnostic,))
         if _changes_values(old, new):
-            return ChartUpdates(is_fully_shown=False, has_unused_values=True)
+            is_edited = (old.values, old.defaults_digest) != (new.values, new.defaults_digest)
+            return ChartUpdates(is_fully_shown=False, has_unused_values=is_edited)
 
     is_minor = _has_only_minor_updates(old, new)
     return ChartUpdates(is_fully_shown=is_minor and _shows_new_versions(old, new, changes))

@@ -84,6 +84,7 @@ class ChartVersion:
         repeated_keys: (values file, path) for each key that a file sets more than once.
         values: The values that the release sets.
         defaults: The default values of the chart and its dependencies.
+        defaults_digest: Unlike `defaults`, it omits each `appVersion`. Never show it.
         known_values: Paths of the release's values for which the chart has a default.
         unknown_values: Paths of the release's other values.
         value_paths: Paths of all values that were checked for `unread_values`. For a chart in
@@ -112,6 +113,7 @@ class ChartVersion:
     # Values:
     values: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
     defaults: ValuesFingerprint = field(default=ValuesFingerprint(), repr=False, compare=False)
+    defaults_digest: str = field(default="", repr=False, compare=False)
     known_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
     unknown_values: tuple[str, ...] = field(default=(), repr=False, compare=False)
     value_paths: tuple[str, ...] = field(default=(), repr=False, compare=False)

@@ -31,6 +31,7 @@ from foretell.kubernetes.helm.template_features import TemplateFeature, find_fea
 from foretell.kubernetes.helm.value_reads import ValueReads, find_value_reads
 from foretell.kubernetes.helm.values import list_repeated_keys
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION
+from foretell.model.digest import digest
 
 
 class ChartInfo(Frozen):
@@ -44,6 +45,7 @@ class ChartInfo(Frozen):
         direct_dependency_defaults: The values.yaml of each direct dependency, by name and by alias.
         extra_documents: The documents after the first in any values.yaml, which only Helm 4 reads.
         defaults_fingerprint: Covers all these values, and each `appVersion`.
+        defaults_digest: Covers only the values.
         vendored_names: `NAME` and `NAME-VERSION` of everything in `charts/`.
         asked_apis: The arguments of `.Capabilities.APIVersions.Has`, or None if a template may
             check for any API.
@@ -64,6 +66,7 @@ class ChartInfo(Frozen):
     direct_dependency_defaults: Mapping[str, dict[str, Any]]
     extra_documents: tuple[dict[str, Any], ...]
     defaults_fingerprint: ValuesFingerprint
+    defaults_digest: str
 
     dependencies: tuple[Dependency, ...]
     vendored_names: frozenset[str]
@@ -129,6 +132,7 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
     for name, content in unpacked:
         features |= find_features(name, content, candidates=set(TemplateFeature) - features)
 
+    defaults = [values, *dependency_defaults.values(), *extra_documents]
     app_versions = [{"appVersion": chart.get("appVersion")} for chart in definitions.values()]
     possible_templates = (content for name, content in files.items() if not name.endswith(".md"))
     schemas = (content for name, content in files.items() if name.endswith(SCHEMA_FILE))
@@ -144,9 +148,8 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
         all_dependency_defaults=tuple(dependency_defaults.values()),
         direct_dependency_defaults=key_defaults_by_name(dependency_defaults, files),
         extra_documents=tuple(extra_documents),
-        defaults_fingerprint=fingerprint_values(
-            [values, *dependency_defaults.values(), *extra_documents, *app_versions]
-        ),
+        defaults_fingerprint=fingerprint_values([*defaults, *app_versions]),
+        defaults_digest=digest("defaults", defaults),
         dependencies=read_dependencies(files),
         vendored_names=vendored_names,
         features=frozenset(features),

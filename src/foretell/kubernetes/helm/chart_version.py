@@ -66,6 +66,7 @@ def describe_chart(inputs: HelmInputs) -> ChartVersion:
         value_queries=find_value_queries(inputs.values),
         values=fingerprint_values([inputs.values]),
         defaults=info.defaults_fingerprint,
+        defaults_digest=info.defaults_digest,
         tells_install_from_upgrade=inputs.tells_install_from_upgrade(),
     )
 

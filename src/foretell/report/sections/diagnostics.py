@@ -48,7 +48,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.CLUSTER_DATA: Explanation("it depends on the cluster", _REVIEW),
     Reason.MISSING_SETTING: Explanation("a setting or credential is missing", ""),
     Reason.HIDDEN_VALUE: Explanation(
-        "a value isn't in git", "Check the effect of the real value yourself"
+        "the plan lacks a value", "Check the effect of the real value yourself"
     ),
     Reason.UNSEEN_CHANGE: Explanation("its inputs change, but no rendered object does", _REVIEW),
     Reason.NEW_USE: Explanation("it uses a value that the plan lacks", _REVIEW),

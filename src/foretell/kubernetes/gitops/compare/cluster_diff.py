@@ -36,7 +36,7 @@ from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
 from foretell.model.change import CLUSTER_NOTE, Action
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import KindResult
+from foretell.model.result import UNUSED_VALUES_NOTE, KindResult
 
 
 class ClusterDiff(Frozen):
@@ -110,7 +110,7 @@ class ClusterComparer(Frozen):
         )
         notes = diff.notes
         if updates.has_unused_values and result.has_changes is False:
-            notes = (*notes, "the Helm values change, but no object does")
+            notes = (*notes, UNUSED_VALUES_NOTE)
 
         if cluster != OWN_CLUSTER:
             mask = target.make_mask(secrets)

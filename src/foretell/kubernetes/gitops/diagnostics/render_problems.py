@@ -325,12 +325,14 @@ def _describe_placeholder(problem: RenderProblem, pair: SourcePair) -> Diagnosti
         names = sorted(set(map(str, values)))
         is_from_ci = all(value.origin is ValueOrigin.CI for value in values)
         if is_from_ci or len(names) > 1:
-            origin = "your CI sets" if is_from_ci else "aren't in git"
+            origin = "your CI sets" if is_from_ci else "its values files lack"
             shown = join_names(names, _MAX_NAMES)
             detail = f"the plan uses placeholders for values that {origin}: {shown}"
             if others := names[_MAX_NAMES:]:
                 detail += OTHER_NAMES + join_with_and(others)
-            return Diagnostic(Reason.PLACEHOLDER, detail, title)
+        else:
+            detail = f"the planned values lack {problem.cause}, so the plan uses a placeholder"
+        return Diagnostic(Reason.PLACEHOLDER, detail, title)
 
     cause = f"{problem.missing_input} isn't in git" if problem.missing_input else problem.message
     effect = "renders the chart without them" if problem.omits_values else "uses a placeholder"
