@@ -17,6 +17,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
+from foretell.model.diagnostic import is_unknown
 from foretell.model.result import Done
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
@@ -356,3 +357,60 @@ async def test_a_branch_of_another_repository_needs_no_entry(planner: Planner) -
         # Each of these may be the planned repository.
         assert "repoAliases" in (await plan(CHART, "charts/web")).message
         assert "repoAliases" in (await plan({}, ".", repoAliases=["git@a.test:b/charts"])).message
+
+
+PATCH = "\npatches: [{path: patch.yaml}]"
+PARTLY_REMOTE = {
+    "cluster/kustomization.yaml": "resources: [../queue, ../web]",
+    "queue/kustomization.yaml": "resources: [../vendor, ../shared]\nnamePrefix: q-" + PATCH,
+    "queue/patch.yaml": manifest("Service", "queue"),
+    "vendor/kustomization.yaml": BASE,
+    "shared/kustomization.yaml": "resources: [cache.yaml]",
+    "shared/cache.yaml": manifest("Service", "cache"),
+    "web/kustomization.yaml": "resources: [web.yaml, ../shared]",
+    "web/web.yaml": DEPLOYMENT,
+}
+SCALED_WEB = {"web/web.yaml": SCALED["base/web.yaml"]}
+PATCHING_COMPONENT = {
+    "queue/kustomization.yaml": "resources: [../vendor]\ncomponents: [tuning]",
+    "queue/tuning/kustomization.yaml": "kind: Component" + PATCH,
+    "queue/tuning/patch.yaml": manifest("Service", "queue"),
+}
+
+
+@pytest.mark.parametrize("files", [{}, PATCHING_COMPONENT])
+async def test_only_the_base_that_needs_a_missing_input_is_left_out(
+    planner: Planner, files: dict[str, str]
+) -> None:
+    done = await planner.commit(PARTLY_REMOTE | files, SCALED_WEB)
+    assert list_changes(done) == ["modify Deployment/default/web"]
+    assert not is_unknown(done.diagnostics)
+
+
+@pytest.mark.parametrize(
+    "edits",
+    [
+        {"queue/patch.yaml": manifest("Service", "queue", type="NodePort")},
+        {"shared/cache.yaml": manifest("Service", "cache", type="NodePort")},
+        {"vendor/kustomization.yaml": f"{BASE}\nnamespace: other"},
+        {"queue/kustomization.yaml": "resources: [../vendor, ../shared]\nnamePrefix: q-"},
+        {
+            "web/kustomization.yaml": "resources: [../shared]",
+            "vendor/kustomization.yaml": BASE.replace("]", ", ../web/web.yaml]"),
+        },
+    ],
+)
+async def test_an_edit_to_a_base_that_is_left_out_is_unknown(
+    planner: Planner, edits: Files
+) -> None:
+    done = await planner.commit(PARTLY_REMOTE, edits)
+    assert is_unknown(done.diagnostics)
+    assert all(change.startswith("modify") for change in list_changes(done))
+
+
+async def test_a_missing_input_does_not_explain_the_error_of_another_base(planner: Planner) -> None:
+    edits = {
+        "web/kustomization.yaml": "resources: [web.yaml]" + PATCH,
+        "web/patch.yaml": manifest("Service", "absent"),
+    }
+    assert "absent" in (await planner.commit(PARTLY_REMOTE, edits)).failure

@@ -29,6 +29,23 @@ class BuildChart(Frozen):
     namespaces: ChartNamespaces | None = None
 
 
+class BuildBase(Frozen):
+    """A directory in `resources`. Unlike a component, it builds independently of its parent.
+
+    Attributes:
+        name: Its name in messages.
+        directories: Its own copy and those of all that it includes, such as `k1` and `k2`.
+        problems: The indexes of their problems in the build's list.
+    """
+
+    name: str
+    directories: frozenset[str]
+    problems: tuple[int, ...]
+
+    def contains(self, file: str) -> bool:
+        return file.partition("/")[0] in self.directories
+
+
 @dataclass(slots=True)
 class KustomizeBuild:
     """The files for kustomize, and the data that maps its output back to the repository.
@@ -37,6 +54,7 @@ class KustomizeBuild:
         files: The content of each path in the build.
         charts: The charts that Helm has yet to render, by the path for their output.
         directories: The names to show for `k0`, `k1` and so on.
+        bases: The bases at any depth, by the name of their copy.
         generators: The names of the ConfigMap and Secret generators.
         name_affixes: The prefixes and suffixes that kustomize may add to object names.
         origins: For each copy of a local file, the original's path from the outermost
@@ -55,6 +73,7 @@ class KustomizeBuild:
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     charts: dict[str, BuildChart] = field(default_factory=dict)
     directories: list[str] = field(default_factory=list)
+    bases: dict[str, BuildBase] = field(default_factory=dict)
     problems: list[RenderProblem] = field(default_factory=list)
     generators: list[str] = field(default_factory=list)
     name_affixes: list[str] = field(default_factory=list)

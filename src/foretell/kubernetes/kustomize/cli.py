@@ -74,12 +74,20 @@ _NOISE = re.compile(
 )
 
 
+class BuildError(RendererError):
+    """Kustomize has failed. `base` is the copy of the innermost base that fails, such as `k2`."""
+
+    def __init__(self, message: str, base: str | None = None) -> None:
+        super().__init__(message)
+        self.base = base
+
+
 async def run_kustomize(
     tools: AgentTools, build: KustomizeBuild, timeout: timedelta, secret_names: SecretNames
 ) -> RenderResult:
     """Run kustomize, and return each rendered object with the path of its source file.
 
-    If the build fails, raises RendererError with kustomize's message.
+    If the build fails, raises BuildError with kustomize's message.
     """
     path = await tools.toolchain.find(KUSTOMIZE)
     argv = [str(path), "kustomize" if _is_kubectl(path) else "build"]
@@ -101,7 +109,11 @@ async def run_kustomize(
         reason = await tools.isolation.run(
             _format_error, completed.stderr, directory, build, secret_names
         )
-        raise RendererError(f"kustomize could not build {build.directories[0]}: {reason}")
+        # See `accumulateDirectory` in internal/target/kusttarget.go (Kustomize 5.8.1).
+        pattern = rf"recursed accumulation of path '{re.escape(str(directory))}/(k\d++)'"
+        names = re.findall(pattern, completed.stderr.decode("utf-8", "replace"))
+        base = next((name for name in reversed(names) if name in build.bases), None)
+        raise BuildError(f"kustomize could not build {build.directories[0]}: {reason}", base)
 
     # Parsing doesn't need the files' content, so don't send it to the sandbox.
     without_content = replace(build, files=dict.fromkeys(build.files, b""))

@@ -24,7 +24,7 @@ from typing import Any
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.kustomize import ksops
-from foretell.kubernetes.kustomize.build import BuildChart, KustomizeBuild
+from foretell.kubernetes.kustomize.build import BuildBase, BuildChart, KustomizeBuild
 from foretell.kubernetes.kustomize.helm_charts import (
     ChartNamespaces,
     read_chart_generators,
@@ -297,7 +297,7 @@ class KustomizationCopier:
         remote = parse_remote(reference)
         if remote is None:
             is_base = self._directory.resolve(reference).is_dir()
-            return self._copy_directory(reference) if is_base else self._copy_file(reference)
+            return self._copy_base(reference) if is_base else self._copy_file(reference)
 
         # `github.com/org/repo/app.yaml` may also be a local file, which kustomize tries first.
         is_http = reference.lower().startswith(("http://", "https://"))
@@ -309,7 +309,20 @@ class KustomizationCopier:
             self._build.problems.append(fetched)
             return None
         is_base = isinstance(remote, GitPath)
-        return self._copy_directory(reference) if is_base else self._copy_file(reference)
+        return self._copy_base(reference) if is_base else self._copy_file(reference)
+
+    def _copy_base(self, reference: str) -> str:
+        build = self._build
+        first = len(build.directories)
+        first_problem = len(build.problems)
+        path = self._copy_directory(reference)
+        if numbers := range(first, len(build.directories)):  # none if it's already recorded
+            build.bases[f"k{first}"] = BuildBase(
+                name=build.directories[first],
+                directories=frozenset(f"k{number}" for number in numbers),
+                problems=tuple(range(first_problem, len(build.problems))),
+            )
+        return path
 
     def _copy_directory(self, reference: str) -> str:
         remote = parse_remote(reference)

@@ -5,18 +5,18 @@ sandbox, and returns a *build*: all the input of kustomize. The renderer then re
 charts with helm, and runs kustomize unless the output is cached.
 
 If one input is unavailable, such as a private remote base, the rest is still rendered. The result
-then has a render problem.
+then has a render problem. A base that fails without that input, for example because it patches a
+missing object, is left out too.
 """
 
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from foretell.engine.agent.errors import RendererError
 from foretell.errors import NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.inputs import Inputs
-from foretell.kubernetes.kustomize.build import ROOT_FILE, KustomizeBuild
-from foretell.kubernetes.kustomize.cli import get_kustomize_version, run_kustomize
+from foretell.kubernetes.kustomize.build import ROOT_FILE, BuildBase, KustomizeBuild
+from foretell.kubernetes.kustomize.cli import BuildError, get_kustomize_version, run_kustomize
 from foretell.kubernetes.kustomize.deployer_patches import without_inline_patches
 from foretell.kubernetes.kustomize.prepare import prepare_directory
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
@@ -32,6 +32,9 @@ from foretell.model.digest import digest
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Reads
+
+_MAX_ATTEMPTS = 25
+"""The limit for runs of one build. Each run leaves out one more base."""
 
 
 class DirectoryRenderer(Renderer[Directory]):
@@ -91,7 +94,7 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
     """Render the charts of a build, then run kustomize.
 
     Raises:
-        RendererError: Kustomize fails, and no render problem can explain that.
+        BuildError: Kustomize fails, and no render problem can explain that.
     """
     charts = await _render_charts(context, build)
     chart_problems = [problem for chart in charts.values() for problem in chart.problems]
@@ -103,16 +106,31 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
     # go through kustomize.
     first_docs = {file: chart.documents for file, chart in charts.items()}
     second_docs = {file: chart.second_render or chart.documents for file, chart in charts.items()}
-    try:
-        output = await _run_cached(context, build, first_docs)
-        second_render = None
-        if second_docs != first_docs:
-            second_render = (await _run_cached(context, build, second_docs)).documents
-    except RendererError:
-        if causes := _explain_failed_build(problems):
-            return RenderResult(problems=causes)
-        raise
+    explained: dict[int, RenderProblem] = {}
+    for _ in range(_MAX_ATTEMPTS):
+        try:
+            output = await _run_cached(context, build, first_docs)
+            second_render = None
+            if second_docs != first_docs:
+                second_render = (await _run_cached(context, build, second_docs)).documents
+            break
+        except BuildError as error:
+            if error.base is None:
+                if causes := _explain_failed_build(problems):
+                    return RenderResult(problems=causes)
+                raise
 
+            base = build.bases[error.base]
+            index = _find_cause(base, build, charts)
+            if index is None:  # it has all its inputs, so the error is real
+                raise
+            explained[index] = _explain_failed_base(problems[index], base, build)
+            emptied = {f"{error.base}/kustomization.yaml": b"resources: []"}
+            build = replace(build, files=build.files | emptied)
+    else:
+        return RenderResult(problems=_explain_failed_build(problems))
+
+    problems = [explained.get(index, problem) for index, problem in enumerate(problems)]
     chart_values = [values for chart in charts.values() for values in chart.values]
     return RenderResult(
         documents=output.documents,
@@ -126,15 +144,51 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
     )
 
 
+def _may_fail_build(problem: RenderProblem) -> bool:
+    # Placeholders and Flux's own checks remove no object.
+    return not (problem.flux_check or problem.has_placeholder)
+
+
+def _find_cause(
+    base: BuildBase, build: KustomizeBuild, charts: Mapping[str, RenderResult]
+) -> int | None:
+    """Return the index of a problem that may fail a base. Those of charts follow the build's."""
+    problems = [(index in base.problems, problem) for index, problem in enumerate(build.problems)]
+    for file, chart in charts.items():
+        problems += ((base.contains(file), problem) for problem in chart.problems)
+
+    for index, (is_in_base, problem) in enumerate(problems):
+        if is_in_base and _may_fail_build(problem):
+            return index
+    return None
+
+
+def _explain_failed_base(
+    cause: RenderProblem, base: BuildBase, build: KustomizeBuild
+) -> RenderProblem:
+    """Return the problem for a base that is left out of the build."""
+    # The fingerprint reveals an object that moves into the base, and an edit to a manifest that it
+    # shares with a rendered one. The scope covers kustomizations, whose copies get renumbered.
+    contents = sorted(
+        content
+        for file, content in build.files.items()
+        if base.contains(file) and not file.endswith("/kustomization.yaml")
+    )
+    return replace(
+        cause,
+        message=f"{cause.message}. {base.name} doesn't build without it",
+        lacks_objects=True,
+        scope=cause.scope if cause.scope is ProblemScope.BUILD else ProblemScope.SOURCE,
+        fingerprint=digest("left-out", cause.fingerprint, *contents),
+    )
+
+
 def _explain_failed_build(problems: Sequence[RenderProblem]) -> tuple[RenderProblem, ...]:
     """Return the problems that may have made kustomize fail, or () if there is none.
 
     For example, a private base can't be fetched, so a patch of one of its objects finds no target.
     """
-    # Placeholders and Flux's own checks remove no object.
-    causes = [
-        problem for problem in problems if not (problem.flux_check or problem.has_placeholder)
-    ]
+    causes = list(filter(_may_fail_build, problems))
     if not causes:
         return ()
     first, *others = causes
