@@ -414,3 +414,22 @@ async def test_a_missing_input_does_not_explain_the_error_of_another_base(planne
         "web/patch.yaml": manifest("Service", "absent"),
     }
     assert "absent" in (await planner.commit(PARTLY_REMOTE, edits)).failure
+
+
+async def test_a_generator_reads_a_url(planner: Planner, remote: FakeRemote) -> None:
+    remote.pages = {"/v1.0.0/motd.txt": b"hello", "/v2.0.0/motd.txt": b"welcome"}
+    text = (
+        "resources: [../web/web.yaml]\ngeneratorOptions: {disableNameSuffixHash: true}\n"
+        f"configMapGenerator: [{{name: motd, files: ['{remote.url}/v1.0.0/motd.txt', a.txt]}}]"
+    )
+    path = "cluster/kustomization.yaml"
+    files = {path: text, "cluster/a.txt": "a", "web/web.yaml": DEPLOYMENT}
+
+    refused = await planner.commit(files, SCALED_WEB)
+    assert (list_changes(refused), remote.paths) == (["modify Deployment/default/web"], [])
+    assert is_unknown((await planner.commit(files, {"cluster/a.txt": "b"})).diagnostics)
+
+    updated = await trust(planner).commit(files, {path: text.replace("v1.", "v2.")})
+    assert "+  motd.txt: welcome" in str(updated.results[0].diff)
+    missing = await trust(planner).commit(files, {path: text.replace("v1.", "v3.")})
+    assert (list_changes(missing), is_unknown(missing.diagnostics)) == ([], True)

@@ -14,7 +14,7 @@ field unchecked, so it must not be able to hold a path or a URL.
 import os
 import posixpath
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import Enum, auto
 from functools import partial
 from hashlib import sha256
@@ -46,8 +46,8 @@ from foretell.kubernetes.sources.problems import (
     SkippedGenerator,
     make_placeholder_problem,
 )
-from foretell.kubernetes.sources.remotes import parse_remote
-from foretell.kubernetes.sources.specs import GitPath, RemoteFile
+from foretell.kubernetes.sources.remotes import parse_remote, parse_remote_file
+from foretell.kubernetes.sources.specs import GitPath
 from foretell.kubernetes.sources.steps import StepContext
 from foretell.system.reads import Reads
 from foretell.text.yaml import check_key_case, dump
@@ -161,6 +161,7 @@ class KustomizationCopier:
         self._is_remote = not self._outermost.is_relative_to(self._reader.root)
         self._namespaces = ChartNamespaces(kustomization.get_str("namespace"), inherited_namespace)
         self._charts: list[BuildChart] = []
+        self._failed_downloads = 0
 
     def copy(self) -> str:
         """Copy the kustomization, and return the path by which a parent refers to the copy."""
@@ -244,6 +245,14 @@ class KustomizationCopier:
             rewritten[key] = self._rewrite_field(fields, key)
         return rewritten
 
+    def _rewrite_entries(self, entries: Sequence[Fields]) -> Iterator[dict[str, Any]]:
+        """Rewrite a list of maps, and drop each generator whose download has failed."""
+        for entry in entries:
+            failures = self._failed_downloads
+            rewritten = self._rewrite(entry)
+            if self._failed_downloads == failures:
+                yield rewritten
+
     def _record_effects(self, name: str, value: object) -> None:
         """Record in the build whether a field renames, patches or copies between objects."""
         # `prefix` and `suffix` are fields of plug-ins, such as PrefixTransformer.
@@ -267,7 +276,7 @@ class KustomizationCopier:
             case _FieldType.MAPS:
                 if isinstance(value, str):  # the inline `patches` of PatchStrategicMergeTransformer
                     return value
-                return [self._rewrite(entry) for entry in fields.get_maps(key)]
+                return list(self._rewrite_entries(fields.get_maps(key)))
             case _FieldType.FILE:
                 return self._copy_file(value) if fields.get_str(key) else value
             case _FieldType.ENV_FILE:
@@ -368,7 +377,7 @@ class KustomizationCopier:
         ).copy()
 
     def _copy_file(self, reference: str) -> str:
-        if isinstance(remote := parse_remote(reference), RemoteFile):
+        if remote := parse_remote_file(reference):
             content = self._step.require(remote)
             self._reader.consume_quota(len(content))
             return self._add_file(
@@ -392,6 +401,13 @@ class KustomizationCopier:
 
     def _copy_generator_input(self, reference: str, stand_in: bytes = b"") -> str:
         """Copy a file that a generator reads, or use `stand_in` if it isn't in git."""
+        remote = parse_remote_file(reference)
+        if remote and isinstance(fetched := self._step.answers.get(remote), RenderProblem):
+            # Don't raise, because the generator's other files must still be recorded as inputs.
+            self._build.problems.append(fetched)
+            self._failed_downloads += 1
+            return "unavailable"
+
         if parse_remote(reference) or self._is_remote:
             return self._copy_file(reference)
         path = self._reader.find(posixpath.join(self._directory.name, reference))

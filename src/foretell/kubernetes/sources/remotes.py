@@ -71,6 +71,14 @@ def parse_remote(reference: str) -> Remote | None:
     return GitPath(path or ".", raw_url.removesuffix(path).rstrip("/"), revision)
 
 
+def parse_remote_file(reference: str) -> RemoteFile | None:
+    """Parse a URL in a field that takes no directory, so that its extension doesn't matter."""
+    remote = parse_remote(reference)
+    if reference.startswith(("http://", "https://")) and "?" not in reference:
+        return RemoteFile(str(require_url(reference)))
+    return remote if isinstance(remote, RemoteFile) else None
+
+
 def _find_directory_in_url(path: str) -> str:
     """Return the subdirectory in the path of a git URL: after `//`, `.git` or `OWNER/NAME`."""
     if "_git/" in path:  # Azure DevOps: `shop/project/_git/deploy/apps`
