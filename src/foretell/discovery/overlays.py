@@ -63,11 +63,12 @@ def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
     )
 
 
-def is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> bool:
+def is_unused_base(graph: SourceGraph, path: str, overlays: set[str]) -> bool:
     """Return whether a kustomization that nothing includes is still only a building block.
 
     `overlays` are all kustomizations that may be deployed.
     """
+    layout = graph.layout
     if _has_base(layout, path):
         return False
 
@@ -88,8 +89,9 @@ def is_unused_base(layout: RepositoryLayout, path: str, overlays: set[str]) -> b
         return False
     nearest_shared = shared[0]
     application = posixpath.dirname(nearest_shared)
+    siblings = layout.kustomizations.keys() & layout.files.list_children(nearest_shared)
     return any(
-        _has_base(layout, overlay)
+        _has_base(layout, overlay) or not siblings.isdisjoint(graph.list_parts(overlay))
         for overlay in overlays
         if application in list_parents(overlay) and not is_within(overlay, {nearest_shared})
     )

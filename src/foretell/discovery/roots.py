@@ -18,6 +18,7 @@ from typing import NamedTuple
 from foretell.discovery.ambiguities import Ambiguity, guess_not_deployed
 from foretell.discovery.graph import Reach, SourceGraph
 from foretell.discovery.layout import RepositoryLayout, is_skipped
+from foretell.discovery.names import is_shared
 from foretell.discovery.overlays import (
     is_base_of_other_environment,
     is_included_overlay,
@@ -229,6 +230,7 @@ def _select_leaves(
     layout = graph.layout
     managed = deployers.flux_directories | _find_mostly_deployed(layout, leaves, deployers)
     overlays = {path for path in (*leaves, *deployers.roots) if path in layout.kustomizations}
+    shared = set(_list_shared_directories(layout, deployers.clusters))
 
     roots = []
     ambiguities = []
@@ -242,11 +244,21 @@ def _select_leaves(
                 "Flux, Argo CD or helmfile deploys the directories next to it, but not this one"
             )
             ambiguities.append(guess_not_deployed(graph, path, reason))
-        elif path in overlays and is_unused_base(layout, path, overlays):
+        elif is_within(path, shared) or (
+            path in overlays and is_unused_base(graph, path, overlays)
+        ):
             ambiguities.append(guess_not_deployed(graph, path, "it looks like an unused base"))
         else:
             roots.append(path)
     return roots, ambiguities
+
+
+def _list_shared_directories(layout: RepositoryLayout, clusters: Sequence[str]) -> Iterator[str]:
+    """Yield directories such as `clusters/base`, beside the Flux cluster `clusters/prod`."""
+    for parent in set(map(posixpath.dirname, clusters)):
+        for path in layout.files.list_children(parent):
+            if is_shared(posixpath.basename(path)):
+                yield path
 
 
 def _find_mostly_deployed(

@@ -760,3 +760,23 @@ def test_no_entry_is_proposed_that_would_merge_two_clusters(discover: Discover) 
 
     assert set(list_targets(inventories.head)) == {"argo/dev/argo", "argo/prod/argo"}
     assert not inventories.proposals
+
+
+def test_a_base_is_unused_if_a_nested_overlay_uses_its_sibling(discover: Discover) -> None:
+    files = {
+        "base/web/kustomization.yaml": "resources: []",
+        "base/retired/kustomization.yaml": "resources: []",
+        "prod/kustomization.yaml": "resources: [web]",
+        "prod/web/kustomization.yaml": "resources: [../../base/web]",
+    }
+    assert list_paths(discover(files, {})) == ["prod"]
+
+
+@pytest.mark.parametrize(("name", "count"), [("common", 1), ("north", 2)])
+def test_a_shared_directory_is_no_cluster(discover: Discover, name: str, count: int) -> None:
+    sync = manifest("Kustomization", "flux-system", path="clusters/prod", sourceRef=FLUX_SOURCE)
+    files = {
+        "clusters/prod/flux-system/gotk-sync.yaml": sync,
+        f"clusters/{name}/tools/web.yaml": DEPLOYMENT,
+    }
+    assert len(list_paths(discover(files, {}))) == count
