@@ -188,6 +188,12 @@ class Address(NamedTuple):
         """Return the address, without the namespace if the kind has none."""
         return cls(kind, "" if kind in _CLUSTER_SCOPED_KINDS else namespace, name)
 
+    def describe_beside(self, other: Self) -> str:
+        """Return the title, with the namespace if `other` has a different one."""
+        if self.namespace in ("", other.namespace):
+            return str(self)
+        return f"{self} in {Address('Namespace', '', self.namespace)}"
+
     def is_sibling(self, other: Self) -> bool:
         """Return whether both have the same kind and namespace."""
         return (self.kind, self.namespace) == (other.kind, other.namespace)

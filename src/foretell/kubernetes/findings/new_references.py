@@ -63,7 +63,8 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
         if not intended and not _is_expected_in_manifests(cluster.head, target, defined):
             continue
 
-        message = f"{referrer} {link.verb} {target}, which the manifests don't have"
+        name = target.describe_beside(intended or target)
+        message = f"{referrer} {link.verb} {name}, which the manifests don't have"
         if intended:
             segments = (intended.kind, intended.namespace, intended.name)
             message += ". They have " + "/".join(segment for segment in segments if segment)

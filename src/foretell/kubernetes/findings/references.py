@@ -116,8 +116,9 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
             if is_known or operators.may_be_generated(cluster, target):
                 continue
 
-            message = f"{new} now {link.verb} {target}, which the manifests don't have"
             intended = _guess_intended(cluster, old_target, target)
+            name = target.describe_beside(old_target)
+            message = f"{new} now {link.verb} {name}, which the manifests don't have"
             if intended:
                 message += f". They have {intended.identity.title}"
 

@@ -70,6 +70,7 @@ def test_a_namesake_in_another_namespace_is_rendered_and_named() -> None:
     )
     (finding,) = find(before, after, related_objects=[make(FLUX, "queue", {"namespace": "infra"})])
     assert finding.message.endswith("They have Kustomization/infra/queue")
+    assert "Kustomization/queue in Namespace/app," in finding.message
 
 
 def test_removed_middleware() -> None:
