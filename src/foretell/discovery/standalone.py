@@ -62,7 +62,7 @@ def find_standalone_deployers(
         for manifest in sorted(graph.find_deployers(file)):
             if not matches_any(manifest, settings.exclude):
                 targets = build_targets_at(graph, manifest, settings)
-                sources += (_make_source_without_deployer(target, file) for target in targets)
+                sources += (_make_deployer_source(graph, target, file) for target in targets)
 
     undeclared = [source for source in sources if not apps.is_listed(source.guess.path)]
     return collect_sources(undeclared, settings, aliases, splits_applications=True)
@@ -95,6 +95,7 @@ def find_standalone_sources(
         collect_sources(undeclared, settings, aliases),
         unlisted=frozenset(filter(graph.is_unlisted, uses)),
         strays=frozenset(strays),
+        deleted=frozenset(uses.keys() - graph.layout.files.sides.latest.files),
     )
 
 
@@ -137,6 +138,18 @@ def _find_unrendered_readers(graph: SourceGraph, file: str, uses: Sequence[Sourc
 def _make_source_without_deployer(target: DiscoveredTarget, file: str) -> StandaloneSource:
     application = _name_application(target, file)
     return StandaloneSource(target, application, describe_missing_deployer(target.path))
+
+
+def _make_deployer_source(
+    graph: SourceGraph, target: DiscoveredTarget, file: str
+) -> StandaloneSource:
+    source = _make_source_without_deployer(target, file)
+    readers = graph.layout.kustomizations.keys() & graph.list_readers(target.path)
+    if not readers:
+        return source
+    # The kustomization may well be deployed, and only have failed to render.
+    reason = f"without the kustomization in {min(readers) or '.'} that lists it"
+    return replace(source, assumption=f"{target.path} was rendered on its own, {reason}")
 
 
 def describe_missing_deployer(path: str) -> str:

@@ -68,6 +68,7 @@ class StandaloneSources(Frozen):
     Attributes:
         assumptions: One for each resource of the inventories, by identifier.
         unlisted: The changed files in a kustomization's directory that no kustomization lists.
+        deleted: The changed files that the head lacks.
         strays: The deleted manifests that nothing has listed or deployed.
         are_too_many: The inventories are empty, because they would exceed the limit for targets.
     """
@@ -76,6 +77,7 @@ class StandaloneSources(Frozen):
     head: DiscoveredItems
     assumptions: Mapping[str, Assumption]
     unlisted: frozenset[str] = frozenset()
+    deleted: frozenset[str] = frozenset()
     strays: frozenset[str] = frozenset()
     are_too_many: bool = False
 

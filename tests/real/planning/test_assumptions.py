@@ -330,3 +330,24 @@ def test_it_is_incomplete_input_for_a_mandatory_rule(plan: Plan, deployer: dict[
     code, targets, _ = plan(deployer | {"foretell.yaml": APP["foretell.yaml"] + RULE}, BUMP)
     (assumed,) = (target for target in targets if target["assumptions"])
     assert (code, assumed["agents"][0]["validations"][0]["status"]) == (3, "denied")
+
+
+def test_a_failed_render_is_only_called_an_attempt(plan: Plan) -> None:
+    path = "setup/kustomization.yaml"
+    files = application() | {path: "resources: [job.yaml]", "setup/job.yaml": JOB}
+    _, (target,), _ = plan(files, {path: "resources: [absent.yaml]"})
+    assert "Foretell tried to render setup on its own" in str(target["assumptions"])
+
+
+def test_a_deployer_in_a_failed_build_is_not_called_undeployed(plan: Plan) -> None:
+    ((path, text),) = ((path, text) for path, text in application().items() if "kind: App" in text)
+    directory, _, name = path.rpartition("/")
+    kustomization = f"resources: [{name}, 'https://example.test/a.yaml']\nreplicas: [{{name: a}}]"
+    _, targets, _ = plan({path: text, f"{directory}/kustomization.yaml": kustomization}, BUMP)
+    assert f"without the kustomization in {directory} that lists it" in str(targets)
+
+
+def test_a_deleted_file_need_not_be_listed(plan: Plan) -> None:
+    path = "apps/web/prod/old.yaml"
+    _, _, (file,) = plan(application() | {path: DEPLOYMENT}, {path: None})
+    assert file["note"].endswith("no kustomization lists it")

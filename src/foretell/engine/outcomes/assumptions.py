@@ -139,6 +139,10 @@ def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContex
             suggestion = confirm_sources(deployers)
         return Diagnostic(Reason.ASSUMED_SOURCE, detail, suggestion=suggestion)
 
+    path, verb, manner = detail.partition(" was rendered ")
+    if verb and all(result.has_changes is None for result in done.results):
+        detail = f"Foretell tried to render {path} {manner}"
+
     # Reports collapse pre-existing diagnostics. A source that auto-discovery skipped is shown only
     # because of this change, so its diagnostic has to stay visible.
     is_in_both_revisions = bool(context.current and context.proposed)

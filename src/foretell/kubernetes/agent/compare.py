@@ -39,7 +39,7 @@ from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 
-TARGET_REMOVED_NOTE = "the deployment no longer selects this target: everything is deleted"
+TARGET_REMOVED_NOTE = "this target is removed: everything is deleted"
 TARGET_ADDED_NOTE = "the base revision doesn't have this target, so all objects show as added"
 UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
 

@@ -70,7 +70,7 @@ _STRAY_NOTE = (
     "Foretell found nothing that deploys it. If you applied it by hand, its objects stay in the "
     "cluster"
 )
-_UNLISTED_ADVICE = "no kustomization lists it: add it to one, if it should be deployed"
+_UNLISTED_NOTE = "no kustomization lists it"
 
 _UsesByFile = Mapping[str, Sequence[SourceUse]]
 """Maps a changed file to the Flux and Argo CD objects that may read it. There can be none."""
@@ -320,7 +320,9 @@ def _explain_unread(
             "change"
         )
     elif file.path in sources.unlisted:
-        advice = _UNLISTED_ADVICE
+        advice = _UNLISTED_NOTE
+        if file.path not in sources.deleted:
+            advice += ": add it to one, if it should be deployed"
     else:
         return file
     return replace(file, coverage=Coverage.NOT_COVERED, note=f"{file.input_type}; {advice}")
