@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.inventory import describe_targets
 from foretell.discovery.layout import is_skipped
-from foretell.discovery.names import shorten
+from foretell.discovery.names import is_shared, shorten
 from foretell.discovery.proposals import make_entry
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
@@ -58,8 +58,17 @@ class StandaloneSource(Frozen):
             deployment=tool,  # one deployment for each tool; reports show `report_names` instead
             environment=environment,
             resource=f"{path} ({environment})" if guess.files else path,
-            report_names=TargetNames(self.application, guess.resource or guess.environment),
+            report_names=TargetNames(self.application, self._destination),
         )
+
+    @property
+    def _destination(self) -> str:
+        """`clusters/base/web.yaml` has none: `base` is shared, and `web` is only a file."""
+        guess = self.guess
+        if is_shared(guess.environment):
+            return ""
+        is_file = guess.path.endswith((".yaml", ".yml"))
+        return guess.environment if is_file else guess.resource or guess.environment
 
 
 class StandaloneSources(Frozen):

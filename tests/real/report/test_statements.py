@@ -418,3 +418,12 @@ async def test_the_headline_has_no_cause_that_only_some_applications_have(shop: 
     run = await plan(shop, hub, edits)
 
     assert run.document["headline"] == "Can't tell what changes in menu and till"
+
+
+async def test_an_unused_file_is_not_called_a_cluster(shop: Shop) -> None:
+    path = "clusters/base/web.yaml"
+
+    run = await plan(shop, {**write_flux_cluster(), path: WEB}, {path: workload("web", replicas=2)})
+
+    assert " on " not in run.document["headline"]
+    assert "replicas 1 → 2" in run.document["headline"]
