@@ -45,8 +45,8 @@ def compute_coverage(
     # Blocking comes first, because a file that blocks is never exempt.
     files = _mark_blocking_files(files, change)
     excluded_by = _find_excluded_files(list_uses(reports), is_discovered=change.is_discovered)
-    values_files = _find_unread_values_files(files, change, checkouts)
-    return tuple(_exempt_if_undeployed(file, excluded_by, values_files) for file in files)
+    likely_inputs = _find_likely_inputs(files, change, checkouts)
+    return tuple(_exempt_if_undeployed(file, excluded_by, likely_inputs) for file in files)
 
 
 def _mark_files_of_helm_commands(
@@ -113,10 +113,10 @@ def _find_excluded_files(uses: Sequence[SourceUse], *, is_discovered: bool) -> d
     return excluded_by
 
 
-def _find_unread_values_files(
+def _find_likely_inputs(
     files: Sequence[ChangedFile], change: PlannedChange, checkouts: ComparedCheckouts
 ) -> set[str]:
-    """Return the unread YAML files that resemble the values of a discovered chart.
+    """Return the unread YAML files that deploy code names, or that resemble a chart's values.
 
     Discovery finds values files by their paths, so it misses one such as `deploy/green.yaml`,
     which a pipeline in another repository passes to helm.
@@ -134,12 +134,12 @@ def _find_unread_values_files(
     }
     keys_per_target = [_read_chart_keys(path, checkouts) for path in target_paths]
 
-    values_files = set()
+    likely_inputs = checkouts.select_named_by_deploy_code(candidates)
     for path in candidates:
         keys = _read_top_level_keys(path, checkouts)
         if any(_resembles_values(keys, default_keys) for default_keys in keys_per_target):
-            values_files.add(path)
-    return values_files
+            likely_inputs.add(path)
+    return likely_inputs
 
 
 def _read_chart_keys(directory: str, checkouts: ComparedCheckouts) -> set[str]:
@@ -180,7 +180,7 @@ def _resembles_values(keys: set[str], default_keys: set[str]) -> bool:
 
 
 def _exempt_if_undeployed(
-    file: ChangedFile, excluded_by: Mapping[str, str], values_files: Collection[str]
+    file: ChangedFile, excluded_by: Mapping[str, str], likely_inputs: Collection[str]
 ) -> ChangedFile:
     if not file.is_unread or file.blocks:
         return file
@@ -188,7 +188,7 @@ def _exempt_if_undeployed(
     if deployer := excluded_by.get(file.path):
         note = f"it isn't deployed, because {deployer} excludes it"
         return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
-    if file.input_type in _UNLIKELY_INPUTS and file.path not in values_files:
+    if file.input_type in _UNLIKELY_INPUTS and file.path not in likely_inputs:
         # It stays unread, because a fallback render may still find a source that reads it.
         return replace(file, coverage=Coverage.NO_INPUT, note="")
     return file

@@ -427,3 +427,20 @@ async def test_an_unused_file_is_not_called_a_cluster(shop: Shop) -> None:
 
     assert " on " not in run.document["headline"]
     assert "replicas 1 → 2" in run.document["headline"]
+
+
+@pytest.mark.parametrize(
+    ("path", "script", "is_input"),
+    [
+        ("menu/helm/lunch.yaml", "", True),
+        ("menu/rules/lunch.yaml", "kubectl create cm a --from-file rules/lunch.yaml", True),
+        ("menu/rules/lunch.yaml", "yamllint menu/rules/lunch.yaml", False),
+        ("menu/rules/lunch.yaml", "kubectl apply -f k8s/*.yaml", False),
+    ],
+)
+async def test_yaml_that_a_script_may_deploy_is_not_reported_as_unchanged(
+    shop: Shop, path: str, script: str, is_input: bool
+) -> None:
+    run = await plan(shop, {**HUB, "ship.sh": script, path: "soup: 1"}, {path: "soup: 2"})
+
+    assert ("no plan covers" in run.document["headline"]) is is_input

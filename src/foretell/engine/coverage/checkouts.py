@@ -3,7 +3,7 @@
 import os
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -16,6 +16,8 @@ _MAX_BYTES = 4 * 1024**2
 """Limits the time and memory for large data files. A Kubernetes object is smaller than this."""
 _MAX_MATCH_BYTES = 100
 _CONFIG_OR_SCRIPT = re.compile(r".*(?:\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|cue|sh)|Makefile)")
+_DEPLOY_WORDS = ("helm ", "helm-", "helm_", "kubectl ", "config_updater:")
+"""With the last one, Prow copies files of the repository into ConfigMaps."""
 _PATH_WORD = re.compile(r"(?<![\w./*-])[\w./*-]++(?!:)")
 """Matches a possible path, but not a YAML key such as `images:`."""
 
@@ -73,6 +75,34 @@ class ComparedCheckouts:
             if any(_leads_into(word, directory, path) for word in set(words)):
                 return True
         return False
+
+    def select_named_by_deploy_code(self, paths: Collection[str]) -> set[str]:
+        """Return the YAML files whose path is in a file that also mentions helm or kubectl.
+
+        Such code can deploy any YAML, as with `kubectl create configmap --from-file`.
+        """
+        patterns = set[str]()
+        for file in filter(_may_refer_to_paths, list_entries(self._head, "")):
+            text = _read_start(self._head, file)
+            if any(word in text for word in _DEPLOY_WORDS):
+                patterns.update(_list_yaml_paths(text))
+        return {
+            path
+            for path in paths
+            if any(fnmatchcase(f"/{path}", f"*/{pattern}") for pattern in patterns)
+        }
+
+
+def _list_yaml_paths(text: str) -> Iterator[str]:
+    """Yield the end of each path of a YAML file. A bare file name is too unspecific.
+
+    >>> list(_list_yaml_paths("${ROOT}/rules/*.yaml ../ops/a.yml b.yaml */*.yaml"))
+    ['rules/*.yaml', 'ops/a.yml']
+    """
+    for word in _PATH_WORD.findall(text):
+        path = word.lstrip("./*").replace("**/", "*")
+        if "/" in path and path.endswith((".yaml", ".yml")):
+            yield path
 
 
 def _leads_into(word: str, directory: str, path: str) -> bool:

@@ -280,7 +280,8 @@ def _classify_standalone_file(path: str, files: ComparedFiles) -> InputType | No
     is_yaml = "yaml" in extensions or "yml" in extensions
     is_application_source = "src" in path.split("/")  # `src/main/resources/application.yml`
     if is_yaml and not is_application_source:
-        return InputType.VALUES if _VALUES_WORD.search(path) else InputType.YAML
+        is_values = _VALUES_WORD.search(path) or "helm" in path.split("/")
+        return InputType.VALUES if is_values else InputType.YAML
     if _is_values_name(name):  # `envs/prod/values.json` or `src/values.yaml`
         return InputType.HELM
 
