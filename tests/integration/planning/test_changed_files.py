@@ -39,7 +39,7 @@ def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> No
     output = capsys.readouterr().out
     assert output.startswith("\nNo changes\n")
     assert "2 applications are unaffected" in output
-    assert "1 changed file: 1 not deployment input" in output
+    assert "1 changed file: 1 read by none" in output
 
 
 def test_a_review_without_changes_has_a_reason(capsys: pytest.CaptureFixture[str]) -> None:

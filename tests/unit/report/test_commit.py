@@ -89,7 +89,7 @@ def test_a_commit_that_affects_nothing_succeeds() -> None:
     report = CommitReport("1", (make_plan("web", UNAFFECTED),), (readme,), lists_files=True)
     check = make_commit_check(report)
     assert (check.title, check.conclusion) == ("No changes", Conclusion.SUCCESS)
-    assert "1 changed file: 1 not deployment input" in check.summary
+    assert "1 changed file: 1 read by none" in check.summary
     assert report.choose_exit_code(detailed=True) == 0
     assert not report.needs_comment
 

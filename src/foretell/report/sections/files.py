@@ -18,7 +18,7 @@ _LABELS = {
     Coverage.CONFIGURATION: "of the inventory or rules",
     Coverage.NOT_COVERED: "not covered",
     Coverage.OTHER_DEPLOYMENT: "left to other deployments",
-    Coverage.NO_INPUT: "not deployment input",
+    Coverage.NO_INPUT: "read by none",
 }
 
 
@@ -74,7 +74,7 @@ def _format_file(file: ChangedFile) -> str:
 
 
 def describe_files(files: Sequence[ChangedFile]) -> str:
-    """Count the files: `3 changed files: 2 read by targets, 1 not deployment input`.
+    """Count the files: `3 changed files: 2 read by targets, 1 read by none`.
 
     Returns "" if the report already shows the effect of each file, or lists it as not covered.
     """
