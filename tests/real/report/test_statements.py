@@ -326,7 +326,7 @@ async def test_the_repository_is_not_called_a_cluster(shop: Shop) -> None:
 
     run = await plan(shop, files, write_both("blue"))
 
-    assert run.document["headline"].endswith(" on prod, and wherever cleanup runs")
+    assert run.document["headline"].endswith(" on prod, plus an unnamed cluster")
 
 
 async def test_a_new_container_is_one_change(shop: Shop) -> None:
@@ -427,6 +427,26 @@ async def test_an_unused_file_is_not_called_a_cluster(shop: Shop) -> None:
 
     assert " on " not in run.document["headline"]
     assert "replicas 1 → 2" in run.document["headline"]
+
+
+async def test_a_row_names_the_applications_of_all_its_objects(shop: Shop) -> None:
+    def write_all(color: str) -> Files:
+        return {
+            "web/prod/web.yaml": workload("web", replicas=len(color)),
+            **{f"{name}/config.yaml": config_map(name, color=color) for name in ("menu", "till")},
+        }
+
+    run = await plan(shop, write_all("red"), write_all("blue"))
+
+    assert "| menu and till |" in run.comment
+
+
+async def test_workloads_with_the_same_downtime_share_its_reason(shop: Shop) -> None:
+    old = (WEB + WORKER).replace("replicas: 1", "strategy: {type: Recreate}")
+
+    run = await plan_chart(shop, old, old.replace("app:1.0", "app:1.1"))
+
+    assert "`Recreate`. The same applies to Deployment `worker`." in run.comment
 
 
 @pytest.mark.parametrize(

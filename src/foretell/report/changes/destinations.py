@@ -10,7 +10,7 @@ uses only two names: the application, and the *destination*, which is a cluster 
     qa            qa-2      qa-2
 
 A discovered cluster may have no name. If there are several, each is named after its root directory.
-A chart or directory whose path names no destination has none: it changes "wherever web runs".
+A chart or directory whose path names no destination has none, and isn't counted as one.
 If a hub deploys an application to another cluster, that remote cluster is the destination.
 
 Terraform stacks have destinations too, which are counted separately. So "8 of 9 clusters" and
@@ -127,13 +127,9 @@ class Destinations:
         """
         unnamed = list(filter(self.is_unnamed, targets))
         if unnamed and self.count > 1:
-            applications = list(dict.fromkeys(map(self.namer.name_target, unnamed)))
-            named = list(filterfalse(self.is_unnamed, targets))
-            if not named:
-                return join_applications(applications)
-            verb = "runs" if len(applications) == 1 else "run"
-            known = self.describe(named, limit, counts=counts)
-            return f"{known}, and wherever {join_applications(applications)} {verb}"
+            if named := list(filterfalse(self.is_unnamed, targets)):
+                return f"{self.describe(named, limit, counts=counts)}, plus an unnamed cluster"
+            return join_applications(list(dict.fromkeys(map(self.namer.name_target, unnamed))))
 
         labels = self._list_labels(targets, counts=counts)
         if len(labels) <= limit:

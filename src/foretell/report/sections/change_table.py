@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from foretell.model.impact import is_destructive
+from foretell.model.plan import TargetId
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
 from foretell.report.changes.change_groups import (
@@ -47,8 +48,8 @@ CHANGE_AND_DESTINATION_COLUMNS: tuple[Column[ChangeAndDestination], ...] = (
 @dataclass
 class _RowDraft:
     predicate: Predicate
-    targets: list[TargetRollup]
     link: DiffLink
+    targets: dict[TargetId, TargetRollup] = field(default_factory=dict)
     subjects: list[str] = field(default_factory=list)
 
 
@@ -75,15 +76,16 @@ def list_distinct_changes(
     for (subject, predicate), targets in targets_by_fact.items():
         scopes = destinations.list_scopes(targets)
         link = links[subject, predicate]
-        draft = drafts.setdefault((predicate, scopes), _RowDraft(predicate, targets, link))
+        draft = drafts.setdefault((predicate, scopes), _RowDraft(predicate, link))
+        draft.targets.update((rollup.target.id, rollup) for rollup in targets)
         draft.subjects.append(subject)
 
     ordered = sorted(drafts.values(), key=lambda row: (ranks[row.predicate], -len(row.targets)))
     return [
         ChangeAndDestination(
             sentence=format_sentence(row.subjects, row.predicate),
-            where=destinations.describe_scopes(row.targets),
-            targets=row.targets,
+            where=destinations.describe_scopes(list(row.targets.values())),
+            targets=list(row.targets.values()),
             link=row.link,
         )
         for row in ordered
