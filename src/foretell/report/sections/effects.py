@@ -28,7 +28,7 @@ def describe_restarts(
     name_destinations: bool,
     limit: int,
 ) -> list[str]:
-    """Return a sentence for each workload with downtime, and one for all other restarts.
+    """Return a sentence for each cause of downtime, and one for all other restarts.
 
     Args:
         skip_changed_objects: Omit the plain restarts of workloads whose own manifest changes.
@@ -45,12 +45,19 @@ def describe_restarts(
             elif is_downtime(finding):
                 targets_by_downtime[name_finding_object(finding), finding.reason].append(rollup)
 
-    sentences = []
-    described = set()
-    for (name, reason), affected in list(targets_by_downtime.items())[:limit]:
+    names_by_downtime = defaultdict[tuple[str, str], list[str]](list)
+    for (name, reason), affected in targets_by_downtime.items():
         where = destinations.locate(affected) if name_destinations else ""
-        sentences.append(f"{name} restarts{where}, and is down while it does, because {reason}.")
-        described.add(name)
+        names_by_downtime[where, reason].append(name)
+
+    sentences = []
+    described = set[str]()
+    for (where, reason), names in list(names_by_downtime.items())[:limit]:
+        first, *alike = names
+        sentences.append(f"{first} restarts{where}, and is down while it does, because {reason}.")
+        if alike:
+            sentences.append(f"The same applies to {join_objects(alike, limit)}.")
+        described.update(names)
 
     others = [name for name in dict.fromkeys(restarting) if name not in described]
     if others:
