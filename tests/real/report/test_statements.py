@@ -464,3 +464,26 @@ async def test_yaml_that_a_script_may_deploy_is_not_reported_as_unchanged(
     run = await plan(shop, {**HUB, "ship.sh": script, path: "soup: 1"}, {path: "soup: 2"})
 
     assert ("no plan covers" in run.document["headline"]) is is_input
+
+
+@pytest.mark.parametrize(("key", "is_unread"), [("size", False), ("depth", True)])
+async def test_a_value_that_changes_a_child_application_is_read(
+    shop: Shop, key: str, is_unread: bool
+) -> None:
+    def application(name: str, path: str, namespace: str) -> str:
+        destination = {"name": "in-cluster", "namespace": namespace}
+        source = {"repoURL": URL, "path": path, "helm": {"valueFiles": ["/live.yaml"]}}
+        spec = {"project": "default", "source": source, "destination": destination}
+        return write("argoproj.io/v1alpha1", "Application", name, spec=spec)
+
+    files = CHART | {
+        "argocd/root.yaml": application("root", "parent", "shop"),
+        "parent/Chart.yaml": "{apiVersion: v2, name: parent, version: 1.0.0}",
+        "parent/values.yaml": "pool: {zone: a}",
+        "parent/templates/a.yaml": application("web", "chart", '{{ dig "size" "s" .Values.pool }}'),
+        "live.yaml": "pool: {zone: b}",
+    }
+
+    run = await plan(shop, files, {"live.yaml": f"pool: {{zone: b, {key}: large}}"})
+
+    assert ("parent doesn't read" in run.comment) == is_unread

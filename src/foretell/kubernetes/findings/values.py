@@ -117,7 +117,8 @@ def _is_new_mistake(cluster: Transition, pair: _ChartPair, value: UnreadValue) -
 
     # A template uses the whole map around the value, as in `toYaml .Values.resources`. If any
     # object of the release changes, the value may be the cause.
-    if any(new.release is pair.release for _, new in cluster.list_written()):
+    is_written = any(new.release is pair.release for _, new in cluster.list_written())
+    if is_written or pair.release.has_other_changes:
         return False
     has_no_default = value.path in pair.new.unknown_values
     return is_like_a_typo or has_no_default
