@@ -69,7 +69,7 @@ def _mark_files_of_helm_commands(
     for file in files:
         uncovered = ChangedFile(file.path, Coverage.NOT_COVERED, may_have_objects=True)
         if file.path in passed:
-            note = "your CI passes it to helm, but no plan has that release: review it yourself"
+            note = "your CI may pass it to helm, but no plan has that release: review it yourself"
             file = replace(uncovered, note=note, is_unread=True, input_type=str(InputType.HELM))
         elif file.path in edited and not matches_any(file.path, change.undeployed_globs):
             note = (

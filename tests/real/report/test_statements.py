@@ -10,7 +10,7 @@ import yaml
 from foretell.cli import app
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
-from tests.support.everyday.sources import CHART, TEMPLATE
+from tests.support.everyday.sources import CHART, OVERLAY, TEMPLATE
 from tests.support.git import Files
 
 
@@ -487,3 +487,10 @@ async def test_a_value_that_changes_a_child_application_is_read(
     run = await plan(shop, files, {"live.yaml": f"pool: {{zone: b, {key}: large}}"})
 
     assert ("parent doesn't read" in run.comment) == is_unread
+
+
+async def test_a_wildcard_in_ci_only_may_match_a_file(shop: Shop) -> None:
+    script = "deploy:\n  script:\n  - helm upgrade db repo/db -f zones/$ZONE.yaml"
+    files = OVERLAY | {".gitlab-ci.yml": script, "zones/north.yaml": "size: 1"}
+    run = await plan(shop, files, {"zones/north.yaml": "size: 2"})
+    assert "your CI may pass it to helm" in run.comment
