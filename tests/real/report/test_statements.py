@@ -494,3 +494,19 @@ async def test_a_wildcard_in_ci_only_may_match_a_file(shop: Shop) -> None:
     files = OVERLAY | {".gitlab-ci.yml": script, "zones/north.yaml": "size: 1"}
     run = await plan(shop, files, {"zones/north.yaml": "size: 2"})
     assert "your CI may pass it to helm" in run.comment
+
+
+async def test_accounts_of_one_name_are_shown_with_their_namespaces(shop: Shop) -> None:
+    binding = write(
+        "rbac.authorization.k8s.io/v1",
+        "RoleBinding",
+        "reader",
+        roleRef={"kind": "ClusterRole", "name": "view"},
+        subjects=[{"kind": "ServiceAccount", "name": "default", "namespace": "shop"}],
+    )
+    files = {"k8s/binding.yaml": binding, "k8s/web.yaml": workload("web")}
+
+    run = await plan(shop, files, {"k8s/web.yaml": workload("web", "store")})
+
+    assert "in Namespace `store`, but RoleBinding" in run.comment
+    assert "to ServiceAccount `default` in Namespace `shop`" in run.comment

@@ -100,8 +100,9 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
                 cause = new
                 is_accident = _is_removed(cluster, old_account)
                 message = (
-                    f"{new} now runs as {new_account}, "
-                    f"but {new_binding} still grants its role to {old_account}"
+                    f"{new} now runs as {new_account.describe_beside(old_account)}, "
+                    f"but {new_binding} still grants its role to "
+                    f"{old_account.describe_beside(new_account)}"
                 )
             else:
                 # The binding is removed, or has other subjects.
