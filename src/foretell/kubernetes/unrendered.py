@@ -62,6 +62,7 @@ class ChangedInputs(Frozen):
         values: Helm values and Flux variables, to collect more secrets from.
         related: The YAML of rendered Secrets, to collect more secrets from.
         generates_secrets: A Kustomize `secretGenerator` may read any file that isn't a manifest.
+        omitted: The names of the `settings` that are searched for secrets, but not shown.
     """
 
     roots: Sequence[Path]
@@ -72,6 +73,7 @@ class ChangedInputs(Frozen):
     values: NoRepr[Sequence[Mapping[str, Any]] | None] = None
     related: NoRepr[str] = ""
     generates_secrets: bool = False
+    omitted: tuple[str, ...] = ()
 
     @property
     def files_to_read(self) -> list[str]:
@@ -126,6 +128,8 @@ def diff_inputs(inputs: ChangedInputs) -> KindResult:
     diffs = []
     field_changes: list[FieldChange] = []
     for name, (old, new) in files.items():
+        if name in inputs.omitted:
+            continue
         diff, changes = _diff_file(secrets, secrets.mask_title(name), old, new)
         diffs.append(diff)
         field_changes += changes

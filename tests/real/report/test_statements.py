@@ -510,3 +510,10 @@ async def test_accounts_of_one_name_are_shown_with_their_namespaces(shop: Shop) 
 
     assert "in Namespace `store`, but RoleBinding" in run.comment
     assert "to ServiceAccount `default` in Namespace `shop`" in run.comment
+
+
+async def test_a_new_target_that_fails_shows_only_its_files(shop: Shop) -> None:
+    overlay = {"db/prod/kustomization.yaml": "resources: [https://files.invalid/db.yaml]"}
+    run = await plan(shop, OVERLAY, overlay)
+    assert "kustomization.yaml (changed input)" in run.comment
+    assert "the agent's config (" not in run.comment

@@ -27,6 +27,7 @@ from foretell.secrets.names import get_name_patterns
 from foretell.system.isolation.sandbox import Isolation
 
 UNKNOWN_RESULT = KindResult(UNRENDERED, current="", proposed="", has_changes=None)
+_ROOT_NAME = "the agent's config"  # the root source has no title
 
 
 @dataclass(frozen=True)
@@ -74,6 +75,9 @@ class FailedSources:
         }
         pairs = [pair for pair in application.pairs if pair.source.title in subjects]
         inputs = self._collect_changed_inputs(pairs, secrets)
+        if inputs.files and any(map(_is_added_or_removed_root, pairs)):
+            # The target is added or removed with its files, so its config shows no edit.
+            inputs = replace(inputs, omitted=(_ROOT_NAME,))
         if inputs.roots and (inputs.files or inputs.settings):
             return await self.isolation.run(diff_inputs, inputs)
         return UNKNOWN_RESULT
@@ -124,6 +128,10 @@ def has_failed(pair: SourcePair) -> bool:
     return lacks_objects or any(problem.is_error for problem in list_differing_problems(pair))
 
 
+def _is_added_or_removed_root(pair: SourcePair) -> bool:
+    return not pair.source.title and (pair.base is None or pair.head is None)
+
+
 def _list_input_problems(pair: SourcePair) -> list[RenderProblem]:
     """Return the problems that can keep an edit of the inputs out of the diff of the objects."""
     return [
@@ -149,6 +157,6 @@ def _find_changed_settings(
         old = pair.base.source.settings if pair.base else {}
         new = pair.head.source.settings if pair.head else {}
         if old != new:
-            name = pair.source.title or "the agent's config"  # the root source has no title
+            name = pair.source.title or _ROOT_NAME
             settings[name] = (old, new)
     return settings
