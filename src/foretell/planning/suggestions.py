@@ -15,6 +15,7 @@ block has those for pre-existing assumptions instead, and appears only in a CI j
 """
 
 import json
+import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any, cast
@@ -89,9 +90,18 @@ def _merge_settings(
             settings += _list_settings(rollup, diagnostic)
 
     merged = merge_suggestions(settings)
-    if entries := _propose_entries(change, targets, select):
-        merged.setdefault("apps", {"paths": {}})["paths"].update(entries)
+    entries = merged.get("apps", {"paths": {}})["paths"] | _propose_entries(change, targets, select)
+    entries = {path: entry for path, entry in entries.items() if not _is_deleted(change, path)}
+    if entries:
+        merged["apps"] = {"paths": entries}
+    else:
+        merged.pop("apps", None)
     return merged
+
+
+def _is_deleted(change: PlannedChange, path: str) -> bool:
+    changes = change.changes
+    return os.path.lexists(changes.base / path) and not os.path.lexists(changes.head / path)
 
 
 def _list_warnings(rollup: TargetRollup) -> list[Diagnostic]:
