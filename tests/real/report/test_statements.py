@@ -533,3 +533,33 @@ async def test_only_a_remaining_path_is_suggested(shop: Shop, is_deleted: bool) 
     run = await plan(shop, files, deletion if is_deleted else {path: "resources: [gone.yaml]"})
 
     assert ("live/db/prod: [" in run.comment) != is_deleted
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_unknown"),
+    [
+        ("10m", "20m", False),
+        ("charts.invalid", "other.invalid", True),
+        ("vault-a", "vault-b", True),
+    ],
+)
+async def test_a_release_without_its_secret_ignores_the_interval_of_its_repository(
+    shop: Shop, old: str, new: str, is_unknown: bool
+) -> None:
+    source = {"kind": "HelmRepository", "name": "charts"}
+    release = {
+        "chart": {"spec": {"chart": "db", "version": "1.0.0", "sourceRef": source}},
+        "valuesFrom": [{"kind": "Secret", "name": name} for name in ("login", "manual")],
+    }
+    repository = {"interval": "10m", "url": "https://charts.invalid"}
+    secret = {"dataFrom": [{"extract": {"key": "vault-a"}}]}
+    text = (
+        write("helm.toolkit.fluxcd.io/v2", "HelmRelease", "db", spec=release)
+        + write("source.toolkit.fluxcd.io/v1", "HelmRepository", "charts", spec=repository)
+        + write("external-secrets.io/v1", "ExternalSecret", "login", spec=secret)
+    )
+    files = {**write_flux_root("live"), "live/db.yaml": text}
+
+    run = await plan(shop, files, {"live/db.yaml": text.replace(old, new)})
+
+    assert ("**Unknown**" in run.comment) == is_unknown

@@ -36,7 +36,7 @@ from foretell.kubernetes.gitops.walk.related import (
     select_related,
 )
 from foretell.kubernetes.gitops.walk.state import Reasons, RenderReason, WalkState, with_reason
-from foretell.kubernetes.gitops.walk.tree import Node, Tree
+from foretell.kubernetes.gitops.walk.tree import Node, SpecReadiness, Tree
 from foretell.kubernetes.gitops.walk.word_search import (
     has_any_lookup_key,
     may_define_clusters,
@@ -197,10 +197,8 @@ async def _select_cascade(state: WalkState) -> Reasons:
 
 async def _select_referring_deployers(state: WalkState) -> Reasons:
     """The Flux deployers that name a changed object, and the sources that may have one."""
-    # A complete spec has the content of its definitions, so editing one makes it unpaired. An
-    # incomplete one has to be matched by name.
     changed = collect_references_to(state.changed_objects)
-    referring = [node for node in state.nodes if node.is_incomplete and node.references & changed]
+    referring = [node for node in state.nodes if _list_unread_references(node) & changed]
 
     # In HelmRelease -> HelmChart -> HelmRepository, the release never names the edited repository.
     charts = [
@@ -243,6 +241,16 @@ async def _select_whole_applications(state: WalkState) -> Reasons:
     affected = {applications[node] for node in state.affected}
     nodes = [node for node in state.nodes if applications[node] in affected]
     return with_reason(nodes, RenderReason.RULES)
+
+
+def _list_unread_references(node: Node) -> frozenset[FluxReference]:
+    """Return the references whose content may be missing from a node's spec.
+
+    They have to be matched by name. A relevant edit of any other one makes the node unpaired.
+    """
+    if node.readiness is SpecReadiness.LACKS_REFERENCES:
+        return frozenset(ref for ref in node.references if ref.kind in ("ConfigMap", "Secret"))
+    return node.references if node.is_incomplete else frozenset()
 
 
 def _has_unclear_repository(tree: Tree) -> bool:
