@@ -221,3 +221,27 @@ def test_a_file_that_a_makefile_loads_is_not_called_unused(discover: Discover) -
     makefile = {"Makefile": f"ship:\n\t{INSTALL} -f {PROD} -f {extra}\n"}
 
     assert not discover(files | makefile, {extra: "size: 3"}).ambiguities
+
+
+INPUTS = "with: {chart-path: web, value-files: '[\"deploy/${{ env.COLOR }}.json\"]'}"
+RUN = f"run: {INSTALL} -f deploy/$COLOR.json"
+
+
+@pytest.mark.parametrize(
+    ("steps", "added"),
+    [
+        (f"{{uses: acme/helm@v1, {INPUTS}}}", {"green"}),
+        (f"{{uses: acme/helm@v1, env: {{COLOR: blue}}, {INPUTS}}}", {"blue"}),
+        (f"{{uses: acme/helm-lint@v1, {INPUTS}}}", set()),
+        (f"{{uses: acme/plot@v1, {INPUTS}}}", set()),
+        (f"{{uses: helm/kind-action@v1}}, {{uses: acme/helm@v1, {INPUTS}}}", set()),
+        (f"{{{RUN}}}", {"green"}),
+        (f"{{{RUN}, env: {{COLOR: '${{{{ inputs.color }}}}'}}}}", {"blue", "green"}),
+        (f"{{run: echo COLOR=blue >> $GITHUB_ENV}}, {{{RUN}}}", {"blue", "green"}),
+    ],
+)
+def test_actions_and_literal_variables(discover: Discover, steps: str, added: set[str]) -> None:
+    text = f"env: {{COLOR: red}}\njobs:\n  ship:\n    env: {{COLOR: green}}\n    steps: [{steps}]"
+    files = FILES | {"deploy/blue.json": '{"size": 2}', ".github/workflows/ci.yml": text}
+
+    assert list_files(discover(files).head).keys() == {"prod", *added}

@@ -18,6 +18,7 @@ from foretell.kubernetes.releases.command_parser import (
     parse_helm_commands,
 )
 from foretell.kubernetes.releases.shell_variables import convert_make_variables
+from foretell.kubernetes.releases.workflow_steps import convert_workflow
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.nested import get_field
 from foretell.text.paths import join
@@ -49,18 +50,23 @@ class CiSettings(Frozen):
     has_unknown_release: bool = False
 
 
-def find_ci_settings(
-    root: Path, directory: str, chart_name: str, values_files: Iterable[str]
-) -> CiSettings:
-    """Summarize the CI commands that may install a chart with these values files.
+class ChartCommands(Frozen):
+    """The CI commands that may install a chart, and the base names of the repository's files."""
 
-    Args:
-        root: The checkout of one revision.
-        directory: The chart's path in that checkout.
-    """
+    commands: list[HelmCommand]
+    file_names: frozenset[str]
+
+
+def read_chart_commands(root: Path, directory: str, chart_name: str) -> ChartCommands:
+    """Search the checkout `root` for the commands of the chart in `directory`."""
     files = RepositoryFiles([root])
     commands = list(_list_commands_for(files, directory, chart_name))
-    commands = _omit_other_releases(commands, values_files, files)
+    return ChartCommands(commands, frozenset(map(posixpath.basename, files.files)))
+
+
+def find_ci_settings(chart: ChartCommands, values_files: Iterable[str]) -> CiSettings:
+    """Summarize the CI commands that may install a chart with these values files."""
+    commands = _omit_other_releases(chart.commands, values_files, chart.file_names)
     deploying = [command for command in commands if not command.may_be_test]
     return CiSettings(
         keys=tuple(sorted({key for command in commands for key in command.list_set_keys()})),
@@ -70,11 +76,11 @@ def find_ci_settings(
 
 
 def _omit_other_releases(
-    commands: list[HelmCommand], values_files: Iterable[str], files: RepositoryFiles
+    commands: list[HelmCommand], values_files: Iterable[str], file_names: frozenset[str]
 ) -> list[HelmCommand]:
     """If a pipeline passes exactly these files, omit the commands that evidently pass others."""
     expected = set(map(posixpath.basename, values_files))
-    in_git = set(map(posixpath.basename, files.files)) - {"values.yaml"}
+    in_git = file_names - {"values.yaml"}
 
     kept = []
     has_exact_command = False
@@ -137,6 +143,8 @@ def _read_commands(files: RepositoryFiles, path: str) -> Iterator[HelmCommand]:
     text = files.read(path)
     if path.endswith(("Makefile", ".mk")):
         text = convert_make_variables(text)
+    elif "/workflows/" in path and "helm" in text.lower():
+        text = convert_workflow(text)
 
     for command in parse_helm_commands(text):
         if command.is_preview and _WORKFLOW.fullmatch(path):

@@ -27,7 +27,11 @@ from foretell.kubernetes.helm.value_uses import find_value_dependencies
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
-from foretell.kubernetes.releases.ci_commands import CiSettings, find_ci_settings
+from foretell.kubernetes.releases.ci_commands import (
+    CiSettings,
+    find_ci_settings,
+    read_chart_commands,
+)
 from foretell.kubernetes.releases.helm_inputs import build_chart, read_artifact, read_inputs
 from foretell.kubernetes.releases.objects import read_release_output
 from foretell.kubernetes.releases.placeholders import PlaceholderSearch
@@ -193,12 +197,12 @@ async def _find_ci_settings(context: RenderContext, release: Release, chart: Cha
     if not (release.is_installed_by_ci and context.base and isinstance(origin, GitPath)):
         return CiSettings()
 
-    values_files = [file.path for file in release.values_files]
-    arguments = context.root, origin.path, chart.info.name, values_files
-    return await context.shared_state.fetches.get_or_create(
+    arguments = context.root, origin.path, chart.info.name
+    commands = await context.shared_state.fetches.get_or_create(
         digest("ci-keys", context.plan_id, repr(arguments)),
-        lambda: context.tools.isolation.run(find_ci_settings, *arguments),
+        lambda: context.tools.isolation.run(read_chart_commands, *arguments),
     )
+    return find_ci_settings(commands, [file.path for file in release.values_files])
 
 
 def _find_assumed_names(inputs: HelmInputs, settings: CiSettings) -> dict[str, str]:

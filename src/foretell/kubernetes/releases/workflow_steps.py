@@ -1,0 +1,98 @@
+"""Rewrite a GitHub Actions workflow as a script, for `command_parser.py`.
+
+    env: {STAGE: prod}
+    uses: acme/helm-deploy@v1
+    with: {name: web, chart-path: ./web, values-file: "${{ env.STAGE }}.yaml"}
+
+becomes `helm upgrade web ./web -f prod.yaml`. Each action names its inputs differently, so they
+are recognized by their words.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from textwrap import indent
+
+from foretell.errors import ForetellError
+from foretell.text.nested import find_strings, get_field, get_map, get_maps
+from foretell.text.yaml import load_documents
+
+_ENV_REFERENCE = re.compile(r"\$(?:\{\{ *+env\.(\w++) *+\}\}|\{(\w++)\}|(\w++))")
+_EXPRESSION = re.compile(r"\$\{\{.{0,200}?\}\}")
+_LITERAL = re.compile(r"[\w./-]{1,200}")
+_BARE_NAME = re.compile(r"(?<![\w${/.-])\w++")
+_FILLER_WORDS = re.compile(r"helm|k8s|kubernetes|path|dir(?:ectory)?|folder|location|files?|[-_]")
+_OTHER_TASK = re.compile(
+    r"\b(?:lint|(?:unit)?test|check|publish|push|releaser|packag|docs|template|diff|bump|pages"
+    r"|uninstall|delete|remove)"
+)
+
+
+def convert_workflow(text: str) -> str:
+    """Return the script of a workflow. Any other text is returned unchanged."""
+    try:
+        documents = load_documents(text, source="workflow")
+    except ForetellError:
+        return text
+
+    parts: list[str] = []
+    for document in documents:
+        jobs = get_map(document.value, "jobs")
+        if not jobs:
+            return text
+        # Any other field, such as an input's default, may hold a command or its options.
+        parts += find_strings(get_map(document.value) | {"jobs": None})
+        for job in jobs.values():
+            parts += ["job:", indent("\n\n".join(_convert_job(job, document.value)), "    ")]
+    return "\n\n".join(parts)
+
+
+def _convert_job(job: object, workflow: object) -> Iterator[str]:
+    yield from find_strings(get_map(job) | {"steps": None})
+
+    steps = get_maps(job, "steps")
+    # A script can change a variable, and with `$GITHUB_ENV` also for later steps.
+    reassigned = set(_BARE_NAME.findall(" ".join(str(step.get("run")) for step in steps)))
+    job_env = get_map(workflow, "env") | get_map(job, "env")
+    for step in steps:
+        env = job_env | get_map(step, "env")
+        env = {name: value for name, value in env.items() if name not in reassigned}
+        yield from (_substitute(text, env) for text in find_strings(step))
+
+        inputs = {
+            _FILLER_WORDS.sub("", str(key).lower()): _substitute(str(value), env)
+            for key, value in get_map(step, "with").items()
+        }
+        yield _convert_action(str(get_field(step, "uses")).lower().partition("@")[0], inputs)
+
+
+def _substitute(text: str, env: Mapping[str, object]) -> str:
+    def look_up(reference: re.Match[str]) -> str:
+        value = env.get(reference[1] or reference[2] or reference[3])
+        return value if isinstance(value, str) and _LITERAL.fullmatch(value) else reference[0]
+
+    return _ENV_REFERENCE.sub(look_up, text)
+
+
+def _convert_action(action: str, inputs: Mapping[str, str]) -> str:
+    """Return the command that an action runs, or "" if it doesn't deploy a chart."""
+
+    def list_words(*names: str) -> list[str]:
+        text = _EXPRESSION.sub("*", " ".join(inputs.get(name, "") for name in names))
+        return re.findall(r"""[^\s,"'\[\]]++""", text)
+
+    charts = list_words("chart", "chartname")
+    task = " ".join([action.partition("/")[2], *list_words("command", "action", "task")])
+    is_dry_run = inputs.get("dryrun", "").lower() == "true"
+    if "helm" not in action or not charts or is_dry_run or _OTHER_TASK.search(task):
+        return ""
+
+    options = [f"-n {name}" for name in list_words("namespace")]
+    for word in list_words("value", "values", "config", "set"):
+        if "=" in word:
+            options.append(f"--set {word}")
+        elif word.endswith((".yaml", ".yml", ".json", "*")):
+            options.append(f"-f {word}")
+        elif word.endswith(":"):
+            options.append("*")  # inline YAML counts as unknown options
+    release, *_ = *list_words("release", "releasename", "name"), "*"
+    return " ".join(["helm upgrade", release, charts[0], *options])
