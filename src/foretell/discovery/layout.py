@@ -41,6 +41,19 @@ _SKIPPED_PATH = re.compile(
     r"|archived?|deprecated|disabled)/)",
     re.IGNORECASE,
 )
+# A lower directory, such as `apps/.web`, is usually hidden to disable it.
+_HIDDEN_SOURCES = re.compile(
+    r"""
+    ^\.(?!
+        git(?!ops) | forgejo | circleci | buildkite | woodpecker | tekton | ci/
+        | dev | terra | v?env | tox | cache | config | local | task | idea | vs | cursor | claude
+        | archive | attic | old | bak | backup | unused | trash | te?mp | test
+    )(?=[^/]*+/)
+    | (?<=/)\.(?=(?:helm|k8s|deploy)/)
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""Matches the dot of a directory such as `.ops`, but not of a developer tool's or an archive."""
 _API_VERSION = re.compile(r"(?m)^apiVersion: *[\"']?([\w.-]*)")
 # Files such as `skaffold.yaml` have an `apiVersion`, but are never applied to a cluster.
 _NOT_KUBERNETES = re.compile(r"skaffold|backstage|kind\.x-k8s|k3d\.io|kustomize\.config")
@@ -74,7 +87,7 @@ class RepositoryLayout:
     def __init__(self, files: RepositoryFiles) -> None:
         self.files = files
         self.helmfiles = Helmfiles(files, is_skipped)
-        self.units = TerragruntUnits(files, is_skipped)
+        self.units = TerragruntUnits(files, is_skipped_for_terraform)
         paths = sorted(files.files)
         self.root_modules = {
             posixpath.dirname(path) for path in paths if marks_root_module(path, files.read)
@@ -257,9 +270,14 @@ def _is_manifest(path: str, text: str, api_group: str) -> bool:
 def is_skipped(file: str) -> bool:
     """Return whether a file is hidden, or in a directory for things like tests and examples.
 
-    To check a directory, add a trailing slash.
+    To check a directory, add a trailing slash. One such as `.helm` doesn't count as hidden.
 
     >>> is_skipped(".github/ci.yaml"), is_skipped("web/examples/"), is_skipped("web/test/a.yaml")
     (True, True, False)
     """
+    return bool(_SKIPPED_PATH.search(_HIDDEN_SOURCES.sub("", file)))
+
+
+def is_skipped_for_terraform(file: str) -> bool:
+    """Like `is_skipped`, but for every hidden directory, because a plan runs with credentials."""
     return bool(_SKIPPED_PATH.search(file))

@@ -125,6 +125,7 @@ def _join_specific(parts: list[str]) -> str:
 
 def is_generic(name: str) -> bool:
     """Return whether a name, such as `deploy` or `helm-charts`, identifies no application."""
+    name = name.removeprefix(".")
     if _ENVIRONMENTS_DIRECTORY.fullmatch(name) or _GENERIC_DIRECTORY.fullmatch(name):
         return True
     return all(_GENERIC_DIRECTORY.fullmatch(word) for word in re.split("[-_]", name))

@@ -245,3 +245,12 @@ def test_actions_and_literal_variables(discover: Discover, steps: str, added: se
     files = FILES | {"deploy/blue.json": '{"size": 2}', ".github/workflows/ci.yml": text}
 
     assert list_files(discover(files).head).keys() == {"prod", *added}
+
+
+@pytest.mark.parametrize("directory", [".helm", ".ops", ".gitops", "shop/.helm"])
+def test_a_chart_in_a_hidden_directory_counts(discover: Discover, directory: str) -> None:
+    parents = [directory, ".github", ".devcontainer", ".archive", "apps/.paused"]
+    files = {f"{parent}/web/Chart.yaml": "name: web" for parent in parents}
+    values = f"{directory}/{PROD}"
+
+    assert list(list_files(discover(files | {values: "size: 1"}).head).values()) == [[values]]

@@ -10,7 +10,7 @@ import posixpath
 import re
 from functools import cached_property
 
-from foretell.discovery.layout import RepositoryLayout, is_skipped
+from foretell.discovery.layout import RepositoryLayout, is_skipped_for_terraform
 from foretell.discovery.names import PathNames, read_stack_names, read_unit_names
 from foretell.kubernetes.sources.files import RevisionIndex
 from foretell.terraform.graph.configuration import AUTO_VAR_FILE, CONFIGURATION_SUFFIXES
@@ -39,7 +39,9 @@ class StackDirectories:
         """The units, and the root modules that aren't among examples, tests or shared modules."""
         directories = set(self.units.revisions)
         for directory in self._root_modules:
-            if "modules" not in directory.split("/") and not is_skipped(f"{directory}/"):
+            if "modules" not in directory.split("/") and not is_skipped_for_terraform(
+                f"{directory}/"
+            ):
                 directories.add(directory)
         return directories
 
@@ -53,7 +55,7 @@ class StackDirectories:
                 directories.add(directory)
 
         for path in self.files.files:
-            if posixpath.basename(path) in UNIT_FILES and is_skipped(path):
+            if posixpath.basename(path) in UNIT_FILES and is_skipped_for_terraform(path):
                 directories.add(posixpath.dirname(path))
 
         # Caches such as `.terragrunt-cache` contain copies of real modules.

@@ -16,7 +16,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 
-from foretell.discovery.layout import is_skipped
+from foretell.discovery.layout import is_skipped_for_terraform
 from foretell.discovery.names import is_stage, read_stack_names
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files import RepositoryFiles
@@ -72,7 +72,11 @@ def find_stack_files(
     for path in sorted(files.files):
         is_backend = _is_backend_file(files, path)
         is_input = is_backend or path.endswith(VAR_FILE_SUFFIXES)
-        if not is_input or is_skipped(path) or _EXAMPLE.search(posixpath.basename(path)):
+        if (
+            not is_input
+            or is_skipped_for_terraform(path)
+            or _EXAMPLE.search(posixpath.basename(path))
+        ):
             continue
         scope = next((parent for parent in list_parents(path) if parent in scopes), None)
         if scope is None or _is_already_used(files, path, scope):
