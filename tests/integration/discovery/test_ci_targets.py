@@ -254,3 +254,18 @@ def test_a_chart_in_a_hidden_directory_counts(discover: Discover, directory: str
     values = f"{directory}/{PROD}"
 
     assert list(list_files(discover(files | {values: "size: 1"}).head).values()) == [[values]]
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        f"cd web && helm upgrade web . -f ../{GREEN}",
+        f"helm upgrade web . -f ../{GREEN}\n        working-directory: web",
+        f"cd api\n      - run: cd web; helm upgrade web . -f ../{GREEN}",
+        f"(cd api; make); {INSTALL} -f {GREEN}",
+    ],
+)
+def test_the_working_directory_selects_the_chart(discover: Discover, command: str) -> None:
+    files = FILES | {"api/Chart.yaml": "name: api"} | workflow(deploy=command)
+
+    assert list_files(discover(files).head)["green"] == [GREEN]

@@ -149,6 +149,7 @@ def _read_commands(files: RepositoryFiles, path: str) -> Iterator[HelmCommand]:
     for command in parse_helm_commands(text):
         if command.is_preview and _WORKFLOW.fullmatch(path):
             continue  # a lint step
+        command = _resolve_directory(command, files)
         patterns = command.options.get("--values", ())
         has_test_values = any(_is_test_values(join(pattern), files) for pattern in patterns)
         yield replace(
@@ -156,6 +157,21 @@ def _read_commands(files: RepositoryFiles, path: str) -> Iterator[HelmCommand]:
             may_be_test=command.may_be_test or has_test_values,
             is_in_task_file=bool(_TASK_FILE.fullmatch(path)),
         )
+
+
+def _resolve_directory(command: HelmCommand, files: RepositoryFiles) -> HelmCommand:
+    """Prefix a command's paths with its working directory, if that leads to a chart."""
+    chart = join(command.directory, command.chart)
+    if not command.directory or join(chart, "Chart.yaml") not in files.files:
+        return command
+
+    options = dict(command.options)
+    if paths := options.get("--values"):
+        options["--values"] = [
+            path if path.startswith(UNKNOWN_TEXT) else join(command.directory, path)
+            for path in paths
+        ]
+    return replace(command, chart=chart, options=options)
 
 
 def _is_test_values(path: str, files: RepositoryFiles) -> bool:

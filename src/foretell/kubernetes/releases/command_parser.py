@@ -33,6 +33,8 @@ _COMMAND = re.compile(
     """,
     re.VERBOSE,
 )
+_CHANGE_DIRECTORY = re.compile(r"""\bcd ++["']?([^\s"';&|)]++)""")
+_MAX_PATH_LENGTH = 200
 _DRY_RUN = re.compile(r"--dry-run(?:=(?:client|server|true))?(?![=\w])")
 _APPLIES_MANIFESTS = re.compile(
     rf"\b(?:kubectl|oc)\b[^\n]{{0,200}}?\bapply\b(?![^\n]{{0,200}}{_DRY_RUN.pattern})"
@@ -95,6 +97,7 @@ class HelmCommand(Frozen):
         is_in_task_file: It's in a Makefile or the like, so it may only be for local use.
         is_preview: It's a `helm template` that deploys nothing, but layers several values files.
         has_unknown_options: A variable may hold further options.
+        directory: Its probable working directory, after the `cd` commands before it.
     """
 
     release: str
@@ -104,6 +107,7 @@ class HelmCommand(Frozen):
     is_in_task_file: bool = False
     is_preview: bool = False
     has_unknown_options: bool = False
+    directory: str = ""
 
     @property
     def namespace(self) -> str:
@@ -163,7 +167,8 @@ def _parse_expanded(text: str) -> Iterator[HelmCommand]:
 
     for job in _JOB_START.split(text):
         may_be_test = bool(_STARTS_TEST_CLUSTER.search(job)) and not _USES_REAL_CLUSTER.search(job)
-        for leading_options, verb, arguments in _COMMAND.findall(job):
+        for directory, match in _find_commands(job):
+            leading_options, verb, arguments = match.groups()
             positional, options = _parse_arguments(f"{leading_options} {arguments}")
             may_deploy = _may_deploy(verb, arguments, applies_manifests=applies_manifests)
             files = options.get("--values", [])
@@ -186,7 +191,19 @@ def _parse_expanded(text: str) -> Iterator[HelmCommand]:
                     may_be_test=may_be_test,
                     is_preview=not may_deploy,
                     has_unknown_options=bool(others),
+                    directory=directory,
                 )
+
+
+def _find_commands(job: str) -> Iterator[tuple[str, re.Match[str]]]:
+    """Yield each helm command with its working directory."""
+    directory = ""
+    position = 0
+    for match in _COMMAND.finditer(job):
+        for path in _CHANGE_DIRECTORY.findall(job, position, match.start()):
+            directory = join(directory, path).lstrip("/")[:_MAX_PATH_LENGTH]
+        position = match.start()
+        yield directory, match
 
 
 def _may_deploy(verb: str, arguments: str, *, applies_manifests: bool) -> bool:

@@ -53,9 +53,12 @@ def _convert_job(job: object, workflow: object) -> Iterator[str]:
     # A script can change a variable, and with `$GITHUB_ENV` also for later steps.
     reassigned = set(_BARE_NAME.findall(" ".join(str(step.get("run")) for step in steps)))
     job_env = get_map(workflow, "env") | get_map(job, "env")
+    defaults = get_map(workflow, "defaults", "run") | get_map(job, "defaults", "run")
     for step in steps:
         env = job_env | get_map(step, "env")
         env = {name: value for name, value in env.items() if name not in reassigned}
+        # Each step starts in a new shell. `/` stands for the top of the repository.
+        yield _substitute(f"cd /{(defaults | step).get('working-directory', '')}", env)
         yield from (_substitute(text, env) for text in find_strings(step))
 
         inputs = {
