@@ -236,6 +236,7 @@ def _name_release(release: DiscoveredTarget, taken: Container[str]) -> str:
     if release.environment and stems:
         suffix = "ci" if stems[-1] == release.environment else stems[-1]
         names.append(f"{release.environment}-{suffix}")
+    names += (f"{release.release_name}-{stem}" for stem in stems[-1:])
     names.append("+".join(release.files))
     return next((name for name in names if name and name not in taken), "ci")
 

@@ -269,3 +269,11 @@ def test_the_working_directory_selects_the_chart(discover: Discover, command: st
     files = FILES | {"api/Chart.yaml": "name: api"} | workflow(deploy=command)
 
     assert list_files(discover(files).head)["green"] == [GREEN]
+
+
+def test_releases_with_equal_file_names_get_short_names(discover: Discover) -> None:
+    paths = [f"{team}/green.json" for team in "abc"]
+    command = "; ".join(f"{INSTALL} -f {path}" for path in paths)
+    files = FILES | dict.fromkeys(paths, "{}") | workflow(deploy=command)
+
+    assert list_files(discover(files).head)["web-green"] == ["c/green.json"]
