@@ -433,3 +433,17 @@ async def test_a_generator_reads_a_url(planner: Planner, remote: FakeRemote) -> 
     assert "+  motd.txt: welcome" in str(updated.results[0].diff)
     missing = await trust(planner).commit(files, {path: text.replace("v1.", "v3.")})
     assert (list_changes(missing), is_unknown(missing.diagnostics)) == ([], True)
+
+
+async def test_a_missing_input_explains_each_overlay_of_a_shared_base(planner: Planner) -> None:
+    files = {
+        "cluster/kustomization.yaml": "resources: [../first, ../queue, ../web]",
+        "first/kustomization.yaml": "resources: [../vendor]\nnamePrefix: first-",
+    }
+    done = await planner.commit(PARTLY_REMOTE | files, SCALED_WEB)
+    assert list_changes(done) == ["modify Deployment/default/web"]
+
+    unpatched = {"queue/kustomization.yaml": "resources: [../vendor]"}
+    done = await planner.commit(PARTLY_REMOTE | files | unpatched, PARTLY_REMOTE | files)
+    assert is_unknown(done.diagnostics)
+    assert not done.failure
