@@ -447,3 +447,28 @@ async def test_a_missing_input_explains_each_overlay_of_a_shared_base(planner: P
     done = await planner.commit(PARTLY_REMOTE | files | unpatched, PARTLY_REMOTE | files)
     assert is_unknown(done.diagnostics)
     assert not done.failure
+
+
+@pytest.mark.parametrize(
+    ("others", "edits", "is_own"),
+    [
+        ({}, {}, True),
+        ({"docs/live/a.txt": ""}, {}, False),
+        ({}, {"docs/live/a.txt": ""}, True),
+        ({}, {"deploy/live/web.yaml": None}, True),
+    ],
+    ids=["unique", "ambiguous", "made ambiguous", "removed"],
+)
+async def test_an_artifact_of_any_name_may_be_built_from_a_subdirectory(
+    planner: Planner, others: Files, edits: Files, is_own: bool
+) -> None:
+    source = {"kind": "OCIRepository", "name": "bundle"}
+    root = manifest("Kustomization", "web", path="./live", sourceRef=source)
+    root += manifest("OCIRepository", "bundle", url="oci://127.0.0.1:1/bundle")
+    files = {"cluster/web.yaml": root, "deploy/live/web.yaml": DEPLOYMENT, **others}
+
+    scaled = {"deploy/live/web.yaml": SCALED["base/web.yaml"]}
+    done = await trust(planner).commit(files, {**scaled, **edits})
+
+    assert bool(join_details(done, Reason.OWN_ARTIFACT)) is is_own
+    assert ("fetch an OCI artifact" in join_details(done, Reason.NOT_FETCHED)) is is_own

@@ -114,7 +114,7 @@ class SourceFetcher:
 
     async def _unpack(self, artifact: RemoteChart, path: str) -> Path:
         """Return a directory with the files of an OCI artifact, from which `path` will be read."""
-        archive = await self.pull(to_chart_reference(artifact))
+        archive = await self.pull(to_chart_reference(artifact), noun="an OCI artifact")
         root = await self.tools.isolation.run(unpack_artifact, archive)
         if not (root / path).exists() and (self.root / path).exists():
             raise NotRenderable(
@@ -146,12 +146,12 @@ class SourceFetcher:
             location, self.config, allows_unlisted=allows_unlisted, root=self.root
         )
 
-    async def pull(self, reference: ChartReference) -> Path:
-        """Return a packed chart. Raises NotRenderable if it can't be fetched."""
+    async def pull(self, reference: ChartReference, *, noun: str = "a chart") -> Path:
+        """Return a packed chart, or raise NotRenderable with a message that calls it `noun`."""
         allowed = self._authorize_chart(reference)
         chart = allowed.reference
         key = [repr(chart), chart.url.user, chart.url.password]  # `repr` omits the credentials
-        name = f"a chart from {chart.url.server}"
+        name = f"{noun} from {chart.url.server}"
         pulled = await self._fetch_once(name, key, partial(self._pull, allowed))
         self._fetched.add(pulled.version)
         return pulled.path

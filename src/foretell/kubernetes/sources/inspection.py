@@ -8,6 +8,7 @@ hides a change. So where the exact files are unknown, this module records all *p
 import posixpath
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from pathlib import Path
 from typing import TypeVar
 
 from foretell.errors import ForetellError, NotRenderable
@@ -51,11 +52,24 @@ class SourceInspector(Frozen):
                 continue
             at_path, _ = await self.record(Reads.add_possible_inputs, location.path)
             inputs |= at_path
-            if is_named_after_repository(location, self.context.config):
-                in_subdirectories, _ = await self.record(
-                    _add_directories_ending_with, location.path
-                )
-                inputs |= in_subdirectories
+            if location.archive:
+                inputs |= await self._find_artifact_inputs(location)
+        return inputs
+
+    async def _find_artifact_inputs(self, location: GitPath) -> Inputs:
+        """Return the files in subdirectories from which CI may build a path of an OCI artifact.
+
+        After `flux push artifact --path deploy`, its `apps/web` is `deploy/apps/web` in git.
+        """
+        # `record` would reuse the head's search for the base, and so miss a removed directory.
+        root, path = self.context.root, location.path
+        parents = await self.finder.compute(f"{root}:{path}", _find_parents, root, path)
+
+        inputs = Inputs()
+        if len(parents) == 1 or is_named_after_repository(location, self.context.config):
+            for parent in parents:
+                in_parent, _ = await self.record(Reads.add_possible_inputs, f"{parent}/{path}")
+                inputs |= in_parent
         return inputs
 
     async def _find_included_inputs(self, source: Directory | Release, location: GitPath) -> Inputs:
@@ -100,15 +114,10 @@ def add_ignore_files(inputs: Inputs) -> Inputs:
     )
 
 
-def _add_directories_ending_with(reads: Reads, path: str) -> None:
-    """Record the directories from which CI may have built `path` of an OCI artifact.
-
-    After `flux push artifact --path deploy`, the artifact's `apps/web` is `deploy/apps/web` in git.
-    """
+def _find_parents(root: Path, path: str) -> set[str]:
+    """Return the subdirectories of a checkout that contain the directory `path`."""
     infix = f"/{posixpath.normpath(path)}/"
-    parents = {file.partition(infix)[0] for file in list_entries(reads.root, "") if infix in file}
-    for parent in parents:
-        reads.add_possible_inputs(f"{parent}/{path}")
+    return {file.partition(infix)[0] for file in list_entries(root, "") if infix in file}
 
 
 def _run_ignoring_errors(reads: Reads, step: Callable[..., T], *args: object) -> T | None:
