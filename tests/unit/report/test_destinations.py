@@ -1,6 +1,10 @@
 """How a report names and counts clusters and stacks."""
 
+from foretell.frozen import replace
+from foretell.model.diagnostic import Diagnostic
+from foretell.model.evidence import Evidence
 from foretell.model.rollup import TargetRollup, aggregate_targets
+from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
 from foretell.report.sections.change_table import spell_out_counts
 from tests.support.report.golden_plans import ARGO, CLOUD, make_invocation, make_target
@@ -39,3 +43,10 @@ def test_all_clusters_are_not_spelled_out_because_a_stack_is_missing() -> None:
 def test_an_environment_of_another_name_does_not_stand_for_production() -> None:
     fleet = [*make_targets("fleet", "qa", 1), *make_targets("fleet", "prod", 1)]
     assert Destinations([*fleet, *STAGING]).describe(fleet) == "qa-0 and prod-0"
+
+
+def test_an_unknown_cluster_is_not_counted_as_unchanged() -> None:
+    evidence = Evidence(diagnostics=(Diagnostic(Reason.OWN_ARTIFACT, "not built yet"),))
+    unknown = make_target("staging", "edge", replace(make_invocation(), evidence=evidence))
+    destinations = Destinations([*STAGING, *aggregate_targets([unknown])])
+    assert destinations.describe(STAGING, counts=True) == "5 clusters"

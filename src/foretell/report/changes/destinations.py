@@ -22,6 +22,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import filterfalse
 
 from foretell.model.change import CLUSTER_NOTE, DEPLOYER_KINDS, ResourceChange
+from foretell.model.diagnostic import is_unknown
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.names import DEFAULTS_DESTINATION, is_collection
 from foretell.model.rollup import ASSUMED, TargetRollup
@@ -72,6 +73,9 @@ class Destinations:
         )
         named = filterfalse(self.is_unnamed, targets)
         self._cluster_destinations = set(self.list_names(filterfalse(is_stack, named)))
+        self._unknown_destinations = set(
+            self.list_names(rollup for rollup in targets if is_unknown(rollup.diagnostics))
+        )
 
         self.namer = ApplicationNamer(targets, deployment, names.union(self._by_environment))
         affected = {self.namer.name_target(rollup) for rollup in targets if rollup.is_affected}
@@ -141,7 +145,12 @@ class Destinations:
         if not counts or self._remote_names:
             return format_count(count, noun)
 
-        total = len(self._find_peers(targets))
+        peers = self._find_peers(targets)
+        # "4 of 5" would claim that the fifth doesn't get the change.
+        if (peers & self._unknown_destinations).difference(self.list_names(targets)):
+            return format_count(count, noun)
+
+        total = len(peers)
         if count < total:
             return f"{count:,} of {format_count(total, noun)}"
         return f"all {format_count(count, noun)}"
