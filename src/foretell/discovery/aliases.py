@@ -91,7 +91,12 @@ class RepositoryAliases:
 
         for bootstrap in _list_bootstraps(layout, base_objects):
             if _matches(bootstrap.url, self.certain):
-                candidates = {url: candidates[url] for url in candidates if bootstrap.allows(url)}
+                # Another cluster may have been bootstrapped before a rename.
+                candidates = {
+                    url: objects
+                    for url, objects in candidates.items()
+                    if bootstrap.allows(url) or any(map(_is_flux_root, objects))
+                }
 
         # Two repositories often have the same layout. If `apps/web` is already deployed from a
         # certain alias, another URL with `apps/web` most likely is a different repository.
@@ -135,16 +140,24 @@ def _list_bootstraps(
 ) -> Iterator[_Bootstrap]:
     """Yield the URLs of Flux's own source, and of each Argo CD app of apps."""
     with_deployers = {parent for file in layout.gitops_objects for parent in list_parents(file)}
+    urls_by_source = _index_git_repositories(obj for _, obj in base_objects)
     for file, obj in base_objects:
         is_flux_source = obj.kind == "GitRepository" and obj.name == FLUX_SYSTEM
         if obj.kind == "FluxInstance":
             texts = find_values("url", _read_base(layout, file))
+        elif _is_flux_root(obj):
+            texts = list(_list_source_urls(obj, urls_by_source))
         elif is_flux_source or not with_deployers.isdisjoint(map(join, obj.paths)):
             texts = list(obj.urls)
         else:
             continue
         for url in _parse_urls(texts):
             yield _Bootstrap(url, is_argo_cd=obj.kind.startswith("Application"))
+
+
+def _is_flux_root(obj: GitOpsObject) -> bool:
+    """Return whether it's the Kustomization of a whole cluster. Its source can have any name."""
+    return obj.kind == "Kustomization" and obj.name == FLUX_SYSTEM
 
 
 def _find_candidates(

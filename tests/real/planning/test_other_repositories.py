@@ -94,3 +94,45 @@ async def test_a_child_can_have_the_url_from_before_a_rename(
     result = await shop.plan(files, {"web/web.yaml": SCALED}, "--no-validate")
 
     assert (Reason.ASSUMED_SOURCE in result.reasons) is is_local
+
+
+def bootstrap(cluster: str, url: str) -> dict[str, str]:
+    source = {"kind": "GitRepository", "name": cluster}
+    text = manifest("Kustomization", "flux-system", sourceRef=source, path=f"./clusters/{cluster}")
+    text += manifest("GitRepository", cluster, url=url, ref={"branch": "main"})
+    return {f"clusters/{cluster}/sync.yaml": text}
+
+
+@pytest.mark.parametrize(
+    ("cluster", "url", "may_be_local"),
+    [
+        ("prod", URL.replace("shop", "warehouse"), False),
+        ("prod", "https://mirror.example.com/acme/shop.git", True),
+        ("staging", URL.replace("shop", "warehouse"), True),
+    ],
+)
+async def test_a_bootstrap_source_of_any_name_rules_out_other_urls_in_its_cluster(
+    shop: Shop, cluster: str, url: str, may_be_local: bool
+) -> None:
+    files = bootstrap("prod", URL) | {
+        f"clusters/{cluster}/other.yaml": kustomization("other", "second")
+        + manifest("GitRepository", "second", url=url, ref={"branch": "main"}),
+        "clusters/prod/kustomization.yaml": "resources: [sync.yaml, ../../apps/web"
+        + (", other.yaml]" if cluster == "prod" else "]"),
+        "apps/web/kustomization.yaml": "resources: [web.yaml]",
+        "apps/web/web.yaml": DEPLOYMENT,
+    }
+
+    result = await shop.plan(files, {"apps/web/web.yaml": SCALED}, "--no-validate")
+
+    assert result.changes
+    assert bool({Reason.ASSUMED_SOURCE, Reason.NOT_ALLOWED} & set(result.reasons)) is may_be_local
+
+
+async def test_another_cluster_can_be_bootstrapped_before_a_rename(shop: Shop) -> None:
+    path = "clusters/staging/web.yaml"
+    files = bootstrap("prod", URL) | bootstrap("staging", URL.replace("shop", "old"))
+
+    result = await shop.plan(files | {path: DEPLOYMENT}, {path: SCALED}, "--no-validate")
+
+    assert Reason.ASSUMED_SOURCE in result.reasons
