@@ -529,3 +529,41 @@ async def test_an_unknown_starts_with_the_value_that_the_template_names(shop: Sh
     result = await plan_edit(shop, files, "{{ if .Values.db }}{{ end }}" + ONLY_IN_PROD, "small")
 
     assert "depends on stage, db.a" in result.comment
+
+
+@pytest.mark.parametrize(
+    ("read", "is_hidden"),
+    [
+        ('.Files.Get "other.txt"', False),
+        ('.Files.Get "edited.txt"', True),
+        (".Files.Get .Values.file", True),
+        ('.Files.Glob "*.txt"', True),
+        ('tpl (.Files.Get "other.txt") .', True),
+    ],
+)
+async def test_a_condition_hides_only_the_files_that_it_may_read(
+    shop: Shop, read: str, is_hidden: bool
+) -> None:
+    files = {
+        TEMPLATE: CONFIG_MAP.replace("red", '{{ .Files.Get "edited.txt" }}'),
+        "chart/templates/extra.yaml": ONLY_IN_PROD.replace("small", "{{ " + read + " }}"),
+        "chart/edited.txt": "red",
+        "chart/other.txt": "green",
+    }
+
+    result = await plan(shop, workflow("stage") | files, {"chart/edited.txt": "blue"})
+
+    assert (Reason.HIDDEN_VALUE in result.reasons) is is_hidden
+
+
+@pytest.mark.parametrize(("word", "is_hidden"), [("red", False), ("tiny", True)])
+async def test_a_helper_excludes_the_lines_after_its_end(
+    shop: Shop, word: str, is_hidden: bool
+) -> None:
+    old = '{{ define "size" }}{{ if . }}very{{ end }} tiny{{ end }}\n' + CONFIG_MAP
+    user = ONLY_IN_PROD.replace("small", '{{ include "size" . }}')
+    files = workflow("stage") | {TEMPLATE: old, "chart/templates/extra.yaml": user}
+
+    result = await plan(shop, files, {TEMPLATE: old.replace(word, "new")})
+
+    assert (Reason.HIDDEN_VALUE in result.reasons) is is_hidden

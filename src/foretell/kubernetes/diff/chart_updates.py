@@ -215,7 +215,7 @@ def _diagnose_ci_values(
             conditional_keys += dependency.keys
             continue
         elif changes_code and _changes_branch(old, new, template, shown):
-            cause = f"{template} of the chart {new.name} has changed lines inside a condition"
+            cause = f"{template} of the chart {new.name} may use changed lines inside a condition"
         elif old_use and new_use and _hides_changed_value(old_use, new_use, shown):
             cause = f"{template} of the chart {new.name} uses a changed value inside a condition"
         else:

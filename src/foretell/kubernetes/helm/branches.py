@@ -90,6 +90,21 @@ def find_branches(
             blocks.pop()
 
 
+def cut_at_end(code: bytes) -> bytes:
+    """Return code that starts inside a block, up to and including the `end` of that block.
+
+    >>> cut_at_end(b"a {{if .x}}b{{end}} c{{end}} d")
+    b'a {{if .x}}b{{end}} c{{end}}'
+    """
+    depth = 1
+    for match in ACTION.finditer(code):
+        keyword = _KEYWORD.findall(match[0])[0]
+        depth += (keyword in (*_CONDITIONS, b"block")) - (keyword == b"end")
+        if depth == 0:
+            return code[: match.end()] + b"}}"
+    return code
+
+
 def _is_only_output(block: bytes, rest: bytes) -> bool:
     """Return whether a block has no `else`, and the rest of its template prints nothing."""
     if ACTION.sub(b"", rest).strip(b"}- \t\r\n"):

@@ -21,7 +21,7 @@ from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import ValueDependency
 from foretell.kubernetes.helm.actions import ACTION, remove_comments, separate_strings
 from foretell.kubernetes.helm.archives import read_loaded_files
-from foretell.kubernetes.helm.branches import find_branches
+from foretell.kubernetes.helm.branches import cut_at_end, find_branches
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.metadata import read_definitions
 from foretell.kubernetes.helm.value_reads import VALUES_REFERENCE, ValuePath
@@ -52,6 +52,8 @@ _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
 _HELPER_START = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
 """Captures the helper's name in `{{ define "web.labels" }}`."""
 _STRING = re.compile(rb'"([^"\n]{0,200}+)"')
+_LITERAL_FILE_READ = re.compile(rb'\.Files\.(?:Get|GetBytes|Lines) "([\w./-]{1,200}+)"')
+_MAY_READ_ANY_FILE = re.compile(rb'\b(?:Files|tpl|(?:include|template)(?! "[\w.-]++"))\b')
 _STANDARD_FILE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values[^/]{0,100}\Z)")
 """Matches the files that aren't meant for `.Files`, such as `values-prod.yaml`."""
 _SUBCHART = re.compile(r"(?:^|/)charts/([^/]{1,100})(?=/)")
@@ -87,7 +89,7 @@ class ChartTemplates:
         for text in files.values():
             _, *parts = _HELPER_START.split(text)  # names and bodies alternate
             for helper, body in zip(parts[::2], parts[1::2], strict=True):
-                self._includable[helper.decode(errors="replace")] = body
+                self._includable[helper.decode(errors="replace")] = cut_at_end(body)
 
     def find_dependent_templates(
         self, paths: Sequence[ValuePath], values: Mapping[str, Any], rendered: Collection[str]
@@ -125,7 +127,7 @@ class ChartTemplates:
             else:
                 continue
             if any(b".Files" in use.action for use in uses):
-                affected += self._join_readable_files()
+                affected += self._join_readable_files(code)
 
             read_paths = sorted({path for use in uses for path in use.paths})
             has_output = any(file.endswith(name) for file in rendered)
@@ -199,7 +201,7 @@ class ChartTemplates:
 
         branches = [remove_comments(self._append_includes(branch)) for branch in branches]
         if any(b".Files" in branch for branch in branches):
-            branches.append(self._join_readable_files())
+            branches.append(self._join_readable_files(self._read_with_includes(name)))
         return branches
 
     def _list_branch_values(self, branches: Sequence[bytes], name: str) -> set[ValuePath]:
@@ -258,9 +260,14 @@ class ChartTemplates:
         conditions = b",".join(_DEPENDENCY_CONDITION.findall(definition)).decode().split(",")
         return frozenset(path for path in paths if ".".join(path) in conditions)
 
-    def _join_readable_files(self) -> bytes:
-        """Return the files that a value may choose with `.Files`."""
+    def _join_readable_files(self, code: bytes) -> bytes:
+        """Return the files that code may read with `.Files`: all, unless it names each one."""
         names = [name for name in sorted(self._files) if not _STANDARD_FILE.search(name)]
+        actions = b"\n".join(ACTION.findall(code))
+        if not _MAY_READ_ANY_FILE.search(_LITERAL_FILE_READ.sub(b"", actions)):
+            # In a subchart, a path is relative to the subchart's directory.
+            suffixes = tuple(f"/{path.decode()}" for path in _LITERAL_FILE_READ.findall(actions))
+            names = [name for name in names if f"/{name}".endswith(suffixes)]
         return b"\0".join(self._files[name] for name in names)
 
     def _find_all_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
