@@ -567,3 +567,18 @@ async def test_a_helper_excludes_the_lines_after_its_end(
     result = await plan(shop, files, {TEMPLATE: old.replace(word, "new")})
 
     assert (Reason.HIDDEN_VALUE in result.reasons) is is_hidden
+
+
+@pytest.mark.parametrize(("key", "restarts"), [("seed", False), ("unread", True)])
+async def test_a_random_field_predicts_a_restart_only_with_the_real_values(
+    shop: Shop, key: str, restarts: bool
+) -> None:
+    workload = (
+        "---\napiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n"
+        "spec: {template: {metadata: {annotations: {a: {{ .Values.seed | default uuidv4 }} }}}}"
+    )
+
+    result = await plan_edit(shop, workflow(key), workload)
+
+    assert "1 field differs on each render" in result.messages
+    assert ("a sync will restart" in result.messages) is restarts

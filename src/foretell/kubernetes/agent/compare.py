@@ -246,8 +246,11 @@ def _add_render_options(
     options: CompareOptions, old: Manifests, new: Manifests, diff_config: DiffConfig
 ) -> CompareOptions:
     has_random_values = old.has_random_values or new.has_random_values
+    charts = [chart for release in new.releases for chart in release.charts]
+    lacks_ci_values = any(chart.is_random and chart.ci_dependencies for chart in charts)
     return replace(
         options,
+        lacks_values=diff_config.lacks_values or lacks_ci_values,
         without_context=diff_config.without_context,
         unrendered_inputs=diff_config.unrendered_inputs,
         default_namespace=new.namespace,

@@ -123,6 +123,7 @@ class DiffConfig:
     use_cache: bool = True
     has_findings: bool = True
     related: tuple[str, ...] = field(default=(), repr=False)
+    lacks_values: bool = False  # see `CompareOptions`
     unknown_current_hint: str = UNKNOWN_CURRENT_HINT
     without_context: frozenset[str] = frozenset()
     unrendered_inputs: frozenset[str] = frozenset()

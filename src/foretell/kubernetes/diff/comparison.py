@@ -136,7 +136,7 @@ def compare(
         *describe_diagnostics(uncertain),
         *_describe_missing_namespaces(pairs),
         *_describe_exposed_secrets(diffs),
-        *sides.unstable.make_warnings(),
+        *sides.unstable.make_warnings(lacks_values=options.lacks_values),
         *_describe_approximate_diffs(diffs),
     )
 

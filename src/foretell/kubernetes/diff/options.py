@@ -56,6 +56,7 @@ class CompareOptions(Frozen):
             chart's output on a fresh install. It isn't diffed, but policy rules get new objects.
         parsed: Documents that are already parsed, by their text. This only saves time.
         live: The current manifests were read from a cluster, so status and defaults are ignored.
+        lacks_values: The real deployment may pass Helm values that these renders lack.
         context: The number of unchanged lines around each change.
         without_context: Objects whose diff has no unchanged lines, as those may hold undetected
             secrets. Each is given by its title, such as `HelmRelease/shop/web`.
@@ -76,6 +77,7 @@ class CompareOptions(Frozen):
     proposed_variants: str = ""
     parsed: NoRepr[Mapping[str, Any]] = field(default_factory=dict)
     live: bool = False
+    lacks_values: bool = False
     context: int = 3
     without_context: frozenset[str] = frozenset()
     unrendered_inputs: frozenset[str] = frozenset()

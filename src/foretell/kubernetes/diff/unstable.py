@@ -132,18 +132,22 @@ class UnstableValues(Frozen):
         fields = sorted(map(format_path, self.random_paths.get(identity, ())))
         return [f"{_UNSTABLE_NOTE}: {name}" for name in fields]
 
-    def make_warnings(self) -> list[str]:
+    def make_warnings(self, *, lacks_values: bool) -> list[str]:
         """Warn about fields that vary between renders, and the workloads that they restart."""
         count = sum(len(paths) for paths in self.random_paths.values())
         if not count:
             return []
+
+        fields = pluralize(count, "field differs", "fields differ")
+        if lacks_values:  # charts often generate a password only if none is passed
+            return [f"{fields} on each render with the planned values"]
+
         workloads = sorted(
             identity.title
             for identity, paths in self.random_paths.items()
             if identity.group_kind in _KINDS_WITH_POD_TEMPLATE
             and any(path[:2] == ("spec", "template") for path in paths)
         )
-        fields = pluralize(count, "field differs", "fields differ")
         effect = f"; a sync will restart {', '.join(workloads)}" if workloads else ""
         return [f"{fields} on each render{effect}"]
 

@@ -137,6 +137,7 @@ class ClusterComparer(Frozen):
             # The values of a failed source may be secrets that no render has revealed.
             without_context=self.failed_sources.failed_input_titles,
             unrendered_inputs=self.failed_sources.unrendered_input_titles & application.titles,
+            lacks_values=target.context.lacks_values,
             unknown_current_hint=target.unknown_current_hint,
         )
 
