@@ -31,6 +31,7 @@ from foretell.discovery.standalone_sources import (
 from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at
+from foretell.discovery.values import has_other_purpose
 from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
@@ -161,7 +162,7 @@ def _may_be_unused_values_file(
 ) -> bool:
     """Return whether a file in a chart's directory may be values that none of its targets has."""
     chart = graph.layout.find_chart(file)
-    if chart is None or file not in graph.layout.data_files:
+    if chart is None or file not in graph.layout.data_files or has_other_purpose(file, chart):
         return False
 
     is_rendered = any(target.path == chart for target in targets)

@@ -31,6 +31,7 @@ from foretell.text.paths import list_parents
 _STANDARD_CHART_FILE = re.compile(
     r"(templates|charts|ci|crds)/.*|(Chart|kustomization|values|requirements)\.ya?ml"
 )
+_COMPOSE_FILE = re.compile(r"\A(?:docker-compose[.-]|compose\.)")
 _NOT_AN_ENVIRONMENT = {"values", "example", "sample", "schema", "template"}
 _SAMPLE_SIZE = 2
 """How many other files are read to confirm a convention such as `site: NAME`."""
@@ -52,6 +53,8 @@ def find_values_files(layout: RepositoryLayout) -> dict[str, list[str]]:
     files_by_chart: dict[str, list[str]] = {chart: [] for chart in charts}
     for file in layout.data_files:
         parent = layout.find_chart(file)
+        if has_other_purpose(file, parent):
+            continue
         if parent is not None:
             if parent in files_by_chart and _is_values_file_in(parent, file):
                 files_by_chart[parent].append(file)
@@ -63,6 +66,15 @@ def find_values_files(layout: RepositoryLayout) -> dict[str, list[str]]:
             for chart in _find_named_charts(file, charts_by_name):
                 files_by_chart[chart].append(file)
     return files_by_chart
+
+
+def has_other_purpose(file: str, chart: str | None) -> bool:
+    """Return whether a file is for Docker Compose, or is data in `files/` of its parent chart."""
+    path = file if chart is None else file.removeprefix(f"{chart}/")
+    if "values" in path:
+        return False
+    is_chart_data = chart is not None and path.startswith("files/")
+    return is_chart_data or bool(_COMPOSE_FILE.match(posixpath.basename(file)))
 
 
 def _find_named_charts(file: str, charts_by_name: Mapping[str, list[str]]) -> list[str]:

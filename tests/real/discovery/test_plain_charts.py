@@ -75,3 +75,30 @@ async def test_code_that_a_values_file_turns_on_is_shown(shop: Shop, file: str) 
     result = await shop.plan(files, {TEMPLATE: new})
 
     assert result.risk == "review"
+
+
+async def test_compose_files_are_not_values(shop: Shop) -> None:
+    edit = {"chart/docker-compose.yml": "services: {web: {image: web}}"}
+
+    result = await shop.plan(CHART | {TEMPLATE: CONFIG_MAP}, edit)
+
+    assert not result.changes
+
+
+@pytest.mark.parametrize(
+    ("path", "is_values"),
+    [
+        ("files/tool/settings.yaml", False),
+        ("files/prod.yaml", False),
+        ("files/values-prod.yaml", True),
+        ("settings.yaml", True),
+    ],
+)
+async def test_chart_data_files_are_not_values(shop: Shop, path: str, is_values: bool) -> None:
+    file = f"chart/{path}"
+    files = CHART | {TEMPLATE: CONFIG_MAP + "  size: {{ .Values.small }}", file: "small: c"}
+
+    result = await shop.plan(files, {file: "small: d"})
+
+    assert bool(result.changes) is is_values
+    assert is_values or "Not covered" in result.comment
