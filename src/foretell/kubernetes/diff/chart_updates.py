@@ -307,6 +307,11 @@ def _diagnose_empty_diff(
     else:
         return None
 
+    # Missing values are the likelier cause, and a setting for the cluster would only hide that.
+    if lacks_values and release.is_direct and _changes_values(old, new):
+        reason = "the plan uses only the chart's default values, and yours may differ"
+        suggestion = ""
+
     detail = (
         f"{subject}, but the rendered objects don't. The deployed ones still may, because {reason}"
     )
