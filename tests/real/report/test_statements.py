@@ -563,3 +563,16 @@ async def test_a_release_without_its_secret_ignores_the_interval_of_its_reposito
     run = await plan(shop, files, {"live/db.yaml": text.replace(old, new)})
 
     assert ("**Unknown**" in run.comment) == is_unknown
+
+
+async def test_the_releases_that_ci_installs_are_not_counted_as_clusters(shop: Shop) -> None:
+    stages = {"a": "dev", "b": "qa", "c": "uat", "d": "prod", "e": "prod"}
+    commands = "".join(
+        f"\thelm upgrade {name} chart -n {stage} -f {name}.yaml\n" for name, stage in stages.items()
+    )
+    values = {f"{name}.yaml": f"feed: {name}" for name in stages}
+    files = {**CHART, **values, TEMPLATE: WEB, "Makefile": f"deploy:\n{commands}"}
+
+    run = await plan(shop, files, {TEMPLATE: workload("web", replicas=2)})
+
+    assert run.document["headline"].endswith(" releases")

@@ -121,7 +121,7 @@ class ApplicationNamer:
         release = _find_release(change)
         if release is not None:
             return release
-        if is_single_application or _is_helm_chart(rollup):
+        if is_single_application or is_helm_chart(rollup):
             return None
 
         if is_collection(target_name):
@@ -173,7 +173,8 @@ def is_application(rollup: TargetRollup) -> bool:
     return bool(rollup.target.parent_id or rollup.target.cluster)
 
 
-def _is_helm_chart(rollup: TargetRollup) -> bool:
+def is_helm_chart(rollup: TargetRollup) -> bool:
+    """Return whether the target is a chart that helm installs directly."""
     return any(agent.invocation.agent.type == "helm" for agent in rollup.agents)
 
 

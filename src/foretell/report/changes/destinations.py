@@ -26,7 +26,12 @@ from foretell.model.diagnostic import is_unknown
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.names import DEFAULTS_DESTINATION, is_collection
 from foretell.model.rollup import ASSUMED, TargetRollup
-from foretell.report.changes.application_names import ApplicationNamer, is_application, is_stack
+from foretell.report.changes.application_names import (
+    ApplicationNamer,
+    is_application,
+    is_helm_chart,
+    is_stack,
+)
 from foretell.report.changes.quoting import quote_name
 from foretell.text.stages import is_production, rank_stage
 from foretell.text.wording import format_count, join_with_and
@@ -297,6 +302,8 @@ class Destinations:
 
     def choose_noun(self, targets: Sequence[TargetRollup]) -> str:
         """Return the noun for counting these destinations, such as "cluster" or "stack"."""
+        if any(map(self._is_guessed_release, targets)):
+            return "release"
         if all(map(self._is_named_after_environment, targets)):
             return "cluster" if any(map(is_application, targets)) else "environment"
         if all(map(is_stack, targets)):
@@ -304,6 +311,13 @@ class Destinations:
         if self._cluster_destinations.issuperset(self.list_names(targets)):
             return "cluster"
         return "destination"
+
+    def _is_guessed_release(self, rollup: TargetRollup) -> bool:
+        """Return whether a chart's destination is only the name of a release or a values file."""
+        is_guessed = rollup.names is not None and not rollup.names.is_declared
+        if not is_guessed or not is_helm_chart(rollup) or self.is_unnamed(rollup):
+            return False
+        return not self._is_named_after_environment(rollup)
 
     def _is_named_after_environment(self, rollup: TargetRollup) -> bool:
         name = self._by_target_id[rollup.target.id]
