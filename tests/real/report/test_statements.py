@@ -404,6 +404,15 @@ async def test_the_headline_is_conditional_without_a_deployer(shop: Shop) -> Non
     run = await plan(shop, {**HUB, path: WEB}, {path: workload("web", replicas=2)})
 
     assert run.document["headline"].endswith(" (if deployed)")
+    assert "unaffected" not in run.comment
+
+
+async def test_a_broken_build_is_conditional_without_a_deployer(shop: Shop) -> None:
+    files = {**HUB, "spare/kustomization.yaml": "resources: [web.yaml]", "spare/web.yaml": WEB}
+
+    run = await plan(shop, files, {"spare/web.yaml": None})
+
+    assert "will fail (if deployed)" in run.document["headline"]
 
 
 async def test_the_headline_has_no_cause_that_only_some_applications_have(shop: Shop) -> None:

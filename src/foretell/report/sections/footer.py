@@ -6,6 +6,7 @@ from itertools import filterfalse
 from foretell.model.changed_file import Coverage
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.rollup import TargetRollup
+from foretell.reasons import Reason
 from foretell.report.changes.application_names import is_application, is_stack
 from foretell.report.changes.destinations import Destinations
 from foretell.report.sections.files import describe_files
@@ -59,8 +60,8 @@ def _describe_unaffected(
     report: CommitReport, affected: Sequence[TargetRollup], destinations: Destinations
 ) -> str:
     """Count the applications that change nowhere, or else the clusters where nothing changes."""
-    if report.uncovered_files:
-        return ""  # those may affect any application
+    if report.uncovered_files or any(map(_may_hide_applications, affected)):
+        return ""
 
     # `has_changes` is None for an unknown result, which must not count as unchanged.
     maybe_changed = [rollup for rollup in affected if rollup.has_changes is not False]
@@ -89,3 +90,14 @@ def _describe_unaffected(
     if affected:
         noun = f"other {noun}"
     return format_count(len(names), f"{noun} is", f"{noun}s are") + " unaffected"
+
+
+def _may_hide_applications(rollup: TargetRollup) -> bool:
+    """Return whether a discovered root isn't fully rendered, or a path's deployer wasn't found."""
+    if not rollup.names or is_application(rollup):
+        return False
+    return any(
+        diagnostic.reason is Reason.RENDERED_STANDALONE
+        or (diagnostic.hides_objects and diagnostic.is_top_level)
+        for diagnostic in rollup.diagnostics
+    )
