@@ -93,6 +93,7 @@ nav:
       - concepts/gitops.md
       - concepts/approvals.md
       - SECURITY.md
+      - accuracy.md
       - specification.md
       - glossary.md
   - Reference:
