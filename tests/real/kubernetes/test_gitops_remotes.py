@@ -362,12 +362,12 @@ async def test_a_branch_of_another_repository_needs_no_entry(planner: Planner) -
 PATCH = "\npatches: [{path: patch.yaml}]"
 PARTLY_REMOTE = {
     "cluster/kustomization.yaml": "resources: [../queue, ../web]",
-    "queue/kustomization.yaml": "resources: [../vendor, ../shared]\nnamePrefix: q-" + PATCH,
+    "queue/kustomization.yaml": "resources: [../vendor, ../common]\nnamePrefix: q-" + PATCH,
     "queue/patch.yaml": manifest("Service", "queue"),
     "vendor/kustomization.yaml": BASE,
-    "shared/kustomization.yaml": "resources: [cache.yaml]",
-    "shared/cache.yaml": manifest("Service", "cache"),
-    "web/kustomization.yaml": "resources: [web.yaml, ../shared]",
+    "common/kustomization.yaml": "resources: [cache.yaml]",
+    "common/cache.yaml": manifest("Service", "cache"),
+    "web/kustomization.yaml": "resources: [web.yaml, ../common]",
     "web/web.yaml": DEPLOYMENT,
 }
 SCALED_WEB = {"web/web.yaml": SCALED["base/web.yaml"]}
@@ -391,11 +391,11 @@ async def test_only_the_base_that_needs_a_missing_input_is_left_out(
     "edits",
     [
         {"queue/patch.yaml": manifest("Service", "queue", type="NodePort")},
-        {"shared/cache.yaml": manifest("Service", "cache", type="NodePort")},
+        {"common/cache.yaml": manifest("Service", "cache", type="NodePort")},
         {"vendor/kustomization.yaml": f"{BASE}\nnamespace: other"},
-        {"queue/kustomization.yaml": "resources: [../vendor, ../shared]\nnamePrefix: q-"},
+        {"queue/kustomization.yaml": "resources: [../vendor, ../common]\nnamePrefix: q-"},
         {
-            "web/kustomization.yaml": "resources: [../shared]",
+            "web/kustomization.yaml": "resources: [../common]",
             "vendor/kustomization.yaml": BASE.replace("]", ", ../web/web.yaml]"),
         },
     ],

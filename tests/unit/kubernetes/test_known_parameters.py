@@ -32,7 +32,7 @@ def test_any_generator_may_set_a_parameter(other: dict[str, Any], roots: list[st
     [
         ("{{ .values.root | upper }}", {}),
         ("{{ with .other }}{{ .values.root }}{{ end }}", {}),
-        ("{{ .values.root }}/{{ .name }}/../../shared.yaml", {}),
+        ("{{ .values.root }}/{{ .name }}/../../common.yaml", {}),
         ("{{ .values.root }}", {"templatePatch": "spec: {}"}),
         ("{{ .values.root }}", {"goTemplateOptions": ["missingkey=zero"]}),
     ],
