@@ -116,7 +116,7 @@ def test_a_chart_of_applications_is_followed_with_one_target_for_each(url: str, 
     write_files(Path(), SCALED)
     report = plan(capsys)
     assert report.startswith("### Foretell: web: replicas 1 → 2\n")
-    assert "2 other applications are unaffected" in report
+    assert "1 other application is unaffected" in report
 
 
 def test_a_past_commit_is_planned_with_an_ignored_inventory(capsys) -> None:

@@ -131,7 +131,7 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(
     result = await plan_in_both(shop, database, branches, policies)
 
     assert (result.code, result.risk) == (0, "review")
-    assert result.document["headline"].endswith("replicas 2 → 3 on deploy/base")
+    assert result.document["headline"].endswith("replicas 2 → 3 on deploy/base (if deployed)")
     diagnostic = result.get_diagnostic(Reason.RENDERED_STANDALONE)
     assert not diagnostic.is_preexisting
     assert diagnostic.detail in result.comment
@@ -158,7 +158,9 @@ async def test_a_chart_is_tried_with_values_files_of_any_name(shop: Shop) -> Non
 
     result = await shop.plan(files, {TEMPLATE: template.replace("false", "true")})
 
-    assert result.document["headline"] == "web: paused false → true on chart/north.yaml"
+    assert (
+        result.document["headline"] == "web: paused false → true on chart/north.yaml (if deployed)"
+    )
 
 
 async def test_unplanned_defaults_that_stop_rendering_only_need_review(shop: Shop) -> None:
