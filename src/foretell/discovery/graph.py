@@ -18,7 +18,7 @@ from functools import cached_property
 
 from foretell.discovery.aliases import FLUX_SYSTEM, RepositoryAliases
 from foretell.discovery.layout import RepositoryLayout, is_skipped
-from foretell.discovery.references import GitOpsObject
+from foretell.discovery.references import GitOpsObject, has_only_variable_names
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.text.paths import find_reachable, join, list_parents
@@ -147,6 +147,20 @@ class SourceGraph:
         # The chart, its values files and the paths outside of it have targets of their own.
         directories = paths - self.layout.files.files
         return {path for path in directories if chart in list_parents(path)}
+
+    def is_flux_template(self, file: str) -> bool:
+        """Return whether a file's deployers all have invalid names such as `${BRANCH}-web`.
+
+        A changed file doesn't count, so that a pull request can't turn a target into a template.
+        """
+        files = self.layout.files
+        deployers = [obj for obj in self.layout.gitops_objects.get(file, ()) if obj.paths]
+        return (
+            bool(deployers)
+            and all(obj.kind == "Kustomization" and "*" in obj.name for obj in deployers)
+            and not files.has_changed(file)
+            and has_only_variable_names(files.read(file))
+        )
 
     def is_unlisted(self, file: str) -> bool:
         """Return whether a file is in the directory of a kustomization, but nothing reads it."""

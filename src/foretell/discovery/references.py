@@ -16,7 +16,7 @@ from contextlib import suppress
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.revision import is_pinned
-from foretell.text.nested import find_maps, get_maps
+from foretell.text.nested import find_maps, get_field, get_maps
 from foretell.text.yaml import dump, load_documents
 
 # A `#` at the start of a line or after whitespace.
@@ -204,6 +204,21 @@ def _find_name(key: str, simplified: str) -> str:
     _, _, remainder = simplified.partition(key)
     names = find_values("name", remainder[:_MAX_NAME_DISTANCE])
     return names[0] if names else ""
+
+
+def has_only_variable_names(text: str) -> bool:
+    """Return whether a file has Kustomizations, and each has a `${VARIABLE}` in its name.
+
+    This needs parsed YAML, because a search can mistake a label or an alias for such a name.
+    """
+    names = []
+    with suppress(InvalidRequest):
+        names = [
+            str(get_field(document.value, "metadata", "name"))
+            for document in load_documents(text, source="")
+            if get_field(document.value, "kind") == "Kustomization"
+        ]
+    return bool(names) and all("${" in name for name in names)
 
 
 def find_kustomization_paths(text: str) -> list[str]:

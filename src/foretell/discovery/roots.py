@@ -168,6 +168,8 @@ def _classify_deployer(
     # For example `apps/draft/sync.yaml`, which no cluster lists.
     if is_within(path, earlier.flux_directories) and path not in graph.layout.helmfiles.paths:
         return _Role(unused_because="no Flux object refers to it")
+    if graph.is_flux_template(path):
+        return _Role(unused_because="its Kustomizations have variables in their names")
     if _is_chart_without_values(graph, path):
         return _Role(unused_because="its values aren't in the repository")
     return _Role(is_root=True)

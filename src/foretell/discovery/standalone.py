@@ -61,7 +61,7 @@ def find_standalone_deployers(
     sources: list[StandaloneSource] = []
     for file in uses:
         for manifest in sorted(graph.find_deployers(file)):
-            if not matches_any(manifest, settings.exclude):
+            if not (matches_any(manifest, settings.exclude) or graph.is_flux_template(manifest)):
                 targets = build_targets_at(graph, manifest, settings)
                 sources += (_make_deployer_source(graph, target, file) for target in targets)
 

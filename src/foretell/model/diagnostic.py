@@ -197,11 +197,13 @@ def make_suggestion(**settings: object) -> str:
     """Encode suggested settings, which `planning/suggestions.py` turns into YAML for the user.
 
     Each key belongs to the inventory's `discovery` section, or to the agent's config.
+    Returns "" if a setting has an unsubstituted `${VARIABLE}`, which isn't its real value.
 
     >>> make_suggestion(branch="release-2")
     '{"branch": "release-2"}'
     """
-    return json.dumps(settings)
+    encoded = json.dumps(settings)
+    return "" if "${" in encoded else encoded
 
 
 def assess_completeness(

@@ -148,7 +148,8 @@ def _declare_deployed_paths(rollup: TargetRollup) -> Iterator[Suggestion]:
     """Yield a `discovery.apps` entry for each Flux or Argo CD object that reads a changed file."""
     destination = rollup.names.destination if rollup.names else ""
     for use in rollup.uses:
-        is_templated = "{{" in "".join(use.paths)
+        values = " ".join([*use.paths, use.namespace])
+        is_templated = "{{" in values or "${" in values
         if is_templated or not use.can_plan_as_listed_app:
             continue
         if not (use.deployer and use.files and use.paths):

@@ -1,0 +1,65 @@
+"""Flux Kustomizations with a variable in their name."""
+
+import pytest
+
+from tests.support.everyday.plans import Shop
+from tests.support.everyday.routes import URL
+from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
+
+
+def sync(name: str, stage: str, branch: str = "main") -> dict[str, str]:
+    source = {"kind": "GitRepository", "name": stage}
+    repository = manifest("GitRepository", stage, url=URL, ref={"branch": branch})
+    deployer = manifest("Kustomization", f'"{name}"', path=f"web/{stage}/app", sourceRef=source)
+    return {
+        f"web/{stage}/sync.yaml": repository + deployer,
+        f"web/{stage}/app/kustomization.yaml": "resources: [../../base]",
+    }
+
+
+FILES = {
+    "web/base/kustomization.yaml": "resources: [web.yaml]",
+    "web/base/web.yaml": DEPLOYMENT,
+    **sync("web", "prod"),
+    **sync("${TOPIC}-web", "preview", "${TOPIC}"),
+}
+EDIT = {"web/base/web.yaml": DEPLOYMENT.replace("1", "3")}
+
+
+async def test_a_template_is_no_target(shop: Shop) -> None:
+    result = await shop.plan(FILES, EDIT)
+
+    assert len(result.changes) == 1
+    assert "TOPIC" not in result.text
+
+
+@pytest.mark.parametrize(
+    "edits",
+    [
+        {"web/preview/app/kustomization.yaml": "resources: [../../base]\nnamespace: lab"},
+        {"web/base/kustomization.yaml": "resources: [web.yaml]\nnamespace: lab"},
+    ],
+    ids=["its overlay", "overridden in prod"],
+)
+async def test_an_edit_that_affects_only_a_template_is_shown(
+    shop: Shop, edits: dict[str, str]
+) -> None:
+    prod = {"web/prod/app/kustomization.yaml": "resources: [../../base]\nnamespace: prod"}
+
+    result = await shop.plan(FILES | prod, edits)
+
+    assert result.changes
+
+
+async def test_a_change_cannot_turn_a_target_into_a_template(shop: Shop) -> None:
+    result = await shop.plan(FILES, EDIT | sync("${TOPIC}", "prod"))
+
+    assert "Deployment" in {change["kind"] for change in result.changes}
+    assert "on its own" not in result.text
+
+
+async def test_a_variable_is_not_suggested(shop: Shop) -> None:
+    result = await shop.plan(FILES | sync("preview", "preview", "${TOPIC}"), EDIT)
+
+    assert "${TOPIC}" in result.text
+    assert 'branch: "${TOPIC}"' not in result.text
