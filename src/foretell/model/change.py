@@ -106,6 +106,7 @@ class ResourceChange:
         is_forgotten: Terraform removes the object from its state without destroying it.
         is_regenerated: The object is replaced only to publish its next version, like a Kustomize
             ConfigMap with a hash in its name, or an ECS task definition.
+        keeps_external_resource: Deleting the object leaves the cloud resource that it manages.
         is_suppressed: An ignore rule hides a difference.
         is_applied: False if the deployer won't make the change, for example while it's suspended.
         deployer: The title of the Flux or Argo CD object, such as `Kustomization/flux-system/web`.
@@ -139,6 +140,7 @@ class ResourceChange:
     deployer: str = ""
     reason: str = ""
     plan_text: str = ""
+    keeps_external_resource: bool = False
 
     @property
     def effect(self) -> Effect:

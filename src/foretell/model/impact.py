@@ -124,7 +124,8 @@ def determine_impact(change: ResourceChange, fields: Iterable[FieldChange] = ())
 
     holds_data = _holds_data(change)
     if is_destructive(change):
-        return Impact.DATA_LOSS if holds_data else Impact.DELETION
+        loses_data = holds_data and not change.keeps_external_resource
+        return Impact.DATA_LOSS if loses_data else Impact.DELETION
 
     # A deletion that isn't destructive leaves the object in the cluster, as with `prune: false`.
     is_left_behind = change.action is Action.DELETE and not change.is_regenerated

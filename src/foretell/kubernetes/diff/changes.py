@@ -27,6 +27,7 @@ from foretell.kubernetes.diff.identity import (
 from foretell.kubernetes.diff.ignore import apply_ignore_rules
 from foretell.kubernetes.diff.immutable import find_immutable_changes
 from foretell.kubernetes.diff.minor_changes import classify_minor_changes, has_no_effect
+from foretell.kubernetes.diff.object_rules import keeps_external_resource
 from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.quantities import normalize_quantities
@@ -223,6 +224,8 @@ class Differ:
             result_kind=_RESULT_KIND,
             hook_phases=tuple(map(mask, read_hook_phases(manifest))),
             is_regenerated=_is_regenerated(pair),
+            # Either version may be live when the object is deleted.
+            keeps_external_resource=all(map(keeps_external_resource, (pair.old or {}, manifest))),
         )
 
     def _prepare_display(self, masked: _MaskedPair) -> _Display:

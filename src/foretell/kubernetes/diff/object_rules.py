@@ -12,7 +12,7 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.kubernetes.diff.releases import CrdPolicy, DeployerRules, DeployTool
 from foretell.model.change import INSTALL_ONLY
-from foretell.text.nested import get_map
+from foretell.text.nested import find_strings, get_map
 
 _HELM_HOOK = "helm.sh/hook"
 _RESOURCE_POLICY = "helm.sh/resource-policy"
@@ -47,6 +47,22 @@ class ObjectRules(Frozen):
     has_force_option: bool = False
     has_replace_option: bool = False
     is_sync_hook: bool = False
+
+
+def keeps_external_resource(manifest: KubeObject) -> bool:
+    """Return whether Config Connector, ACK or Crossplane keeps a deleted object's resource."""
+    group = str(manifest.get("apiVersion")).partition("/")[0]
+    annotations = get_map(manifest, "metadata", "annotations")
+    if group.endswith(".cnrm.cloud.google.com"):
+        return annotations.get("cnrm.cloud.google.com/deletion-policy") == "abandon"
+    if group.endswith(".services.k8s.aws"):
+        return annotations.get("services.k8s.aws/deletion-policy") == "retain"
+
+    # Crossplane's providers use any group, but their managed resources have `forProvider`.
+    # An explicit `Delete` overrides `Orphan`: see `ShouldDelete` in crossplane-runtime.
+    spec = get_map(manifest, "spec")
+    is_orphaned = "forProvider" in spec and spec.get("deletionPolicy") == "Orphan"
+    return is_orphaned and "Delete" not in find_strings(spec.get("managementPolicies"))
 
 
 def read_object_rules(
