@@ -252,7 +252,9 @@ class _ResultReader:
         """
         if missing_api is MissingApi.NO_CRD:
             is_flux_or_argo = is_gitops_object(new) or new.identity.group_kind == PROJECT
-            return _Verdict(skip_reason=None if is_flux_or_argo else "no CRD in the manifests")
+            return _Verdict(
+                skip_reason=None if is_flux_or_argo else "no CRD in this target's planned manifests"
+            )
 
         api_version = new.value["apiVersion"]
         peers = self.cluster.base.list_kind(new.identity.group_kind)
