@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.everyday.argocd_files import APP, application, make_spec
 from tests.support.everyday.plans import Shop
+from tests.support.everyday.routes import URL
 from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
 
 FLEET = {
@@ -111,3 +112,47 @@ async def test_an_application_beside_the_templates_of_a_chart_is_followed(shop: 
 
     assert [(change["namespace"], change["name"]) for change in result.changes] == [("shop", "db")]
     assert result.changed_files["hub/x/lab.yaml"]["note"].startswith("Kubernetes manifest")
+
+
+def make_flux_sync(name: str, path: str) -> str:
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    return manifest("Kustomization", name, path=path, sourceRef=source)
+
+
+SELF_DEPLOYED = {
+    "ops/flux-system/kustomization.yaml": "resources: [gotk-sync.yaml, web.yaml]",
+    "ops/flux-system/web.yaml": DEPLOYMENT,
+    "ops/flux-system/gotk-sync.yaml": make_flux_sync("flux-system", "ops/flux-system")
+    + manifest("GitRepository", "flux-system", url=URL, ref={"branch": "live"}),
+}
+
+
+async def test_a_cluster_that_tracks_another_branch_shows_a_change_once(shop: Shop) -> None:
+    edits = {"ops/flux-system/web.yaml": DEPLOYMENT.replace("1", "3")}
+
+    result = await shop.plan(SELF_DEPLOYED, edits)
+
+    assert len(result.changes) == 1
+    assert "only once it reaches" in result.text
+
+
+async def test_a_cluster_that_tracks_another_branch_still_blocks(shop: Shop) -> None:
+    path = "ops/flux-system/web.yaml"
+    old, new = (manifest("ConfigMap", "web", immutable=True, data={"a": value}) for value in "xy")
+
+    result = await shop.plan(SELF_DEPLOYED | {path: old}, {path: new})
+
+    assert result.risk == "blocked"
+
+
+async def test_an_unplanned_deployer_is_not_denied(shop: Shop) -> None:
+    files = {
+        "lab/sync.yaml": make_flux_sync("lab", "lab"),
+        "lab/kustomization.yaml": "resources: [a.yaml]",
+        "lab/a.yaml": LAB,
+    }
+    edits = {"lab/kustomization.yaml": "resources: [b.yaml]", "lab/a.yaml": None, "lab/b.yaml": LAB}
+
+    result = await shop.plan(SELF_DEPLOYED | files, edits)
+
+    assert "no planned target deploys lab" in result.changed_files["lab/b.yaml"]["note"]

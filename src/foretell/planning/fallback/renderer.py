@@ -202,8 +202,38 @@ async def _assume_this_revision(
             original = originals.get(identify_across_rounds(assumed))
             if _improves_on_original(assumed, original, unrendered):
                 shown.append(assumed)
-        draft = draft.merged_with(report, shown)
+        repeated = _find_repeated_targets(report, assumed_report, shown)
+        draft = draft.merged_with(report, shown).without_targets(repeated)
     return draft
+
+
+def _find_repeated_targets(
+    original: PlanReport, assumed: PlanReport, shown: Sequence[TargetRollup]
+) -> set[TargetId]:
+    """Return the original targets whose changes attempt 1 attributes to a deployer instead.
+
+    A cluster's directory is rendered directly while `flux-system`, which deploys that directory,
+    can't be followed.
+    """
+
+    def list_diffs(rollup: TargetRollup) -> set[tuple[str, ...]]:
+        cluster = rollup.target.environment_name
+        return {(cluster, change.title, change.effect, change.diff) for change in rollup.resources}
+
+    shown_diffs = {diff for rollup in shown for diff in list_diffs(rollup)}
+    still_affected = {
+        identify_across_rounds(rollup)
+        for rollup in assumed.targets
+        if not _is_proven_unchanged(rollup)
+    }
+    return {
+        rollup.target.id
+        for rollup in original.targets
+        if rollup.resources
+        and list_diffs(rollup) <= shown_diffs
+        and identify_across_rounds(rollup) not in still_affected
+        and not (is_blocked(rollup) or rollup.has_crashed)
+    }
 
 
 def _assume_for_all(inputs: PlanInputs, assumption: Assumption) -> PlanInputs:
@@ -315,10 +345,7 @@ def _explain_unread(
     readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
     if readers:
         source = readers[0].resource_name
-        advice = (
-            f"Foretell found nothing that deploys {source}, and rendering it on its own shows no "
-            "change"
-        )
+        advice = f"no planned target deploys {source}, and rendering it on its own shows no change"
     elif file.path in sources.unlisted:
         advice = _UNLISTED_NOTE
         if file.path not in sources.deleted:
