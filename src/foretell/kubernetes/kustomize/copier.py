@@ -38,7 +38,7 @@ from foretell.kubernetes.kustomize.kustomization import (
 )
 from foretell.kubernetes.kustomize.plugins import digest_plugin_config, read_builtin_plugins
 from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
-from foretell.kubernetes.sources.directories import RepositoryReader
+from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES, RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import (
     MissingFile,
@@ -305,6 +305,8 @@ class KustomizationCopier:
         """
         remote = parse_remote(reference)
         if remote is None:
+            if self._skip_submodule(reference):
+                return None
             is_base = self._directory.resolve(reference).is_dir()
             return self._copy_base(reference) if is_base else self._copy_file(reference)
 
@@ -319,6 +321,17 @@ class KustomizationCopier:
             return None
         is_base = isinstance(remote, GitPath)
         return self._copy_base(reference) if is_base else self._copy_file(reference)
+
+    def _skip_submodule(self, reference: str) -> bool:
+        """Return whether a local path is in a git submodule, and record a problem if so."""
+        try:
+            path = self._reader.resolve(self._directory.path, reference)
+            if path.is_dir():
+                self._reader.reject_submodule(path / KUSTOMIZATION_FILES[0])
+        except NotRenderable as error:
+            self._build.problems.append(RenderProblem.from_error(error))
+            return True
+        return False
 
     def _copy_base(self, reference: str) -> str:
         build = self._build
@@ -383,6 +396,10 @@ class KustomizationCopier:
             return self._add_file(
                 f"download-{list(self._step.answers).index(remote)}.yaml", content
             )
+
+        if not parse_remote(reference) and self._skip_submodule(reference):
+            # A patch can change any object, so make this kustomization fail on a missing file.
+            return "unavailable"
 
         path = self._directory.resolve(reference)
         original = self._reader.relative_path(path)
