@@ -57,6 +57,7 @@ _HIDDEN_SOURCES = re.compile(
 _API_VERSION = re.compile(r"(?m)^apiVersion: *[\"']?([\w.-]*)")
 # Files such as `skaffold.yaml` have an `apiVersion`, but are never applied to a cluster.
 _NOT_KUBERNETES = re.compile(r"skaffold|backstage|kind\.x-k8s|k3d\.io|kustomize\.config")
+_PLUGIN_GROUPS = frozenset({"builtin", "viaduct.ai"})
 _METADATA = re.compile(r"(?m)^(metadata|items):")
 # A line that starts with a Go or Jinja template tag.
 _TEMPLATE_LINE = re.compile(r"(?m)^\{[{%]")
@@ -134,10 +135,21 @@ class RepositoryLayout:
             text = content.decode(errors="replace")
             if has_field(text, "kind", "Component"):
                 self.components.add(directory)
-            for name in find_kustomization_paths(text):
-                path = join(directory, name)
+            paths = [join(directory, name) for name in find_kustomization_paths(text)]
+            if "generators" in text or "transformers" in text:
+                paths += self._list_plugin_files(directory, paths)
+            for path in paths:
                 if path in self.files.paths and path != directory:
                     includes.setdefault(path, set()).update(revisions)
+
+    def _list_plugin_files(self, directory: str, includes: Sequence[str]) -> list[str]:
+        """Return the files that the configs of a kustomization's plug-ins name, as for ksops."""
+        paths: list[str] = []
+        for config in includes:
+            text = self.files.read(config) if config in self.files.files else ""
+            if not _PLUGIN_GROUPS.isdisjoint(_API_VERSION.findall(text)):
+                paths += (join(directory, name) for name in find_kustomization_paths(text))
+        return [path for path in paths if path in self.files.files]
 
     def _add_yaml_file(self, path: str, packages: Set[str]) -> None:
         text = convert_json_documents(self.files.read(path))
