@@ -15,7 +15,6 @@ from foretell.discovery.inventory import DEPLOYMENT_KEY
 from foretell.discovery.overrides import has_only_defaults, is_denied_credentials
 from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import DiscoveredRepository
-from foretell.discovery.standalone import describe_missing_deployer
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.planned import InventoryAuthority, PlanInputs
 from foretell.frozen import Frozen, replace
@@ -184,7 +183,9 @@ def add_discovered(
 
 def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assumption | None:
     if target.lacks_deployer:
-        return Assumption(AssumptionKind.NO_DEPLOYER, describe_missing_deployer(target.path))
+        path = target.path or "."
+        text = f"{path} was rendered on its own, because Foretell found nothing that deploys it"
+        return Assumption(AssumptionKind.NO_DEPLOYER, text)
     is_one_of_environments = target.is_beside_values_files and target.is_installed_by_ci
     if has_only_defaults(target, settings) and not is_one_of_environments:
         return Assumption(AssumptionKind.DEFAULT_VALUES, _describe_defaults(target))

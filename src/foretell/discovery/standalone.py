@@ -85,7 +85,7 @@ def find_standalone_sources(
     strays = set()
     for file, file_uses in uses.items():
         if targets := shared_targets.get(file):
-            sources += (_make_source_without_deployer(target, file) for target in targets)
+            sources += (_make_source_without_deployer(graph, target, file) for target in targets)
         elif not file_uses and _is_stray(graph, file):
             strays.add(file)
         else:
@@ -127,7 +127,7 @@ def _list_sources(
         elif _may_be_unused_values_file(graph, file, targets):
             yield from _list_with_values_file(graph, file, targets)
         else:
-            yield from (_make_source_without_deployer(target, file) for target in targets)
+            yield from (_make_source_without_deployer(graph, target, file) for target in targets)
 
 
 def _find_unrendered_readers(graph: SourceGraph, file: str, uses: Sequence[SourceUse]) -> set[str]:
@@ -136,25 +136,28 @@ def _find_unrendered_readers(graph: SourceGraph, file: str, uses: Sequence[Sourc
     return graph.find_outermost_readers(file, stop_at=deployed) - rendered
 
 
-def _make_source_without_deployer(target: DiscoveredTarget, file: str) -> StandaloneSource:
-    application = _name_application(target, file)
-    return StandaloneSource(target, application, describe_missing_deployer(target.path))
+def _make_source_without_deployer(
+    graph: SourceGraph, target: DiscoveredTarget, file: str
+) -> StandaloneSource:
+    # Don't claim that it has no deployer: one may be in a source that failed to render.
+    if deployers := graph.find_deployers(target.path):
+        reason = f"without {min(deployers)}, which may deploy it"
+    else:
+        reason = "because nothing in the plan deploys it"
+    assumption = f"{target.path or '.'} was rendered on its own, {reason}"
+    return StandaloneSource(target, _name_application(target, file), assumption)
 
 
 def _make_deployer_source(
     graph: SourceGraph, target: DiscoveredTarget, file: str
 ) -> StandaloneSource:
-    source = _make_source_without_deployer(target, file)
+    source = _make_source_without_deployer(graph, target, file)
     readers = graph.layout.kustomizations.keys() & graph.list_readers(target.path)
     if not readers:
         return source
     # The kustomization may well be deployed, and only have failed to render.
     reason = f"without the kustomization in {min(readers) or '.'} that lists it"
     return replace(source, assumption=f"{target.path} was rendered on its own, {reason}")
-
-
-def describe_missing_deployer(path: str) -> str:
-    return f"{path or '.'} was rendered on its own, because Foretell found nothing that deploys it"
 
 
 def _may_be_unused_values_file(

@@ -347,6 +347,21 @@ def test_a_deployer_in_a_failed_build_is_not_called_undeployed(plan: Plan) -> No
     assert f"without the kustomization in {directory} that lists it" in str(targets)
 
 
+@pytest.mark.parametrize(
+    ("addition", "expected"),
+    [
+        ("# a comment", "on its own shows no change"),
+        ("components: ['https://example.test/a.git']", "argo/web.yaml, which may deploy it"),
+    ],
+)
+def test_a_failed_build_may_deploy_a_path(plan: Plan, addition: str, expected: str) -> None:
+    root = "resources: [web.yaml, 'https://example.test/a.yaml']\nreplicas: [{name: a}]"
+    files = application() | {"argo/kustomization.yaml": root}
+    result = str(plan(files, {OVERLAY: f"{APP[OVERLAY]}\n{addition}"}))
+    assert expected in result
+    assert "found nothing" not in result
+
+
 def test_a_deleted_file_need_not_be_listed(plan: Plan) -> None:
     path = "apps/web/prod/old.yaml"
     _, _, (file,) = plan(application() | {path: DEPLOYMENT}, {path: None})

@@ -155,4 +155,4 @@ async def test_an_unplanned_deployer_is_not_denied(shop: Shop) -> None:
 
     result = await shop.plan(SELF_DEPLOYED | files, edits)
 
-    assert "no planned target deploys lab" in result.changed_files["lab/b.yaml"]["note"]
+    assert "rendering lab on its own" in result.changed_files["lab/b.yaml"]["note"]

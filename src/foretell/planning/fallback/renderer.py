@@ -345,7 +345,7 @@ def _explain_unread(
     readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
     if readers:
         source = readers[0].resource_name
-        advice = f"no planned target deploys {source}, and rendering it on its own shows no change"
+        advice = f"rendering {source} on its own shows no change, but its deployment may differ"
     elif file.path in sources.unlisted:
         advice = _UNLISTED_NOTE
         if file.path not in sources.deleted:
