@@ -132,3 +132,20 @@ async def test_a_move_between_two_roots_with_the_same_application_needs_review(s
     )
 
     assert Reason.SHARED_OBJECT in result.reasons
+
+
+@pytest.mark.parametrize("edits_copy", [False, True])
+async def test_a_render_error_replaces_no_shared_object(shop: Shop, edits_copy: bool) -> None:
+    files = {}
+    for name in ("web", "api"):
+        files[f"m/{name}.yaml"] = application(name, name)
+        files[f"{name}/kustomization.yaml"] = "resources: [claim.yaml]"
+        files[f"{name}/claim.yaml"] = CLAIM
+    edits = {"web/kustomization.yaml": "resources: [claim.yaml, missing.yaml]"}
+    edits["api/claim.yaml"] = CLAIM.replace("Once", "Many") if edits_copy else f"# Data\n{CLAIM}"
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert "can't be rendered" in result.comment
+    assert "delete it first" not in result.comment
+    assert ("may be modified" in result.comment) == edits_copy

@@ -8,6 +8,7 @@ deleted. So they're left out, and a diagnostic makes the result Unknown.
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial
+from operator import attrgetter
 from typing import NamedTuple
 
 from foretell.frozen import Frozen
@@ -74,9 +75,27 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
     select = partial(_select_incomparable, refused_by_flux=refused_by_flux, generators=generators)
     old_objects = select(pairs.base, pairs.head, incomplete_in_other=incomplete_in_head)
     new_objects = select(pairs.head, pairs.base, incomplete_in_other=incomplete_in_base)
+    failing = {deployer for deployer, problem in new_problems if problem.is_error}
+    shared = _find_apparent_moves(pairs, failing & lacking_objects)
     return LeftOut(
-        base=old_objects | {old for old, _ in toggled},
-        head=new_objects | {new for _, new in toggled},
+        base=old_objects | shared.base | {old for old, _ in toggled},
+        head=new_objects | shared.head | {new for _, new in toggled},
+    )
+
+
+def _find_apparent_moves(pairs: SourcePairs, failing: set[ObjectKey | None]) -> LeftOut:
+    """Return all definitions of the objects that a failing deployer lacks, but another one has.
+
+    They would show as pruned and created again, although a deployer that fails prunes nothing.
+    """
+    old = list_objects(pairs.base, with_second_render=True)
+    new = list_objects(pairs.head, with_second_render=True)
+    keys = {obj.key for obj in old if failing.intersection(obj.deployers)}
+    keys &= {obj.key for obj in new}
+    keys -= {obj.key for obj in new if failing.intersection(obj.deployers)}
+    return LeftOut(
+        base=frozenset(obj for obj in old if obj.key in keys),
+        head=frozenset(obj for obj in new if obj.key in keys),
     )
 
 
@@ -88,6 +107,14 @@ def _is_incomplete_in_base(pair: SourcePair) -> bool:
 
 def diagnose_left_out_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[Diagnostic]:
     """Yield a diagnostic for each object that is left out, unless an error explains its absence."""
+    identify = attrgetter("key", "deployers", "text")
+    unchanged = {identify(obj) for obj in left_out.base}
+    unchanged &= {identify(obj) for obj in left_out.head}
+    left_out = LeftOut(
+        base=frozenset(obj for obj in left_out.base if identify(obj) not in unchanged),
+        head=frozenset(obj for obj in left_out.head if identify(obj) not in unchanged),
+    )
+
     repaired_deployers = {
         pair.source.deployed_by for pair in pairs.affected if only_repairs_yaml(pair)
     }
