@@ -50,7 +50,10 @@ class ObjectRules(Frozen):
 
 
 def keeps_external_resource(manifest: KubeObject) -> bool:
-    """Return whether Config Connector, ACK or Crossplane keeps a deleted object's resource."""
+    """Return whether a volume, or a Config Connector, ACK or Crossplane resource, is retained."""
+    if manifest.get("kind") == "PersistentVolume":
+        return get_map(manifest, "spec").get("persistentVolumeReclaimPolicy") == "Retain"
+
     group = str(manifest.get("apiVersion")).partition("/")[0]
     annotations = get_map(manifest, "metadata", "annotations")
     if group.endswith(".cnrm.cloud.google.com"):
