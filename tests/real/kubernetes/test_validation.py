@@ -67,6 +67,11 @@ def claim(size: str, name: str = "disk", **spec: Any) -> Object:
     return make("v1", "PersistentVolumeClaim", name, spec=spec)
 
 
+def volume(path: str) -> Object:
+    spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}}
+    return make("v1", "PersistentVolume", "disk", spec={**spec, "hostPath": {"path": path}})
+
+
 def namespace(level: str) -> Object:
     return make("v1", "Namespace", "zoo", {"labels": {"pod-security.kubernetes.io/enforce": level}})
 
@@ -203,6 +208,7 @@ CASES: dict[str, tuple[list[Object], list[Object], list[str]]] = {
         ["fails `metadata.namespace`"],
     ),
     "built-in check has it": ([job("a")], [job("b")], ["fails `spec.template` is immutable"]),
+    "volume source": ([volume("/a")], [volume("/b")], ["fails `spec.hostPath` is immutable"]),
     "recreated": ([job("a", FORCE)], [job("b", FORCE)], []),
     "old problem": ([web(resources=memory("2Gi"))], [web(resources=memory("3Gi"))], []),
     "old unknown field": ([web(a=1, b=1)], [web(a=1, b=1, c=1)], ["note [app].c`: unknown"]),

@@ -335,5 +335,7 @@ def _repeats(finding: RawFinding, built_in: RawFinding) -> bool:
         return "too long" in finding.message.lower()
     if built_in.check not in (Check.IMMUTABLE_FIELD, Check.REMOVED_API):
         return False
+    if finding.field == "spec.persistentvolumesource":  # the server's name for `csi`, `nfs`, etc.
+        return built_in.check is Check.IMMUTABLE_FIELD and built_in.field != "spec.volumeMode"
     field = finding.field.replace("clusterIPs[0]", "clusterIP")  # the server's name for the field
     return finding.check is Check.REFUSED and bool(field) and built_in.field.startswith(field)
