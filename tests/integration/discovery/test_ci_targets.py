@@ -277,3 +277,22 @@ def test_releases_with_equal_file_names_get_short_names(discover: Discover) -> N
     files = FILES | dict.fromkeys(paths, "{}") | workflow(deploy=command)
 
     assert list_files(discover(files).head)["web-green"] == ["c/green.json"]
+
+
+EXAMPLE = "web/examples/blue.yaml"
+
+
+@pytest.mark.parametrize(
+    ("files", "is_deployed"),
+    [
+        (workflow(deploy=f"{INSTALL} -f {EXAMPLE}"), True),
+        (workflow(test=f"kind create cluster && {INSTALL} -f {EXAMPLE}"), False),
+        ({"Makefile": f"demo:\n\t{INSTALL} -f {EXAMPLE}"}, False),
+    ],
+)
+def test_a_pipeline_can_deploy_an_example(
+    discover: Discover, files: dict[str, str], is_deployed: bool
+) -> None:
+    inventories = discover(FILES | files | {EXAMPLE: "size: 2"})
+
+    assert ([EXAMPLE] in list_files(inventories.head).values()) is is_deployed

@@ -31,7 +31,8 @@ _WORKFLOW = re.compile(
 )
 _SCRIPT = re.compile(r"(?:.*/)?[\w-]++(?:\.sh|\.bash)?")  # `ci/deploy.sh` or `bin/deploy`
 _TASK_FILE = re.compile(r"(?:.*/)?(?:Makefile|[Jj]ustfile|Taskfile\.ya?ml|[\w-]++\.mk)")
-_TEST_DIRECTORY = re.compile(r"(?:^|/)(?:tests|e2e|examples?)/")
+_TEST_DIRECTORY = re.compile(r"(?:^|/)(?:tests|e2e)/")
+_EXAMPLE_DIRECTORY = re.compile(r"(?:^|/)examples?/")
 _ACTIONS = ("/action.yml", "/action.yaml")
 _WORD = re.compile(r"[\w./-]++")
 
@@ -150,13 +151,10 @@ def _read_commands(files: RepositoryFiles, path: str) -> Iterator[HelmCommand]:
         if command.is_preview and _WORKFLOW.fullmatch(path):
             continue  # a lint step
         command = _resolve_directory(command, files)
+        command = replace(command, is_in_task_file=bool(_TASK_FILE.fullmatch(path)))
         patterns = command.options.get("--values", ())
-        has_test_values = any(_is_test_values(join(pattern), files) for pattern in patterns)
-        yield replace(
-            command,
-            may_be_test=command.may_be_test or has_test_values,
-            is_in_task_file=bool(_TASK_FILE.fullmatch(path)),
-        )
+        has_test_values = any(_is_test_values(join(file), command, files) for file in patterns)
+        yield replace(command, may_be_test=command.may_be_test or has_test_values)
 
 
 def _resolve_directory(command: HelmCommand, files: RepositoryFiles) -> HelmCommand:
@@ -174,10 +172,13 @@ def _resolve_directory(command: HelmCommand, files: RepositoryFiles) -> HelmComm
     return replace(command, chart=chart, options=options)
 
 
-def _is_test_values(path: str, files: RepositoryFiles) -> bool:
+def _is_test_values(path: str, command: HelmCommand, files: RepositoryFiles) -> bool:
     """Return whether a file is in `tests/`, or in a chart's `ci/`, which is for chart-testing."""
     if any(map(is_production, re.findall(r"[a-z]+", posixpath.basename(path)))):
         return False
+    # Pipelines do deploy from `examples/`, but a Makefile probably only tries the chart.
+    if _EXAMPLE_DIRECTORY.search(path) and (command.is_in_task_file or command.is_preview):
+        return True
     chart, separator, _ = f"/{path}".rpartition("/ci/")
     is_for_chart_testing = separator and join(chart[1:], "Chart.yaml") in files.files
     return bool(is_for_chart_testing or _TEST_DIRECTORY.search(path))
