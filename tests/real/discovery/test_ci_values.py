@@ -582,3 +582,19 @@ async def test_a_random_field_predicts_a_restart_only_with_the_real_values(
 
     assert "1 field differs on each render" in result.messages
     assert ("a sync will restart" in result.messages) is restarts
+
+
+@pytest.mark.parametrize(("path", "may_read"), [('"page.txt"', False), (".Values.stage", True)])
+async def test_a_comment_does_not_make_a_file_part_of_the_templates(
+    shop: Shop, path: str, may_read: bool
+) -> None:
+    files = workflow("stage") | {
+        "chart/values.yaml": "# Compare extras/big.yaml\nstage: dev\nreadOnlyRootFilesystem: true",
+        "chart/extras/big.yaml": "size: 1",
+        TEMPLATE: CONFIG_MAP
+        + ONLY_IN_PROD.replace("small", f"{{{{ tpl (.Files.Get {path}) . }}}}"),
+    }
+
+    result = await plan(shop, files, {"chart/extras/big.yaml": "size: 2"})
+
+    assert ("templates/web.yaml" in result.messages) is may_read

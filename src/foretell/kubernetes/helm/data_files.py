@@ -8,6 +8,8 @@ _DATA_FILE = re.compile(
     r".*\.(?:ya?ml|json)"
 )
 _GLOB_OF_TOP_DIRECTORY = re.compile(rb"""Files\.Glob\s++["`]\*""")
+_READ_OF_ANY_PATH = re.compile(rb'\bFiles\b(?!\.\w{1,20}+ (?:\(printf )?"\w[\w.-]{0,100}+[/"])')
+"""Matches `.Files.Get .Values.path`, but not `.Files.Get (printf "config/%s" $name)`."""
 
 
 def is_data_file(path: str) -> bool:
@@ -29,7 +31,16 @@ def find_unused_data_files(files: Mapping[str, bytes]) -> set[str]:
     text = b"\n".join(files[path] for path in readers)
     if b"Files" not in text:
         return candidates
+
+    # If a value can choose any file, a comment may be the only hint at which ones.
+    code = b"\n".join(line for line in text.splitlines() if not _is_comment(line))
+    if not _READ_OF_ANY_PATH.search(code):
+        text = code
     return {path for path in candidates if not _is_mentioned(path, text)}
+
+
+def _is_comment(line: bytes) -> bool:
+    return line.lstrip().startswith(b"#") and b"{{" not in line
 
 
 def _is_mentioned(path: str, text: bytes) -> bool:
