@@ -15,10 +15,16 @@ import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder
-from foretell.discovery.workflows import find_common_literal, find_helm_commands, list_releases_of
+from foretell.discovery.workflows import (
+    find_common_literal,
+    find_helm_commands,
+    list_releases_of,
+    names_file,
+)
 from foretell.frozen import replace
 from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, RevisionIndex, is_within
@@ -34,18 +40,29 @@ class _Release:
     Attributes:
         is_in_pipeline: A workflow or a script of the base installs it.
         commands: Those commands of the pipeline that evidently pass this release's files.
+        required_files: The files that the head's pipeline passes without a variable.
     """
 
     versions: _Versions = field(default_factory=dict)
     is_in_pipeline: bool = False
     commands: list[HelmCommand] = field(default_factory=list)
+    required_files: set[str] = field(default_factory=set)
 
     def add(self, command: HelmCommand, target: DiscoveredTarget) -> None:
         self.versions.setdefault(target.revision, target)
-        if target.revision == BASE and not (command.is_in_task_file or command.is_preview):
+        if command.is_in_task_file or command.is_preview:
+            return
+
+        if target.revision == HEAD:
+            self.required_files.update(filter(partial(names_file, command), target.files))
+        else:
             self.is_in_pipeline = True
             if target.files or not command.may_pass_files:
                 self.commands.append(command)
+
+    def lacks_files(self, files: RepositoryFiles) -> bool:
+        """Return whether the head's pipeline passes a file that the change removes."""
+        return not self.required_files.issubset(files.revisions[HEAD].files)
 
     def confirm(self, guess: DiscoveredTarget) -> DiscoveredTarget:
         """Mark a guessed target as this release, with the names on which all commands agree.
@@ -111,6 +128,7 @@ def _list_releases(
     for added in (release for release in ordered if BASE not in release.versions):
         if edited := _find_edited_release(added.versions[HEAD], releases):
             edited.versions[HEAD] = added.versions[HEAD]
+            edited.required_files = added.required_files
         else:
             releases.append(added)
     return releases
@@ -143,7 +161,7 @@ class _ChartTargets:
 
     def add(self, release: _Release, files: RepositoryFiles) -> None:
         """Add a release's files to the target that it deploys, or else add a target."""
-        versions = self._complete_revisions(release.versions, files)
+        versions = self._complete_revisions(release, files)
         if not any(target.files for target in versions.values()):
             if release.commands:
                 self._confirm_defaults(release)
@@ -154,6 +172,8 @@ class _ChartTargets:
         for name in sorted(self._guessed, key=lambda name: name != oldest.environment):
             guess = self._guessed[name]
             if release.is_in_pipeline and name not in self._from_ci and _deploys(versions, guess):
+                if HEAD in versions and HEAD not in guess and release.lacks_files(files):
+                    guess = guess | {HEAD: replace(guess[BASE], revision=HEAD)}
                 self._from_ci[name] = {
                     revision: replace(release.confirm(target), files=versions[revision].files)
                     for revision, target in guess.items()
@@ -195,13 +215,17 @@ class _ChartTargets:
                 if not target.files:
                     guess[revision] = release.confirm(target)
 
-    def _complete_revisions(self, versions: _Versions, files: RepositoryFiles) -> _Versions:
+    def _complete_revisions(self, release: _Release, files: RepositoryFiles) -> _Versions:
         """Return a release in each revision that has its files, even if that lacks the command."""
         guessed_files = {_get_oldest(guess).files for guess in self._guessed.values()} - {()}
         completed = {}
         for revision, tree in enumerate(files.revisions):
-            target = versions.get(revision) or _get_oldest(versions)
-            existing = tuple(file for file in target.files if file in tree.files)
+            target = release.versions.get(revision) or _get_oldest(release.versions)
+            # helm fails if a file is missing, so the render must fail too.
+            required = release.required_files if revision == HEAD else ()
+            existing = tuple(
+                file for file in target.files if file in tree.files or file in required
+            )
             # Adding a file on top of `values-prod.yaml` changes a release, and doesn't create one.
             has_values = existing == target.files or existing in guessed_files
             if has_values and posixpath.join(target.path, "Chart.yaml") in tree.files:

@@ -88,6 +88,13 @@ def list_releases_of(
         yield make_release(_guess_environment(fixed_paths, namespace), fixed_paths)
 
 
+def names_file(command: HelmCommand, path: str) -> bool:
+    """Return whether a command passes a values file by a path without variables."""
+    patterns = command.options.get("--values", ())
+    suffixes = (join(pattern).rpartition("../")[2] for pattern in patterns)
+    return any(f"/{path}".endswith(f"/{suffix}") for suffix in suffixes)
+
+
 def find_common_literal(names: Iterable[str]) -> str | None:
     """Return the release name or namespace if all are the same, and have no variable."""
     distinct = set(names)

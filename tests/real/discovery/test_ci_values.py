@@ -598,3 +598,25 @@ async def test_a_comment_does_not_make_a_file_part_of_the_templates(
     result = await plan(shop, files, {"chart/extras/big.yaml": "size: 2"})
 
     assert ("templates/web.yaml" in result.messages) is may_read
+
+
+@pytest.mark.parametrize(
+    ("file", "old", "new", "fails"),
+    [
+        ("ops/blue.yaml", "ops/blue.yaml", "ops/blue.yaml", True),
+        ("chart/values-qa.yaml", "chart/values-qa.yaml", "./chart/values-qa.yaml", True),
+        ("ops/blue.yaml", "ops/blue.yaml", "ops/moved.yaml", False),
+        ("ops/blue.yaml", "ops/$COLOR.yaml", "ops/$COLOR.yaml", False),
+    ],
+)
+async def test_renaming_a_file_that_ci_still_passes_is_an_error(
+    shop: Shop, file: str, old: str, new: str, fails: bool
+) -> None:
+    command = "steps:\n  - run: helm upgrade web ./chart -f "
+    files = {TEMPLATE: CONFIG_MAP, file: "stage: qa", WORKFLOW: command + old}
+    edits = {file: None, "ops/moved.yaml": "stage: qa", WORKFLOW: command + new}
+
+    result = await plan(shop, files, edits)
+
+    assert (result.code != 0) is fails, result.text
+    assert not (fails and result.changes)
