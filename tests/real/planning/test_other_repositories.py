@@ -104,15 +104,15 @@ def bootstrap(cluster: str, url: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize(
-    ("cluster", "url", "may_be_local"),
+    ("cluster", "url", "is_alias"),
     [
         ("prod", URL.replace("shop", "warehouse"), False),
         ("prod", "https://mirror.example.com/acme/shop.git", True),
-        ("staging", URL.replace("shop", "warehouse"), True),
+        ("staging", URL.replace("shop", "warehouse"), False),
     ],
 )
-async def test_a_bootstrap_source_of_any_name_rules_out_other_urls_in_its_cluster(
-    shop: Shop, cluster: str, url: str, may_be_local: bool
+async def test_a_bootstrap_source_of_any_name_rules_out_other_aliases(
+    shop: Shop, cluster: str, url: str, is_alias: bool
 ) -> None:
     files = bootstrap("prod", URL) | {
         f"clusters/{cluster}/other.yaml": kustomization("other", "second")
@@ -126,7 +126,10 @@ async def test_a_bootstrap_source_of_any_name_rules_out_other_urls_in_its_cluste
     result = await shop.plan(files, {"apps/web/web.yaml": SCALED}, "--no-validate")
 
     assert result.changes
-    assert bool({Reason.ASSUMED_SOURCE, Reason.NOT_ALLOWED} & set(result.reasons)) is may_be_local
+    assert (Reason.ASSUMED_SOURCE in result.reasons) is is_alias
+    # It may still be this repository under an old name, so the report must mention it.
+    assert result.risk != "routine"
+    assert "repoAliases" in result.comment or is_alias
 
 
 async def test_another_cluster_can_be_bootstrapped_before_a_rename(shop: Shop) -> None:

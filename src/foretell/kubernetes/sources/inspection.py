@@ -16,11 +16,7 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.includes import find_includes
-from foretell.kubernetes.sources.remotes import (
-    Remote,
-    is_named_after_repository,
-    is_sibling_repository,
-)
+from foretell.kubernetes.sources.remotes import Remote, is_named_after_repository
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import Directory, GitPath, Release, SourceSpec
 from foretell.system.reads import Reads
@@ -30,15 +26,10 @@ T = TypeVar("T")
 
 
 class SourceInspector(Frozen):
-    """Finds the inputs of the sources that `context` would render.
-
-    Attributes:
-        is_bootstrapped_here: The cluster's Flux is bootstrapped with this repository's URL.
-    """
+    """Finds the inputs of the sources that `context` would render."""
 
     finder: InputFinder
     context: RenderContext
-    is_bootstrapped_here: bool = False
 
     async def find_inputs(self, source: SourceSpec) -> Inputs:
         """Return the inputs of a source."""
@@ -112,9 +103,6 @@ class SourceInspector(Frozen):
         try:
             return self.context.is_in_planned_revision(location)
         except NotRenderable:  # the config doesn't list its URL or branch
-            # Flux objects share a GitRepository, so a second name isn't left over from a rename.
-            if self.is_bootstrapped_here and location.artifact:
-                return is_subpath and not is_sibling_repository(location, self.context.config)
             return is_subpath
 
 

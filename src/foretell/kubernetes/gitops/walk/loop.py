@@ -196,7 +196,7 @@ async def _with_render(tree: Tree, node: Node, render: Render) -> Node:
     """Return the node with its render, and with the inputs that an incomplete render hides."""
     hidden = Inputs()
     if tree.finder:
-        inspector = SourceInspector(tree.finder, tree.context, tree.is_bootstrapped_here)
+        inspector = SourceInspector(tree.finder, tree.context)
         hidden = await find_hidden_inputs(
             inspector, render, node.deploying_chart, tree.definitions.objects
         )

@@ -27,7 +27,6 @@ from foretell.kubernetes.flux.references import (
     FluxReference,
     make_own_source,
 )
-from foretell.kubernetes.flux.resolver import BOOTSTRAP_REPOSITORY
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, list_objects
 from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
 from foretell.kubernetes.gitops.walk.definitions import Definitions
@@ -129,16 +128,6 @@ class Tree:
     roots: Sequence[ObjectSource]
     nodes: Sequence[Node]
     definitions: Definitions = field(default_factory=Definitions)
-
-    @cached_property
-    def is_bootstrapped_here(self) -> bool:
-        """Whether the Kustomization `flux-system` reads this repository, and names its URL."""
-        for node in filter(_is_flux_directory, self.nodes):
-            deployer = node.source.deployer
-            directory = _get_only_directory(node.source.spec)
-            if deployer and deployer.name == BOOTSTRAP_REPOSITORY and directory:
-                return bool(directory.location.url) and self.context.is_local(directory.location)
-        return False
 
     @cached_property
     def admitted(self) -> list[Node]:
@@ -318,7 +307,7 @@ async def fingerprint_sources(tree: Tree, node: Node) -> tuple[str | None, ...]:
     if node.has_hidden_inputs or not node.result.lacks_objects:
         return ()
 
-    inspector = SourceInspector(tree.finder, tree.context, tree.is_bootstrapped_here)
+    inspector = SourceInspector(tree.finder, tree.context)
     fingerprints = []
     for source_spec in spec.sources:
         source = replace(node.source, spec=replace(spec, sources=(source_spec,)))
@@ -379,7 +368,7 @@ async def _find_inputs(tree: Tree, nodes: Sequence[Node]) -> dict[Node, Inputs]:
     if tree.finder is None:
         return dict.fromkeys(nodes, Inputs())
 
-    inspector = SourceInspector(tree.finder, tree.context, tree.is_bootstrapped_here)
+    inspector = SourceInspector(tree.finder, tree.context)
     inputs = {}
     size_bytes = sum(node.inputs.estimate_bytes() for node in tree.nodes)
     for node in nodes:
