@@ -585,3 +585,9 @@ async def test_the_releases_that_ci_installs_are_not_counted_as_clusters(shop: S
     run = await plan(shop, files, {TEMPLATE: workload("web", replicas=2)})
 
     assert run.document["headline"].endswith(" releases")
+
+
+async def test_a_move_from_the_hub_is_not_placed_on_one_cluster(shop: Shop) -> None:
+    run = await plan(shop, write_hub(till="in-cluster"), write_hub(till="harbor"))
+
+    assert "**Stays, but is no longer managed**: Deployment `till`" in run.comment

@@ -353,13 +353,17 @@ def _find_remote_cluster(rollup: TargetRollup) -> str | None:
         return None
 
     # An Application or ApplicationSet is in the hub, wherever its objects go.
-    clusters = {
-        note.removeprefix(CLUSTER_NOTE)
-        for change in rollup.resources
-        for note in change.notes
-        if note.startswith(CLUSTER_NOTE) and not change.kind.startswith("Application")
-    }
-    return clusters.pop().removeprefix("https://") if len(clusters) == 1 else None
+    objects = (change for change in rollup.resources if not change.kind.startswith("Application"))
+    clusters = set(map(_read_cluster_note, objects))
+    return clusters.pop() if len(clusters) == 1 else None
+
+
+def _read_cluster_note(change: ResourceChange) -> str | None:
+    """Return the remote cluster of an object, or None if it's in the hub."""
+    for note in change.notes:
+        if note.startswith(CLUSTER_NOTE):
+            return note.removeprefix(CLUSTER_NOTE).removeprefix("https://")
+    return None
 
 
 def _name_unnamed_clusters(targets: Sequence[TargetRollup]) -> dict[str, str]:
