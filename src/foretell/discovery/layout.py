@@ -41,19 +41,8 @@ _SKIPPED_PATH = re.compile(
     r"|archived?|deprecated|disabled)/)",
     re.IGNORECASE,
 )
-# A lower directory, such as `apps/.web`, is usually hidden to disable it.
-_HIDDEN_SOURCES = re.compile(
-    r"""
-    ^\.(?!
-        git(?!ops) | forgejo | circleci | buildkite | woodpecker | tekton | ci/
-        | dev | terra | v?env | tox | cache | config | local | task | idea | vs | cursor | claude
-        | archive | attic | old | bak | backup | unused | trash | te?mp | test
-    )(?=[^/]*+/)
-    | (?<=/)\.(?=(?:helm|k8s|deploy)/)
-    """,
-    re.VERBOSE | re.IGNORECASE,
-)
-"""Matches the dot of a directory such as `.ops`, but not of a developer tool's or an archive."""
+_HIDDEN_SOURCES = re.compile(r"(?<![^/])\.(?=(?:charts?|deploy|(?:git)?ops|helm|infra|k8s)/)")
+"""Matches the dot of a hidden directory that is named for deployment files, such as `.helm`."""
 _API_VERSION = re.compile(r"(?m)^apiVersion: *[\"']?([\w.-]*)")
 # Files such as `skaffold.yaml` have an `apiVersion`, but are never applied to a cluster.
 _NOT_KUBERNETES = re.compile(r"skaffold|backstage|kind\.x-k8s|k3d\.io|kustomize\.config")

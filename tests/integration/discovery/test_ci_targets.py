@@ -249,7 +249,7 @@ def test_actions_and_literal_variables(discover: Discover, steps: str, added: se
 
 @pytest.mark.parametrize("directory", [".helm", ".ops", ".gitops", "shop/.helm"])
 def test_a_chart_in_a_hidden_directory_counts(discover: Discover, directory: str) -> None:
-    parents = [directory, ".github", ".devcontainer", ".archive", "apps/.paused"]
+    parents = [directory, ".github", ".devcontainer", ".scaffold", "apps/.paused"]
     files = {f"{parent}/web/Chart.yaml": "name: web" for parent in parents}
     values = f"{directory}/{PROD}"
 
