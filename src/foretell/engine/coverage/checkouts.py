@@ -84,8 +84,11 @@ class ComparedCheckouts:
         patterns = set[str]()
         for file in filter(_may_refer_to_paths, list_entries(self._head, "")):
             text = _read_start(self._head, file)
-            if any(word in text for word in _DEPLOY_WORDS):
-                patterns.update(_list_yaml_paths(text))
+            # A Makefile's other recipes have unrelated tasks, such as running the application.
+            sections = re.split(r"\n(?!\t)", text) if file.endswith("Makefile") else [text]
+            for section in sections:
+                if any(word in section for word in _DEPLOY_WORDS):
+                    patterns.update(_list_yaml_paths(section))
         return {
             path
             for path in paths

@@ -175,7 +175,7 @@ _NO_INPUT_NAME = re.compile(
       | (?:LICENSE|NOTICE|README|CHANGELOG|CODEOWNERS|OWNERS|Dockerfile|Containerfile)(?:[._-].*)?
       | Makefile | Jenkinsfile | [Jj]ustfile | docker-bake\.hcl | .*\.(?:tftest|tofutest)\.hcl
       | (?:Taskfile|mkdocs|codecov|catalog-info|skaffold|openapi|swagger|pnpm-\w+|lefthook)\.ya?ml
-      | (?:azure-pipelines|bitbucket-pipelines|cloudbuild|buildspec|ct)\.ya?ml
+      | (?:azure-pipelines|bitbucket-pipelines|cloudbuild|buildspec|c[rt]|lintconf)\.ya?ml
       | renovate\.json5? | package(?:-lock)?\.json | go\.(?:mod|sum) | pyproject\.toml
       | \.(?=\w*lint|[\w-]*ci|pre-commit|goreleaser|sops|terraform-docs)[\w-]*\.ya?ml""",
     re.VERBOSE,
