@@ -419,3 +419,26 @@ async def test_an_old_helmfile_fails_with_the_real_cause(
     done = await plan(planner, files, LARGE, path="helmfile.yaml")
     assert expected in done.message
     assert ".foretell" not in done.message
+
+
+@pytest.mark.parametrize("ignored", ["own.yaml", ""])
+async def test_a_path_that_a_variable_chooses_gets_no_empty_file(
+    planner: Planner, ignored: str
+) -> None:
+    web = '{name: web, chart: charts/web, values: [{{ env "SITE" | default "own.yaml" }}]}'
+    chosen = {FILE: f"{ENVIRONMENTS}---\nreleases: [{web}]\n"}
+    files = {**helmfile(release()), "eu.yaml": "a: old", ".gitignore": ignored}
+
+    done = await plan(planner, files | chosen, {"eu.yaml": "a: new"})
+    assert (done.results[0].has_changes, done.failure) == (None, "")
+    assert (await plan(planner, files, chosen)).failure == ""
+
+
+@pytest.mark.parametrize(("event", "fails"), [("prepare", False), ("postsync", True)])
+async def test_a_hook_may_generate_a_values_file(planner: Planner, event: str, fails: bool) -> None:
+    hooks = [{"events": [event], "command": "make"}]
+    done = await plan(
+        planner, helmfile(release(hooks=hooks)), helmfile(BOTH_FILES | {"hooks": hooks})
+    )
+    assert bool(done.failure) is fails
+    assert fails or done.results[0].has_changes is None

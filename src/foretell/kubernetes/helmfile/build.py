@@ -13,7 +13,7 @@ import posixpath
 import re
 import shutil
 import tempfile
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from copy import deepcopy
 from datetime import timedelta
@@ -259,11 +259,18 @@ async def _run_and_watch(
     """Return helmfile's output, and the files that it has opened."""
     if not can_confine():
         estimate = await tools.isolation.run(_estimate_opened_files, root, path)
-        return await _list_and_embed(tools, command, root), estimate
+        runs = await _list_and_embed(tools, command, root, copy, list_opened=lambda: estimate)
+        return runs, estimate
 
     with closing(OpenedFiles(copy.root, copy.directories)) as watch:
-        runs = await _list_and_embed(tools, command, root)
-        return runs, frozenset(file.removesuffix(ORIGINAL_SUFFIX) for file in watch.list_paths())
+        opened = set[str]()
+
+        def list_opened() -> frozenset[str]:
+            opened.update(file.removesuffix(ORIGINAL_SUFFIX) for file in watch.list_paths())
+            return frozenset(opened)
+
+        runs = await _list_and_embed(tools, command, root, copy, list_opened=list_opened)
+        return runs, list_opened()
 
 
 async def _depends_on_variables(runs: _Runs, names: Sequence[str]) -> bool:
@@ -278,20 +285,33 @@ def _estimate_opened_files(root: Path, path: str) -> frozenset[str]:
     return frozenset(name for name in reads.paths if (root / name).is_file())
 
 
-async def _list_and_embed(tools: AgentTools, command: BuildCommand, root: Path) -> _Runs:
+async def _list_and_embed(
+    tools: AgentTools,
+    command: BuildCommand,
+    root: Path,
+    copy: _CheckoutCopy,
+    *,
+    list_opened: Callable[[], frozenset[str]],
+) -> _Runs:
     command, first = await command.run_first()
     if first.returncode != 0:
         return _Runs(command, first, last=first)
 
+    # Only the files of the first run can choose the paths of values files.
+    has_placeholders = not list_opened().isdisjoint(copy.edited)
     missing = {}
     with suppress(NotRenderable):  # `_read_outputs` reports it
-        missing = await tools.isolation.run(_prepare_embedding, root, command.copy, first.stdout)
+        missing = await tools.isolation.run(
+            _prepare_embedding, root, copy.root, first.stdout, has_placeholders
+        )
     return _Runs(command, first, last=await command.run("--embed-values"), missing_files=missing)
 
 
-def _prepare_embedding(root: Path, copy: Path, output: bytes) -> dict[str, RenderProblem]:
+def _prepare_embedding(
+    root: Path, copy: Path, output: bytes, has_placeholders: bool
+) -> dict[str, RenderProblem]:
     states = _parse_output(copy, output)
-    missing_files = create_missing_files(root, copy, states)
+    missing_files = create_missing_files(root, copy, states, has_placeholders=has_placeholders)
     wrap_templates(copy, states)
     return missing_files
 

@@ -36,6 +36,7 @@ from foretell.kubernetes.helmfile.values_files import (
     UNREADABLE_KEY,
     State,
     UnreadableValues,
+    has_prepare_hook,
 )
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
@@ -117,7 +118,7 @@ def read_releases(
         steps += translator.read_unsupported_fields()
         selected = list(filter(translator.is_selected, state.fields.get_maps("releases")))
         releases += map(translator.translate, selected)
-        if any(map(_has_prepare_hook, (state.fields, *selected))):
+        if any(map(has_prepare_hook, (state.fields, *selected))):
             features.add("hooks")
 
     hidden_uses = {use for file in build.edited.values() for use in file.hidden_uses}
@@ -251,7 +252,7 @@ class _Translator(Frozen):
         may_fail = (
             PLACEHOLDER_PREFIX in encode(settings)
             or fields.get_bool("skipSchemaValidation")
-            or _has_prepare_hook(fields)
+            or has_prepare_hook(fields)
         )
         return DeploySpec((source,), namespace, may_fail=may_fail)
 
@@ -430,9 +431,3 @@ def _read_deployer_rules(fields: Fields) -> DeployerRules:
         ownership_hint="set takeOwnership on the release",
         runs_after=dependencies,
     )
-
-
-def _has_prepare_hook(fields: Fields) -> bool:
-    """Return whether a hook runs before the render, so that it may generate missing files."""
-    events = (event for hook in fields.get_maps("hooks") for event in hook.get_strs("events"))
-    return any(event.startswith("prepare") for event in events)

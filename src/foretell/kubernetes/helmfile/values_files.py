@@ -79,28 +79,42 @@ class UnreadableValues(Frozen):
     digest: str
 
 
+def has_prepare_hook(fields: Fields) -> bool:
+    """Return whether a hook runs before the render, so that it may generate missing files."""
+    events = (event for hook in fields.get_maps("hooks") for event in hook.get_strs("events"))
+    return any(event.startswith("prepare") for event in events)
+
+
 def create_missing_files(
-    root: Path, copy: Path, states: Sequence[State]
+    root: Path, copy: Path, states: Sequence[State], *, has_placeholders: bool
 ) -> dict[str, RenderProblem]:
     """Create empty values files for missing ones, which would fail the run for all releases.
 
-    A path that a template computes may be wrong in a plan, and an empty file would then hide the
-    edits of the real one. So such a file is created only if git ignores it, or if its release has
-    `installed: false`: a deployment never opens it then, but `--embed-values` does.
+    If a deployment chooses another path, an empty file would hide the edits of the real one. So
+    none is created if the helmfile `has_placeholders`, and a computed path gets one only if it
+    isn't expected in git. A release with `installed: false` is exempt: a deployment never opens
+    its files, but `--embed-values` does.
 
     Returns:
         The problem of each created file, by its path in the checkout `root`.
     """
     reads = Reads(root.resolve())
     paths = set[str]()
+    deployed = set[str]()
     computed = set[str]()
+    may_generate_files = False
     for state in states:
         words = set(_WORD.findall(read_input(root, state.file).decode(errors="replace")))
-        for release in state.fields.get_maps("releases"):
-            for path, entry in _map_required_files(state, release).items():
-                paths.add(path)
-                if entry not in words and release.value.get("installed") is not False:
-                    computed.add(path)
+        releases = state.fields.get_maps("releases")
+        may_generate_files |= any(map(has_prepare_hook, (state.fields, *releases)))
+        for release in releases:
+            entries = _map_required_files(state, release)
+            paths.update(entries)
+            if release.value.get("installed") is not False:
+                deployed.update(entries)
+                computed.update(path for path, entry in entries.items() if entry not in words)
+    if has_placeholders:
+        paths -= deployed
 
     problems = {}
     for path in sorted(paths):
@@ -108,20 +122,20 @@ def create_missing_files(
             file = safe_join(copy, path)
             if os.path.lexists(file):
                 continue
-            is_ignored = is_ignored_by_git(reads, path)
-            if path in computed and not is_ignored:
+            is_expected = may_generate_files or is_ignored_by_git(reads, path)
+            if path in computed and not is_expected:
                 continue
 
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text("{}\n")
             problems[path] = make_placeholder_problem(
-                f"{path} doesn't exist: check the path", MissingFile(path), is_expected=is_ignored
+                f"{path} doesn't exist: check the path", MissingFile(path), is_expected=is_expected
             )
     return problems
 
 
 def _map_required_files(state: State, release: Fields) -> dict[str, str]:
-    """Map the path of each values file that must exist to its entry. Globs are left out."""
+    """Map the path of each file that `--embed-values` requires to its entry, except for globs."""
     if release.get_str("missingFileHandler") not in ("", "Error"):
         return {}
 
@@ -177,6 +191,7 @@ def _embed_release(copy: Path, state: State, release: Fields, embedded: Fields) 
     fields = dict(release.value)
     fields.pop(UNREADABLE_KEY, None)  # only this function may set it
     fields[REQUIRED_FILES_KEY] = []
+    # A deployment falls back to the top-level handler, which `--embed-values` ignores.
     handler = release.get_str("missingFileHandler") or state.fields.get_str("missingFileHandler")
     if handler in ("", "Error"):
         fields[REQUIRED_FILES_KEY] = list(_map_required_files(state, release))
