@@ -472,3 +472,15 @@ async def test_an_artifact_of_any_name_may_be_built_from_a_subdirectory(
 
     assert bool(join_details(done, Reason.OWN_ARTIFACT)) is is_own
     assert ("fetch an OCI artifact" in join_details(done, Reason.NOT_FETCHED)) is is_own
+
+
+async def test_a_dropped_generator_reads_a_rendered_manifest(
+    planner: Planner, remote: FakeRemote
+) -> None:
+    text = (
+        "resources: [web.yaml]\n"
+        f"configMapGenerator: [{{name: motd, files: ['{remote.url}/v1.0.0/motd.txt', web.yaml]}}]"
+    )
+    files = {"cluster/kustomization.yaml": text, "cluster/web.yaml": DEPLOYMENT}
+    done = await planner.commit(files, {"cluster/web.yaml": f"{DEPLOYMENT}\n# edited\n"})
+    assert is_unknown(done.diagnostics)

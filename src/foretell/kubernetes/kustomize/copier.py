@@ -49,6 +49,7 @@ from foretell.kubernetes.sources.problems import (
 from foretell.kubernetes.sources.remotes import parse_remote, parse_remote_file
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.kubernetes.sources.steps import StepContext
+from foretell.model.digest import digest
 from foretell.system.reads import Reads
 from foretell.text.yaml import check_key_case, dump
 
@@ -161,7 +162,6 @@ class KustomizationCopier:
         self._is_remote = not self._outermost.is_relative_to(self._reader.root)
         self._namespaces = ChartNamespaces(kustomization.get_str("namespace"), inherited_namespace)
         self._charts: list[BuildChart] = []
-        self._failed_downloads = 0
 
     def copy(self) -> str:
         """Copy the kustomization, and return the path by which a parent refers to the copy."""
@@ -243,15 +243,31 @@ class KustomizationCopier:
 
             self._record_effects(key.lower(), value)
             rewritten[key] = self._rewrite_field(fields, key)
+
+        for failure in self._list_failed_downloads(fields):
+            # The generator may also read a rendered manifest, which the problem's scope omits.
+            names = _list_generator_inputs(Fields(rewritten))
+            contents = (self._build.files.get(f"{self._copy_name}/{name}", b"") for name in names)
+            fingerprint = digest("generator", failure.fingerprint, *contents)
+            self._build.problems.append(replace(failure, fingerprint=fingerprint))
         return rewritten
 
     def _rewrite_entries(self, entries: Sequence[Fields]) -> Iterator[dict[str, Any]]:
         """Rewrite a list of maps, and drop each generator whose download has failed."""
         for entry in entries:
-            failures = self._failed_downloads
-            rewritten = self._rewrite(entry)
-            if self._failed_downloads == failures:
+            rewritten = self._rewrite(entry)  # records the inputs of a dropped one too
+            if not self._list_failed_downloads(entry):
                 yield rewritten
+
+    def _list_failed_downloads(self, generator: Fields) -> list[RenderProblem]:
+        return list(
+            filter(None, map(self._find_download_problem, _list_generator_inputs(generator)))
+        )
+
+    def _find_download_problem(self, reference: str) -> RenderProblem | None:
+        remote = parse_remote_file(reference)
+        fetched = self._step.answers.get(remote) if remote else None
+        return fetched if isinstance(fetched, RenderProblem) else None
 
     def _record_effects(self, name: str, value: object) -> None:
         """Record in the build whether a field renames, patches or copies between objects."""
@@ -418,12 +434,8 @@ class KustomizationCopier:
 
     def _copy_generator_input(self, reference: str, stand_in: bytes = b"") -> str:
         """Copy a file that a generator reads, or use `stand_in` if it isn't in git."""
-        remote = parse_remote_file(reference)
-        if remote and isinstance(fetched := self._step.answers.get(remote), RenderProblem):
-            # Don't raise, because the generator's other files must still be recorded as inputs.
-            self._build.problems.append(fetched)
-            self._failed_downloads += 1
-            return "unavailable"
+        if self._find_download_problem(reference):
+            return "unavailable"  # `_rewrite` records the problem after it has read the other files
 
         if parse_remote(reference) or self._is_remote:
             return self._copy_file(reference)
@@ -475,6 +487,18 @@ class KustomizationCopier:
         if original and not self._is_remote:
             self._build.origins[path] = posixpath.relpath(original, self._outermost)
         return name
+
+
+def _list_generator_inputs(fields: Fields) -> Iterator[str]:
+    """Yield the paths and URLs that a generator reads. Other maps have none."""
+    for key in fields.value:
+        field_type = _FIELD_TYPES.get(key.lower())
+        if field_type is _FieldType.ENV_FILE:
+            yield fields.get_str(key)
+        elif field_type is _FieldType.ENV_FILES:
+            yield from fields.get_strs(key)
+        elif field_type is _FieldType.KEYED_FILES:
+            yield from (entry.rpartition("=")[2] for entry in fields.get_strs(key))
 
 
 def _get_target_kind(patch: object) -> str:
