@@ -10,7 +10,7 @@ Each kustomization gets a numbered directory, with copies of the files that it r
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Self
 
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.kustomize.deployer_patches import DeployerPatches
@@ -35,15 +35,18 @@ class BuildBase(Frozen):
     Attributes:
         name: Its name in messages.
         directories: Its own copy and those of all that it includes, such as `k1` and `k2`.
-        problems: The indexes of their problems in the build's list.
+        problems: The build's problems that come from these directories.
     """
 
     name: str
     directories: frozenset[str]
-    problems: tuple[int, ...]
+    problems: tuple[RenderProblem, ...]
 
     def contains(self, file: str) -> bool:
         return file.partition("/")[0] in self.directories
+
+    def includes(self, other: Self) -> bool:
+        return other.directories <= self.directories
 
 
 @dataclass(slots=True)

@@ -358,7 +358,7 @@ class KustomizationCopier:
             build.bases[f"k{first}"] = BuildBase(
                 name=build.directories[first],
                 directories=frozenset(f"k{number}" for number in numbers),
-                problems=tuple(range(first_problem, len(build.problems))),
+                problems=tuple(build.problems[first_problem:]),
             )
         return path
 

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from foretell.errors import NotRenderable
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.build import ROOT_FILE, BuildBase, KustomizeBuild
 from foretell.kubernetes.kustomize.cli import BuildError, get_kustomize_version, run_kustomize
@@ -35,6 +35,13 @@ from foretell.system.reads import Reads
 
 _MAX_ATTEMPTS = 25
 """The limit for runs of one build. Each run leaves out one more base."""
+
+
+class _LeftOutBase(Frozen):
+    """A base that doesn't build, and the problem that may be the reason."""
+
+    base: BuildBase
+    cause: RenderProblem
 
 
 class DirectoryRenderer(Renderer[Directory]):
@@ -102,18 +109,10 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
         _add_build_dependencies(problem, build) for problem in (*build.problems, *chart_problems)
     ]
 
-    # A chart with random output has two renders. Comparing them reveals the random fields, so both
-    # go through kustomize.
-    first_docs = {file: chart.documents for file, chart in charts.items()}
-    second_docs = {file: chart.second_render or chart.documents for file, chart in charts.items()}
-    explained: dict[int, RenderProblem] = {}
+    left_out: list[_LeftOutBase] = []
     for _ in range(_MAX_ATTEMPTS):
         try:
-            output = await _run_cached(context, build, first_docs)
-            second_render = None
-            if second_docs != first_docs:
-                second_render = (await _run_cached(context, build, second_docs)).documents
-            break
+            output = await _run_with_charts(context, build, charts)
         except BuildError as error:
             if error.base is None:
                 if causes := _explain_failed_build(problems):
@@ -121,21 +120,38 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
                 raise
 
             base = build.bases[error.base]
-            index = _find_cause(base, build, charts)
-            if index is None:  # it has all its inputs, so the error is real
+            cause = _find_cause(base, charts)
+            if cause is None:  # it has all its inputs, so the error is real
                 raise
-            explained[index] = _explain_failed_base(problems[index], base, build)
+            left_out = [other for other in left_out if not base.includes(other.base)]
+            left_out.append(_LeftOutBase(base, _add_build_dependencies(cause, build)))
             emptied = {f"{error.base}/kustomization.yaml": b"resources: []"}
             build = replace(build, files=build.files | emptied)
-    else:
-        return RenderResult(problems=_explain_failed_build(problems))
+            continue
 
-    problems = [explained.get(index, problem) for index, problem in enumerate(problems)]
+        explained = _explain_left_out(problems, left_out, build)
+        return replace(output, problems=(*explained, *output.problems))
+    return RenderResult(problems=_explain_failed_build(problems))
+
+
+async def _run_with_charts(
+    context: RenderContext, build: KustomizeBuild, charts: Mapping[str, RenderResult]
+) -> RenderResult:
+    """Run kustomize. The result has only the problems of its output, not those of its inputs."""
+    # A chart with random output has two renders. Comparing them reveals the random fields, so both
+    # go through kustomize.
+    first_docs = {file: chart.documents for file, chart in charts.items()}
+    second_docs = {file: chart.second_render or chart.documents for file, chart in charts.items()}
+    output = await _run_cached(context, build, first_docs)
+    second_render = None
+    if second_docs != first_docs:
+        second_render = (await _run_cached(context, build, second_docs)).documents
+
     chart_values = [values for chart in charts.values() for values in chart.values]
     return RenderResult(
         documents=output.documents,
         second_render=second_render,
-        problems=(*problems, *output.problems),
+        problems=output.problems,
         values=(*chart_values, *output.values),
         generators=tuple(build.generators),
         name_affixes=tuple(build.name_affixes),
@@ -149,18 +165,23 @@ def _may_fail_build(problem: RenderProblem) -> bool:
     return not (problem.flux_check or problem.has_placeholder)
 
 
-def _find_cause(
-    base: BuildBase, build: KustomizeBuild, charts: Mapping[str, RenderResult]
-) -> int | None:
-    """Return the index of a problem that may fail a base. Those of charts follow the build's."""
-    problems = [(index in base.problems, problem) for index, problem in enumerate(build.problems)]
+def _find_cause(base: BuildBase, charts: Mapping[str, RenderResult]) -> RenderProblem | None:
+    """Return the first problem of a base or its charts that may have made it fail."""
+    problems = list(base.problems)
     for file, chart in charts.items():
-        problems += ((base.contains(file), problem) for problem in chart.problems)
+        if base.contains(file):
+            problems += chart.problems
+    return next(filter(_may_fail_build, problems), None)
 
-    for index, (is_in_base, problem) in enumerate(problems):
-        if is_in_base and _may_fail_build(problem):
-            return index
-    return None
+
+def _explain_left_out(
+    problems: Sequence[RenderProblem], left_out: Sequence[_LeftOutBase], build: KustomizeBuild
+) -> list[RenderProblem]:
+    """Replace the cause of each left-out base with a problem that covers the whole base."""
+    others = list(problems)
+    for entry in left_out:
+        others.remove(entry.cause)  # only once, because another base can have an equal problem
+    return [*(_explain_failed_base(entry.cause, entry.base, build) for entry in left_out), *others]
 
 
 def _explain_failed_base(
