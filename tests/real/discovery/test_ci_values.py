@@ -620,3 +620,22 @@ async def test_renaming_a_file_that_ci_still_passes_is_an_error(
 
     assert (result.code != 0) is fails, result.text
     assert not (fails and result.changes)
+
+
+SHIP = "helm upgrade web chart -f misc/${SITE}.yaml"
+
+
+@pytest.mark.parametrize(
+    "ci",
+    [
+        {"Makefile": f"SITE := north\nship:\n\t{SHIP}"},
+        {WORKFLOW: "run: ./ship.sh", "ship.sh": f"SITE=north\n. ./settings\n{SHIP}"},
+        {WORKFLOW: f"env: {{SITE: north}}\njobs:\n  ship:\n    steps:\n      - run: {SHIP}"},
+    ],
+)
+async def test_a_substituted_variable_may_be_overridden(shop: Shop, ci: dict[str, str]) -> None:
+    files = {TEMPLATE: CONFIG_MAP, "misc/north.yaml": "a: 1", "misc/south.yaml": "a: 1"}
+
+    result = await plan(shop, files | ci, {"misc/south.yaml": "a: 2"})
+
+    assert "misc/south.yaml" in result.uncovered_paths

@@ -140,14 +140,17 @@ def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:
         yield from _read_commands(files, path)
 
 
-def _read_commands(files: RepositoryFiles, path: str) -> Iterator[HelmCommand]:
+def _read_commands(
+    files: RepositoryFiles, path: str, *, substitute: bool = True
+) -> Iterator[HelmCommand]:
+    """Yield the commands of one file. Without `substitute`, every variable stays unknown."""
     text = files.read(path)
     if path.endswith(("Makefile", ".mk")):
         text = convert_make_variables(text)
     elif "/workflows/" in path and "helm" in text.lower():
-        text = convert_workflow(text)
+        text = convert_workflow(text, substitute=substitute)
 
-    for command in parse_helm_commands(text):
+    for command in parse_helm_commands(text, substitute=substitute):
         if command.is_preview and _WORKFLOW.fullmatch(path):
             continue  # a lint step
         command = _resolve_directory(command, files)
@@ -188,7 +191,9 @@ def find_passed_files(files: RepositoryFiles) -> set[str]:
     """Return the files that CI may pass to helm for any chart, even a remote one."""
     patterns = set[str]()
     for path in _list_ci_files(files):
-        commands = [command for command in _read_commands(files, path) if not command.may_be_test]
+        # A variable can be overridden, as in `make deploy STAGE=prod`.
+        variants = [*_read_commands(files, path), *_read_commands(files, path, substitute=False)]
+        commands = [command for command in variants if not command.may_be_test]
         if commands:
             patterns.update(find_values_in_variables(files.read(path)))
         for command in commands:

@@ -139,14 +139,14 @@ class HelmCommand(Frozen):
         return [entry for option in _SET_OPTIONS for entry in self.options.get(option, ())]
 
 
-def parse_helm_commands(text: str) -> Iterator[HelmCommand]:
+def parse_helm_commands(text: str, *, substitute: bool = True) -> Iterator[HelmCommand]:
     """Yield the commands in a file that may deploy or preview a chart, without dry runs."""
     text = _HELM_VARIABLE.sub("helm", _COMMENT_LINE.sub("", text))
     if "helm" not in text:
         return
 
     commands = " ".join(match[0] for match in _COMMAND.finditer(text))
-    for expanded in expand_variables(text, commands):
+    for expanded in expand_variables(text, commands) if substitute else [text]:
         yield from _parse_expanded(expanded)
 
 

@@ -27,7 +27,7 @@ _OTHER_TASK = re.compile(
 )
 
 
-def convert_workflow(text: str) -> str:
+def convert_workflow(text: str, *, substitute: bool = True) -> str:
     """Return the script of a workflow. Any other text is returned unchanged."""
     try:
         documents = load_documents(text, source="workflow")
@@ -42,11 +42,12 @@ def convert_workflow(text: str) -> str:
         # Any other field, such as an input's default, may hold a command or its options.
         parts += find_strings(get_map(document.value) | {"jobs": None})
         for job in jobs.values():
-            parts += ["job:", indent("\n\n".join(_convert_job(job, document.value)), "    ")]
+            steps = _convert_job(job, document.value, substitute=substitute)
+            parts += ["job:", indent("\n\n".join(steps), "    ")]
     return "\n\n".join(parts)
 
 
-def _convert_job(job: object, workflow: object) -> Iterator[str]:
+def _convert_job(job: object, workflow: object, *, substitute: bool) -> Iterator[str]:
     yield from find_strings(get_map(job) | {"steps": None})
 
     steps = get_maps(job, "steps")
@@ -55,7 +56,7 @@ def _convert_job(job: object, workflow: object) -> Iterator[str]:
     job_env = get_map(workflow, "env") | get_map(job, "env")
     defaults = get_map(workflow, "defaults", "run") | get_map(job, "defaults", "run")
     for step in steps:
-        env = job_env | get_map(step, "env")
+        env = job_env | get_map(step, "env") if substitute else {}
         env = {name: value for name, value in env.items() if name not in reassigned}
         # Each step starts in a new shell. `/` stands for the top of the repository.
         yield _substitute(f"cd /{(defaults | step).get('working-directory', '')}", env)
