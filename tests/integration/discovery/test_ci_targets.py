@@ -1,8 +1,12 @@
 """The helm commands of CI add values files and targets, and never remove one."""
 
+import json
+
 import pytest
 
 from foretell.inventory.load import LoadedInventory
+from foretell.kubernetes.releases.command_parser import parse_helm_commands
+from foretell.kubernetes.releases.workflow_steps import convert_workflow
 from tests.support.discovery import Discover
 
 PROD = "web/values-prod.yaml"
@@ -296,3 +300,21 @@ def test_a_pipeline_can_deploy_an_example(
     inventories = discover(FILES | files | {EXAMPLE: "size: 2"})
 
     assert ([EXAMPLE] in list_files(inventories.head).values()) is is_deployed
+
+
+@pytest.mark.parametrize(
+    ("values", "keys"),
+    [
+        ("word: kiwi-7391-lantern==", []),
+        ("word: |\n  kiwi-7391-lantern=", []),
+        ('{"words":["a","kiwi-7391-lantern="]}', []),
+        ("a=note: kiwi-7391-lantern=,b=2\nc=3", [("a",), ("b",), ("c",)]),
+    ],
+)
+def test_an_inline_value_is_never_a_key(values: str, keys: list[tuple[str]]) -> None:
+    step = {"uses": "acme/helm@v1", "with": {"chart": "web", "values": values}}
+    text = json.dumps({"jobs": {"ship": {"steps": [step]}}})
+
+    (command,) = parse_helm_commands(convert_workflow(text))
+
+    assert list(command.list_set_keys()) == keys

@@ -21,6 +21,10 @@ _EXPRESSION = re.compile(r"\$\{\{.{0,200}?\}\}")
 _LITERAL = re.compile(r"[\w./-]{1,200}")
 _BARE_NAME = re.compile(r"(?<![\w${/.-])\w++")
 _FILLER_WORDS = re.compile(r"helm|k8s|kubernetes|path|dir(?:ectory)?|folder|location|files?|[-_]")
+_WORD = re.compile(r"""[^\s,"'\[\]]++""")
+_INLINE_VALUES = re.compile(r"""(?m)^[ \t\[]*+\{|^[^=:\n]*+:(?!\S)""")
+"""Matches a line that starts a JSON object, or that has a YAML key."""
+_ASSIGNMENT = re.compile(r"""[\s"'\[-]*+(\w[\w.*/\\\[\]-]*+=(?!=)[^\s"']*+)""")
 _OTHER_TASK = re.compile(
     r"\b(?:lint|(?:unit)?test|check|publish|push|releaser|packag|docs|template|diff|bump|pages"
     r"|uninstall|delete|remove)"
@@ -82,7 +86,7 @@ def _convert_action(action: str, inputs: Mapping[str, str]) -> str:
 
     def list_words(*names: str) -> list[str]:
         text = _EXPRESSION.sub("*", " ".join(inputs.get(name, "") for name in names))
-        return re.findall(r"""[^\s,"'\[\]]++""", text)
+        return _WORD.findall(text)
 
     charts = list_words("chart", "chartname")
     task = " ".join([action.partition("/")[2], *list_words("command", "action", "task")])
@@ -91,12 +95,24 @@ def _convert_action(action: str, inputs: Mapping[str, str]) -> str:
         return ""
 
     options = [f"-n {name}" for name in list_words("namespace")]
-    for word in list_words("value", "values", "config", "set"):
-        if "=" in word:
-            options.append(f"--set {word}")
-        elif word.endswith((".yaml", ".yml", ".json", "*")):
-            options.append(f"-f {word}")
-        elif word.endswith(":"):
-            options.append("*")  # inline YAML counts as unknown options
+    for name in ("value", "values", "config", "set"):
+        options += _convert_values(_EXPRESSION.sub("*", inputs.get(name, "")))
     release, *_ = *list_words("release", "releasename", "name"), "*"
     return " ".join(["helm upgrade", release, charts[0], *options])
+
+
+def _convert_values(text: str) -> Iterator[str]:
+    """Yield the options for an input. Reports print keys, so a value must never become one."""
+    if _INLINE_VALUES.search(text):
+        yield "*"  # unknown options
+        return
+
+    for item in re.split(r"(?<!\\),|\n", text):
+        if assignment := _ASSIGNMENT.match(item):
+            yield f"--set {assignment[1]}"
+        elif "=" in item:
+            yield "*"
+        else:
+            for word in _WORD.findall(item):
+                if word.endswith((".yaml", ".yml", ".json", "*")):
+                    yield f"-f {word}"
