@@ -639,3 +639,13 @@ async def test_a_substituted_variable_may_be_overridden(shop: Shop, ci: dict[str
     result = await plan(shop, files | ci, {"misc/south.yaml": "a: 2"})
 
     assert "misc/south.yaml" in result.uncovered_paths
+
+
+async def test_a_condition_may_hide_a_new_app_version(shop: Shop) -> None:
+    template = CONFIG_MAP + ONLY_IN_PROD.replace("small", "{{ .Chart.AppVersion }}")
+    old = CHART["chart/Chart.yaml"] + "\nappVersion: 3.0.0"
+    files = workflow("stage") | {TEMPLATE: template, "chart/Chart.yaml": old}
+
+    result = await plan(shop, files, {"chart/Chart.yaml": old.replace("3.0", "4.0")})
+
+    assert Reason.HIDDEN_VALUE in result.reasons

@@ -176,7 +176,9 @@ class ChartTemplates:
         if any(map(_MAY_READ_ANY_VALUE.search, ACTION.findall(code))):
             return None
         keys = sorted({path[:1] for path in self._list_references(code, name)})
-        return digest("read-values", [get_field(values, *key) for key in keys])
+        # Fields of `.Chart`, such as `AppVersion`, are compared as values too.
+        metadata = self._files.get("Chart.yaml", b"") if b"Chart" in code else b""
+        return digest("read-values", [metadata.hex(), *(get_field(values, *key) for key in keys)])
 
     def _find_branches(
         self, name: str, paths: Sequence[ValuePath], values: Mapping[str, Any], *, has_output: bool
