@@ -318,3 +318,30 @@ def test_an_inline_value_is_never_a_key(values: str, keys: list[tuple[str]]) -> 
     (command,) = parse_helm_commands(convert_workflow(text))
 
     assert list(command.list_set_keys()) == keys
+
+
+def test_a_preview_without_a_stage_adds_nothing(discover: Discover) -> None:
+    makefile = f"show:\n\thelm template x web -f ops/a.yaml -f {GREEN}"
+    files = FILES | {"Makefile": makefile, "ops/a.yaml": "size: 2"}
+
+    assert list_files(discover(files).head) == GUESS
+
+
+@pytest.mark.parametrize(("step", "is_deployed"), [("ls", False), ("ops/up.sh", True)])
+def test_a_script_that_only_tests_call_adds_nothing(
+    discover: Discover, step: str, is_deployed: bool
+) -> None:
+    files = workflow(test="ops/try.sh", deploy=step) | {
+        "ops/try.sh": "kind create cluster\nops/up.sh",
+        "ops/up.sh": f"{INSTALL} -f {GREEN}",
+    }
+
+    assert ("green" in list_files(discover(FILES | files).head)) is is_deployed
+
+
+def test_a_new_test_cluster_removes_no_target(discover: Discover) -> None:
+    files = FILES | workflow(deploy="ops/up.sh") | {"ops/up.sh": f"{INSTALL} -f {GREEN}"}
+
+    inventories = discover(files, workflow(deploy="kind create cluster; ops/up.sh"))
+
+    assert "green" in list_files(inventories.head)

@@ -16,13 +16,14 @@ from foretell.kubernetes.releases.command_parser import (
     find_values_in_variables,
     list_path_patterns,
     parse_helm_commands,
+    remove_test_jobs,
 )
 from foretell.kubernetes.releases.shell_variables import convert_make_variables
 from foretell.kubernetes.releases.workflow_steps import convert_workflow
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.nested import get_field
 from foretell.text.paths import join
-from foretell.text.stages import is_production
+from foretell.text.stages import is_production, rank_stage
 from foretell.text.yaml import load_documents
 
 _WORKFLOW = re.compile(
@@ -136,8 +137,18 @@ def _list_commands_for(
 
 def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:
     """Yield the commands of the workflows and task files, and of the scripts that they name."""
+    used_outside_tests = set(_list_ci_files(files, follow_tests=False))
     for path in _list_ci_files(files):
-        yield from _read_commands(files, path)
+        for command in _read_commands(files, path):
+            if path not in used_outside_tests:
+                yield replace(command, may_be_test=True)
+            elif not command.is_preview or _names_stage(command):
+                yield command
+
+
+def _names_stage(command: HelmCommand) -> bool:
+    paths = command.options.get("--values", ())
+    return any(rank_stage(name) is not None for path in paths for name in path.split("/"))
 
 
 def _read_commands(
@@ -239,20 +250,21 @@ def _resolve(pattern: str, files: RepositoryFiles) -> list[str]:
     return [path for path in matches if "/workflows/" not in path]
 
 
-def _list_ci_files(files: RepositoryFiles) -> list[str]:
+def _list_ci_files(files: RepositoryFiles, *, follow_tests: bool = True) -> list[str]:
     entry_points = sorted(filter(_is_entry_point, files.files))
     visited = set(entry_points)
     pending = list(entry_points)
     while pending:
-        named = set(_find_named_files(files, pending.pop())) - visited
+        caller = pending.pop()
+        text = files.read(caller) if follow_tests else remove_test_jobs(files.read(caller))
+        named = set(_find_named_files(files, caller, text)) - visited
         visited |= named
         pending += (path for path in named if _SCRIPT.fullmatch(path) or path.endswith(_ACTIONS))
     return [*entry_points, *sorted(visited.difference(entry_points))]
 
 
-def _find_named_files(files: RepositoryFiles, caller: str) -> Iterator[str]:
+def _find_named_files(files: RepositoryFiles, caller: str, text: str) -> Iterator[str]:
     """Yield the scripts, local actions and included YAML files that a CI file names."""
-    text = files.read(caller)
     if not _SCRIPT.fullmatch(caller) or _is_entry_point(caller):
         words = {join(word.lstrip("/")) for word in _WORD.findall(text)}
         words |= {word + action for word in words for action in _ACTIONS}

@@ -160,13 +160,23 @@ def list_path_patterns(text: str) -> set[str]:
     return set(re.findall(r"[\w./*-]++", re.sub(r"\*+", UNKNOWN_TEXT, text)))
 
 
+def remove_test_jobs(text: str) -> str:
+    """Return a file without the jobs that start a temporary cluster. A script is one job."""
+    jobs = _JOB_START.split(text)
+    return "".join(job for job in jobs if not _is_test_job(_COMMENT_LINE.sub("", job)))
+
+
+def _is_test_job(job: str) -> bool:
+    return bool(_STARTS_TEST_CLUSTER.search(job)) and not _USES_REAL_CLUSTER.search(job)
+
+
 def _parse_expanded(text: str) -> Iterator[HelmCommand]:
     text = _VARIABLE.sub(UNKNOWN_TEXT, _CAPTURED_COMMAND.sub(r" \1 | tee\n", text))
     applies_manifests = bool(_APPLIES_MANIFESTS.search(text))
     assignments = _ANY_SET_OPTION.findall(text)
 
     for job in _JOB_START.split(text):
-        may_be_test = bool(_STARTS_TEST_CLUSTER.search(job)) and not _USES_REAL_CLUSTER.search(job)
+        may_be_test = _is_test_job(job)
         for directory, match in _find_commands(job):
             leading_options, verb, arguments = match.groups()
             positional, options = _parse_arguments(f"{leading_options} {arguments}")
