@@ -345,3 +345,9 @@ def test_a_new_test_cluster_removes_no_target(discover: Discover) -> None:
     inventories = discover(files, workflow(deploy="kind create cluster; ops/up.sh"))
 
     assert "green" in list_files(inventories.head)
+
+
+def test_aliases_do_not_multiply_commands() -> None:
+    text = f"a: &a {INSTALL}\nb: &b [{'*a,' * 20}]\njobs: {{ship: {{c: [{'*b,' * 20}]}}}}"
+
+    assert len(list(parse_helm_commands(convert_workflow(text)))) == 1

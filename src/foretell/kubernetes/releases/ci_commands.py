@@ -252,18 +252,21 @@ def _resolve(pattern: str, files: RepositoryFiles) -> list[str]:
 
 def _list_ci_files(files: RepositoryFiles, *, follow_tests: bool = True) -> list[str]:
     entry_points = sorted(filter(_is_entry_point, files.files))
+    scripts = frozenset(filter(_SCRIPT.fullmatch, files.files))
     visited = set(entry_points)
     pending = list(entry_points)
     while pending:
         caller = pending.pop()
         text = files.read(caller) if follow_tests else remove_test_jobs(files.read(caller))
-        named = set(_find_named_files(files, caller, text)) - visited
+        named = set(_find_named_files(files, caller, text, scripts)) - visited
         visited |= named
         pending += (path for path in named if _SCRIPT.fullmatch(path) or path.endswith(_ACTIONS))
     return [*entry_points, *sorted(visited.difference(entry_points))]
 
 
-def _find_named_files(files: RepositoryFiles, caller: str, text: str) -> Iterator[str]:
+def _find_named_files(
+    files: RepositoryFiles, caller: str, text: str, scripts: frozenset[str]
+) -> Iterator[str]:
     """Yield the scripts, local actions and included YAML files that a CI file names."""
     if not _SCRIPT.fullmatch(caller) or _is_entry_point(caller):
         words = {join(word.lstrip("/")) for word in _WORD.findall(text)}
@@ -278,8 +281,15 @@ def _find_named_files(files: RepositoryFiles, caller: str, text: str) -> Iterato
         if not posixpath.splitext(pattern)[0].strip("*/."):
             continue  # a bare variable would match every script
         for directory in {"", posixpath.dirname(caller)}:
-            paths = files.files.intersection(files.find(join(directory, pattern)))
-            yield from filter(_SCRIPT.fullmatch, paths)
+            yield from _match_paths(join(directory, pattern), scripts)
+
+
+def _match_paths(pattern: str, paths: frozenset[str]) -> Iterable[str]:
+    """Return the paths that match a pattern, in which `*` stays within one name."""
+    if UNKNOWN_TEXT not in pattern:
+        return paths & {pattern}
+    depth = pattern.count("/")
+    return [path for path in paths if path.count("/") == depth and fnmatchcase(path, pattern)]
 
 
 def _is_entry_point(path: str) -> bool:

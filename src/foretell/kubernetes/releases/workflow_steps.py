@@ -16,6 +16,8 @@ from foretell.errors import ForetellError
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 from foretell.text.yaml import load_documents
 
+_MAX_GROWTH = 10
+"""Limits a script's length relative to its workflow, because YAML aliases can multiply it."""
 _ENV_REFERENCE = re.compile(r"\$(?:\{\{ *+env\.(\w++) *+\}\}|\{(\w++)\}|(\w++))")
 _EXPRESSION = re.compile(r"\$\{\{.{0,200}?\}\}")
 _LITERAL = re.compile(r"[\w./-]{1,200}")
@@ -48,6 +50,8 @@ def convert_workflow(text: str, *, substitute: bool = True) -> str:
         for job in jobs.values():
             steps = _convert_job(job, document.value, substitute=substitute)
             parts += ["job:", indent("\n\n".join(steps), "    ")]
+    if sum(map(len, parts)) > _MAX_GROWTH * len(text):
+        return text
     return "\n\n".join(parts)
 
 
