@@ -24,6 +24,12 @@ CHART = {
         ("  size: {{ if .Values.dark }}c{{ else }}small{{ end }}", False),
         ("{{ if .Values.dark }}\n  a: b # small\n{{ end }}\n  size: small", False),
         ('{{ define "size" }}small{{ end }}\n  size: {{ include "size" . }}', False),
+        ('{{ define "a" }}small{{ end }}\n  size: {{ include "a" . | b64enc }}', False),
+        (
+            '{{ define "a" }}{{ if . }}b{{ else }}small{{ end }}{{ end }}\n'
+            '  size: {{ include "a" . | b64enc }}',
+            True,
+        ),
     ],
 )
 async def test_a_visible_edit_hides_no_edit_of_skipped_code(

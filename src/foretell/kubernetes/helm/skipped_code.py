@@ -5,8 +5,10 @@ value that rules it out, or if the output lacks a word of its literal text.
 """
 
 import re
+from base64 import b64decode
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 from foretell.kubernetes.diff.chart_versions import TemplateLines
@@ -18,6 +20,7 @@ from foretell.text.nested import get_field
 _SOURCE = re.compile(rb"(?m)^# Source: [^/\n]++/(.++)")
 _CONTROL = re.compile(rb"\{\{-?\s*+(if|with|range|define|block|else|end)\b")
 _SINGLE_VALUE = re.compile(rb"\{\{-?\s*+(?:else )?\w++ (not )?\$?\.Values\.([\w.]++)\s*+-?")
+_BASE64 = re.compile(rb"[A-Za-z0-9+/=]{8,}+")
 _WORD = re.compile(rb"\w[\w./-]*+")
 
 
@@ -31,14 +34,23 @@ def find_skipped_code(
     for path, document in zip(parts[::2], parts[1::2], strict=True):
         documents[path.decode()].append(document)
 
+    # The output of a helper may pass through `b64enc`.
+    helper_output = b"\n".join([whole_output, *_decode_base64(whole_output)])
     templates = {}
     for name, text in read_loaded_files(chart.path).items():
         if name.startswith("templates/") and name != "templates/NOTES.txt":
             code = remove_comments(text)
             has_helpers = "/_" in name or b"define" in _CONTROL.findall(code)
-            printed = whole_output if has_helpers else b"".join(documents[name])
+            printed = helper_output if has_helpers else b"".join(documents[name])
             templates[name] = _classify_lines(code, values, printed)
     return templates
+
+
+def _decode_base64(output: bytes) -> Iterator[bytes]:
+    """Yield the text of each word that is valid base64 of UTF-8."""
+    for word in set(_BASE64.findall(output)):
+        with suppress(ValueError):
+            yield b64decode(word, validate=True).decode().encode()
 
 
 def _classify_lines(code: bytes, values: Mapping[str, Any], output: bytes) -> TemplateLines:
