@@ -142,20 +142,29 @@ def _find_skipped_edits(old: ChartVersion, new: ChartVersion) -> Iterator[str]:
     for name in sorted({*old.templates, *new.templates}):
         before = old.templates.get(name, TemplateLines())
         after = new.templates.get(name, TemplateLines())
-        # A template that comes or goes shows in the diff, unless all of it is skipped.
-        is_in_both = before.lines and after.lines
-        if not is_in_both and before.lines + after.lines != before.skipped + after.skipped:
-            continue
-
-        # A line that only starts or stops being rendered shows in the diff too.
-        edited = _find_unpaired(before.lines, after.lines)
-        is_reordered = not edited and before.lines != after.lines
-        has_moved_lines = is_reordered and before.skipped != after.skipped
-        if has_moved_lines or edited & _find_unpaired(before.skipped, after.skipped):
+        if _has_skipped_edit(before, after):
             yield name
 
 
+def _has_skipped_edit(before: TemplateLines, after: TemplateLines) -> bool:
+    if before.lines == after.lines:
+        return False
+
+    # A template that comes or goes shows in the diff, unless all of it is skipped.
+    if not before.lines:
+        return after.skipped == after.lines
+    if not after.lines:
+        return before.skipped == before.lines
+
+    edited = _find_unpaired(before.lines, after.lines)
+    if not edited:  # the lines are only reordered
+        return before.skipped != after.skipped
+    # An unedited line that starts or stops being rendered shows in the diff.
+    return bool(edited & _find_unpaired(before.skipped, after.skipped))
+
+
 def _find_unpaired(old: Sequence[bytes], new: Sequence[bytes]) -> set[bytes]:
+    """Return the lines that occur more often on one side than on the other."""
     return {line for line, _ in Counter(old).items() ^ Counter(new).items()}
 
 

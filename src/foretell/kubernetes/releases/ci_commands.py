@@ -88,14 +88,16 @@ def _omit_other_releases(
     has_exact_command = False
     for command in commands:
         names = set(map(posixpath.basename, command.options.get("--values", ())))
-        is_known = names <= in_git and not command.has_unknown_options
-        if is_known and names == expected:
-            has_exact_command |= not (command.may_be_test or command.is_in_task_file)
-
-        has_files = names >= expected if expected else not names
-        # A command without files may add to any release, with `--reuse-values`.
-        if has_files or not (is_known and names):
+        if command.has_unknown_options or not names.issubset(in_git):
+            kept.append(command)  # it may pass any file
+        elif names == expected:
             kept.append(command)
+            if not (command.may_be_test or command.is_in_task_file):
+                has_exact_command = True
+        elif not names:
+            kept.append(command)  # it may add to any release, with `--reuse-values`
+        elif expected and names.issuperset(expected):
+            kept.append(command)  # it may add a layer to this release
     return kept if has_exact_command else commands
 
 

@@ -27,7 +27,9 @@ def convert_make_variables(makefile: str) -> str:
     depth = 0
     for line in _MAKE_REFERENCE.sub(r"${\1}", makefile).split("\n"):
         depth += bool(_MAKE_CONDITIONAL.match(line)) - line.lstrip().startswith("endif")
-        lines.append(_MAKE_OPERATOR.sub(r" \1=" if depth else r"\1=", line))
+        # Indent as in a shell's `if`, so that `_read_assignments` treats it as conditional.
+        indent = "  " if depth else ""
+        lines.append(_MAKE_OPERATOR.sub(rf"{indent}\1=", line))
     return "\n".join(lines)
 
 
@@ -62,7 +64,9 @@ def _read_assignments(script: str) -> dict[str, list[str]]:
     """Return the values of each variable that only simple assignments set."""
     values = defaultdict[str, list[str]](list)
     for indent, name, _, value in _ASSIGNMENT.findall(script):
-        if name in values or not indent:
+        is_conditional = bool(indent)
+        has_default = name in values
+        if has_default or not is_conditional:
             values[name].append(value.strip("'"))
 
     mentions = Counter(_BARE_NAME.findall(script))
