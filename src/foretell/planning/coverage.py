@@ -28,6 +28,8 @@ from foretell.text.globs import matches_any
 
 _UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
 """Files that have no Kubernetes objects, aren't named like values, and belong to no known tool."""
+_FILE_FROM_VARIABLE = re.compile(r'[eE]nv "[^\n]{0,80}?\.ya?ml')
+"""Matches a helmfile's `{{ env "VALUES" | default "dev.yaml" }}`, which can select any file."""
 _TOP_LEVEL_KEY = re.compile(r"""(?m)^\ufeff?["']?([\w-]++)["']?:""")
 
 
@@ -126,6 +128,11 @@ def _find_likely_inputs(
     ]
     if not candidates or not change.is_discovered:
         return set()
+
+    # The files beside any other helmfile already count as input.
+    helmfiles = (name for name in checkouts.list_names("") if name.startswith("helmfile"))
+    if any(checkouts.contains(name, _FILE_FROM_VARIABLE) for name in helmfiles):
+        return set(candidates)
 
     target_paths = {
         str(resource.config.get("path", ""))

@@ -595,3 +595,12 @@ async def test_a_move_from_the_hub_is_not_placed_on_one_cluster(shop: Shop) -> N
     run = await plan(shop, write_hub(till="in-cluster"), write_hub(till="harbor"))
 
     assert "**Stays, but is no longer managed**: Deployment `till`" in run.comment
+
+
+async def test_values_that_a_helmfile_variable_may_select_are_not_unchanged(shop: Shop) -> None:
+    release = '- name: web\n  chart: ./chart\n  values:\n  - {{ env "A" | default "a.yaml" }}'
+    files = {"helmfile.yaml.gotmpl": f"releases:\n{release}", "a.yaml": "", "b.yaml": "tag: old"}
+
+    run = await plan(shop, CHART | files, {"b.yaml": "tag: new"})
+
+    assert "no plan covers `b.yaml`" in run.document["headline"]
