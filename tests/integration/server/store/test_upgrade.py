@@ -99,7 +99,9 @@ async def test_a_plan_from_before_the_renames_keeps_its_fields(
         for mode in ("none", "resources", "full"):
             plan = (await server.client.get(f"{fleet}/plan/{entry['id']}?diff={mode}")).json()
             assert plan["risk"] == "review"
-            assert plan["headline"] == "api and web: level info → debug on api and prod"
+            assert plan["headline"] == (
+                "api and web: level info → debug on prod, plus an unnamed cluster"
+            )
             assert get_diagnostic(Reason.RENDERED_STANDALONE, *plan["targets"])
 
     (web,) = (target for target in plan["targets"] if target["resourceName"] == "web")
