@@ -123,9 +123,7 @@ def _find_likely_inputs(
     Discovery finds values files by their paths, so it misses one such as `deploy/green.yaml`,
     which a pipeline in another repository passes to helm.
     """
-    candidates = [
-        file.path for file in files if file.is_unread and file.input_type == InputType.YAML
-    ]
+    candidates = [file.path for file in files if file.is_unread and _is_plain_yaml(file)]
     if not candidates or not change.is_discovered:
         return set()
 
@@ -147,6 +145,14 @@ def _find_likely_inputs(
         if any(_resembles_values(keys, default_keys) for default_keys in keys_per_target):
             likely_inputs.add(path)
     return likely_inputs
+
+
+def _is_plain_yaml(file: ChangedFile) -> bool:
+    if file.input_type != InputType.COMPOSE:
+        return file.input_type == InputType.YAML
+    # Everything below a Compose file gets its type, although that may only be for local use.
+    name = posixpath.basename(file.path)
+    return name.endswith((".yaml", ".yml")) and "compose" not in name
 
 
 def _read_chart_keys(directory: str, checkouts: ComparedCheckouts) -> set[str]:

@@ -467,13 +467,16 @@ async def test_workloads_with_the_same_downtime_share_its_reason(shop: Shop) -> 
         ("menu/rules/lunch.yaml", "kubectl apply -f k8s/*.yaml", False),
         ("menu/rules/lunch.yaml", "helm lint\nrun:\n\tgo run . rules/lunch.yaml", False),
         ("helm/lintconf.yaml", "", False),
+        ("local/rules/lunch.yaml", "kubectl create cm a --from-file rules/lunch.yaml", True),
     ],
 )
 async def test_yaml_that_a_script_may_deploy_is_not_reported_as_unchanged(
     shop: Shop, path: str, script: str, is_input: bool
 ) -> None:
     run = await plan(
-        shop, {**HUB, "Makefile": f"ship:\n\t{script}", path: "soup: 1"}, {path: "soup: 2"}
+        shop,
+        {**HUB, "local/compose.yaml": "", "Makefile": f"ship:\n\t{script}", path: "soup: 1"},
+        {path: "soup: 2"},
     )
 
     assert ("no plan covers" in run.document["headline"]) is is_input
