@@ -245,7 +245,7 @@ async def test_the_target_branch_decides_and_rules_need_complete_input(
     comment, conclusion = await server.plan(branches, policies)
     assert conclusion == "failure"
     assert "web:2" in comment
-    assert "**Denied** in other, off and x on other and eu by `never`: " in comment
+    assert "**Denied** in other, off and x on eu, plus an unnamed cluster by `never`: " in comment
     assert "Not covered, and blocked" in comment
 
 
