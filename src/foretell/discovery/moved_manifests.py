@@ -7,17 +7,15 @@ objects would then show as added. So such files share one target, which both rev
 import posixpath
 from collections import defaultdict
 from collections.abc import Collection, Sequence
-from contextlib import suppress
 
 from foretell.discovery.guessed import find_directory
 from foretell.discovery.manifest_directories import ManifestDirectories
+from foretell.discovery.stage_files import read_manifests
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder
-from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
 from foretell.text.nested import get_field
-from foretell.text.yaml import load_documents
 
 
 def build_shared_targets(
@@ -60,8 +58,7 @@ def _select_moved(files: RepositoryFiles, manifests: Sequence[str]) -> set[str]:
 def _read_objects(revision: RevisionTree, file: str) -> set[tuple[str, str]]:
     """Return the kind and name of each object."""
     objects = set()
-    with suppress(InvalidRequest):  # the plan reports an invalid file
-        for document in load_documents(revision.read(file) or b"", source=file):
-            if name := get_field(document.value, "metadata", "name"):
-                objects.add((str(get_field(document.value, "kind")), str(name)))
+    for manifest in read_manifests(revision, file):
+        if name := get_field(manifest, "metadata", "name"):
+            objects.add((str(get_field(manifest, "kind")), str(name)))
     return objects
