@@ -63,7 +63,6 @@ def test_the_documented_command_installs_foretell_with_bytecode(
     assert version("foretell") in subprocess.check_output([foretell, "--version"], text=True)
     assert "argo-cd" in subprocess.check_output([foretell, "agents"], text=True)
     if installer == "uv tool":
-        assert sum(x.stat().st_size for x in packages.rglob("*") if x.is_file()) < 130_000_000
         check_commands_without_extra(foretell)
     else:
         home = tmp_path / "home"

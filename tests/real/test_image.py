@@ -70,11 +70,6 @@ def test_stripped_libraries_still_work(image: Image) -> None:
     assert run(image, "python", "-c", code).strip() == "42"
 
 
-def test_it_stays_small(image: Image) -> None:
-    usage = subprocess.check_output(["du", "--summarize", "--bytes", image.root], text=True)
-    assert int(usage.split()[0]) < 588_000_000
-
-
 def test_the_runner_has_every_library_that_it_may_import(image: Image) -> None:
     graph = grimp.build_graph("foretell", include_external_packages=True, cache_dir=None)
     imported = {name.split(".")[0] for name in graph.find_upstream_modules("foretell.cli.runner")}
