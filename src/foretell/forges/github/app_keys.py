@@ -4,18 +4,12 @@ No error message contains a key. Source: GitHub REST docs, "Generating a JSON We
 App".
 """
 
-import base64
-import json
 import re
-from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
-from typing import TYPE_CHECKING
+from typing import Any
 
 from foretell.errors import InvalidRequest
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 
 _CLOCK_SKEW_ALLOWANCE = timedelta(seconds=60)
 """A JWT is backdated by this much, in case GitHub's clock is behind ours."""
@@ -50,39 +44,22 @@ def validate_private_keys(text: str) -> None:
 
 
 def sign_jwt(private_key: str, app_id: str, now: datetime) -> str:
-    """Return a JWT that is signed with RS256, as in RFC 7515, appendix A.2."""
-    # These are slow to import, and CI jobs with a token never need them.
-    from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
-    from cryptography.hazmat.primitives.hashes import SHA256
+    import jwt  # slow to import, and CI jobs with a token never need it
 
-    header = {"alg": "RS256", "typ": "JWT"}
-    claims = {
-        "iat": int((now - _CLOCK_SKEW_ALLOWANCE).timestamp()),
-        "exp": int((now + _JWT_LIFETIME).timestamp()),
-        "iss": app_id,
-    }
-    message = ".".join(_encode(json.dumps(part).encode()) for part in (header, claims))
-    signature = _load_key(private_key).sign(message.encode(), PKCS1v15(), SHA256())
-    return f"{message}.{_encode(signature)}"
-
-
-def _encode(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+    claims = {"iat": now - _CLOCK_SKEW_ALLOWANCE, "exp": now + _JWT_LIFETIME, "iss": app_id}
+    try:
+        return jwt.encode(claims, _load_key(private_key), algorithm="RS256")
+    except (ValueError, TypeError, jwt.PyJWTError) as error:
+        # `from None`, because the library's message can quote the key.
+        raise InvalidRequest(
+            "cannot use the GitHub App's private key: expected an RSA key in PEM format, as"
+            f" downloaded from GitHub ({type(error).__name__})"
+        ) from None
 
 
 @lru_cache(maxsize=4)
-def _load_key(pem: str) -> "RSAPrivateKey":
+def _load_key(pem: str) -> Any:
     """Parse a private key. Cached, because parsing takes longer than signing."""
-    from cryptography.exceptions import UnsupportedAlgorithm
-    from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
-    from cryptography.hazmat.primitives.serialization import load_pem_private_key
+    from jwt.algorithms import RSAAlgorithm
 
-    # The library's error isn't kept as the cause, because its message can quote the key.
-    with suppress(ValueError, TypeError, UnsupportedAlgorithm):
-        key = load_pem_private_key(pem.encode(), password=None)
-        if isinstance(key, RSAPrivateKey):
-            return key
-    raise InvalidRequest(
-        "cannot use the GitHub App's private key: expected an RSA key in PEM format, as"
-        " downloaded from GitHub"
-    )
+    return RSAAlgorithm(RSAAlgorithm.SHA256).prepare_key(pem)
