@@ -26,7 +26,6 @@ _MODULES_OF_SERVER_EXTRA: Final = {
     "fastapi",
     "joserfc",
     "pgqueuer",
-    "prometheus_client",
     "psycopg",
     "psycopg_pool",
     "sqlalchemy",

@@ -1,6 +1,6 @@
 """The operator's Prometheus metrics."""
 
-from foretell.system.metrics import Counter
+from prometheus_client import Counter
 
 PLANS = Counter("captf_plan_approvals", "Transitions of TerraformPlans", ["kind", "result"])
 JOBS = Counter("captf_jobs", "Finished Jobs", ["kind", "op", "result"])

@@ -55,7 +55,7 @@ def test_a_local_plan_imports_no_database(tmp_path: Path, monkeypatch: pytest.Mo
         subprocess.run(["git", *arguments], check=True)
     modules = list_imported_modules("plan", "--local")
     assert {"foretell.testing.test_runner", "cel"} <= modules
-    assert "prompt_toolkit" not in modules
+    assert modules.isdisjoint({"prompt_toolkit", "jwt", "prometheus_client"})
     assert modules.isdisjoint({"foretell.server.store", "psycopg", "pgqueuer", "fastapi"})
 
 

@@ -18,6 +18,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from prometheus_client import Counter as Metric
+
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, NotFound
 from foretell.kubernetes.agent.manifests import Manifests
 from foretell.kubernetes.argocd.server.client import ArgoCD
@@ -39,7 +41,6 @@ from foretell.kubernetes.argocd.server.tracking import restore_tracking
 from foretell.model.digest import digest
 from foretell.model.plan import InvocationId
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.metrics import Counter as Metric
 
 RENDERS = Metric("foretell_argocd_renders", "Render requests, by type of Application", ["of"])
 _SEPARATOR = "\n---\n"

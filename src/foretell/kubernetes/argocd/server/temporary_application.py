@@ -19,6 +19,8 @@ from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Self
 
+from prometheus_client import Gauge
+
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.argocd.application import PLAN_LABEL
@@ -28,7 +30,6 @@ from foretell.kubernetes.argocd.server.template import API_VERSION, DesiredAppli
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId
-from foretell.system.metrics import Gauge
 from foretell.system.quiet import get_log
 
 _CREATED_AT_ANNOTATION = "ctrlplane.dev/plan-created-at"
