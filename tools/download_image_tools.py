@@ -13,6 +13,7 @@ from foretell.system.toolchain import (
     HELM,
     KUBE_APISERVER,
     KUSTOMIZE,
+    KYVERNO,
     OPA,
     download_executable,
     read_pins,
@@ -21,7 +22,7 @@ from foretell.system.toolchain import (
 
 async def main(location: str, directory: str) -> None:
     pins, channel = read_pins(), Channel(location)
-    for name in (HELM.name, KUSTOMIZE.name, OPA.name, KUBE_APISERVER.name, ETCD.name):
+    for name in (HELM.name, KUSTOMIZE.name, OPA.name, KUBE_APISERVER.name, ETCD.name, KYVERNO.name):
         archive = await pins[name].find_archive(channel)
         await download_executable(channel, archive, Path(directory, name))
 

@@ -1,5 +1,6 @@
 """The container image works without root permissions, and with a read-only root."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -11,6 +12,7 @@ import pytest
 
 from foretell.model.finding import NOT_VALIDATED
 from foretell.operator.client.config import load_context
+from tests.support.kubernetes.policies import policy, web
 from tests.support.operator.cluster import EXAMPLES, RUNNER_IMAGE, Cluster
 from tests.support.operator.scenario import Scenario
 from tests.support.tools.build import TOOLS
@@ -45,6 +47,24 @@ def test_it_plans_a_chart_and_evaluates_rules_without_downloads(image: Image) ->
     report = run(image, *image.config["Entrypoint"], "demo")
     assert "Denied on production by `two-replicas`" in report
     assert NOT_VALIDATED not in report
+
+
+def test_a_kyverno_policy_refuses_a_change(image: Image) -> None:
+    script = """
+        git init --quiet /tmp/shop && cd /tmp/shop && mkdir k8s
+        echo "$POLICY" > k8s/policy.yaml
+        echo "$OLD" > k8s/web.yaml
+        git add . && git -c user.name=Tester -c user.email=tester@example.com commit --quiet -m web
+        echo "$NEW" > k8s/web.yaml
+        foretell plan --base HEAD || echo "exit code $?"
+    """
+    objects = {"POLICY": policy(), "OLD": web("1.0.0"), "NEW": web("1.0.1")}
+    variables = {name: json.dumps(value) for name, value in objects.items()}
+
+    report = run(image, "sh", "-ec", script, **variables)
+
+    assert "Bad tag" in report
+    assert report.endswith("exit code 3\n")
 
 
 def test_it_has_kustomize_and_ssh(image: Image) -> None:

@@ -66,7 +66,7 @@ def build_image(find: Callable[[str], Path], debian_root: Path) -> Iterator[Imag
             run("add", container, str(debian_root), "/")
             run("commit", "--rm", container, base)
 
-        for name in ("helm4", "kustomize", "opa", "kube-apiserver", "etcd"):
+        for name in ("helm4", "kustomize", "opa", "kube-apiserver", "etcd", "kyverno"):
             shutil.copy2(find(name), tools)
         options = f"--build-arg BASE_IMAGE={base} --build-context tools={tools}"
         variables = [f"BUILDER={shlex.join(buildah)}", f"IMAGE={NAME}", f"BUILD_OPTIONS={options}"]
