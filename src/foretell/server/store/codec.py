@@ -3,7 +3,7 @@
 The dataclasses are the schema, with their field names as keys. A missing key gets the field's
 default, and an unknown key is ignored, so that older and newer versions of Foretell can read each
 other's rows. So renaming a field or an enum's value needs a migration that converts the existing
-rows, like `migrations/versions/0011_standard_terms.py`.
+rows.
 
 An agent's message or a file can contain values that PostgreSQL would reject or alter. These are
 *escaped*: a character as U+E000 and four hexadecimal digits, and a float as a string of U+E000, the

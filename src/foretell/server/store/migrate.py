@@ -16,12 +16,10 @@ from sqlalchemy.exc import OperationalError
 from sqlalchemy.pool import NullPool
 
 from foretell.errors import InvalidRequest, Unavailable
-from foretell.text.wording import join_names
 
 ADVISORY_LOCK_KEY = 0x666F726574656C6C
 """Key of the advisory lock for migrations: "foretell" as a number."""
-LAST_INCOMPATIBLE = "0011_standard_terms"
-"""The newest migration after which the servers and workers of earlier versions can't work."""
+_LAST_COMMIT_WITH_OLDER_MIGRATIONS = "82d9b2147"
 
 
 def migrate(dsn: str, revision: str = "head") -> str | None:
@@ -29,16 +27,12 @@ def migrate(dsn: str, revision: str = "head") -> str | None:
 
     Returns the new schema's revision, or None if the database already had it.
 
-    `dsn` is a libpq URI or keyword string. Raises InvalidRequest if it's neither, or if a newer
-    version has migrated the database. Raises Unavailable if the server can't be reached, or if
-    an older version has to be stopped first.
+    `dsn` is a libpq URI or keyword string. Raises InvalidRequest if it's neither, or if this
+    version doesn't know the database's schema. Raises Unavailable if the server can't be reached.
     """
     check_dsn(dsn)
     engine = sqlalchemy.create_engine(
-        "postgresql+psycopg://",
-        # Override a name in `dsn`, so that a process that waits for the lock never looks old.
-        creator=lambda: psycopg.connect(dsn, application_name="foretell migrate"),
-        poolclass=NullPool,
+        "postgresql+psycopg://", creator=lambda: psycopg.connect(dsn), poolclass=NullPool
     )
     try:
         with engine.begin() as connection:
@@ -50,8 +44,6 @@ def migrate(dsn: str, revision: str = "head") -> str | None:
 
             old_revision = _read_revision(connection)
             _reject_unknown_schema(old_revision, config)
-            if old_revision and old_revision < LAST_INCOMPATIBLE:  # both begin with their number
-                _reject_old_processes(connection)
             command.upgrade(config, revision)
             new_revision = _read_revision(connection)
     except OperationalError as error:
@@ -68,27 +60,19 @@ def _read_revision(connection: sqlalchemy.Connection) -> str | None:
 
 def _reject_unknown_schema(current: str | None, config: Config) -> None:
     known = [script.revision for script in ScriptDirectory.from_config(config).walk_revisions()]
-    if current and current not in known:
+    if not current or current in known:
+        return
+
+    if current < min(known):  # revisions begin with their number
         raise InvalidRequest(
-            f"the database has the schema {current}, which this version of Foretell doesn't know. "
-            "Use the version that migrated it, or restore a backup"
+            f"the database has the schema {current}, which is too old for this version. Nothing "
+            f"was changed. Install Foretell's commit {_LAST_COMMIT_WITH_OLDER_MIGRATIONS}, run "
+            "`foretell migrate` with it, and then try this version again"
         )
-
-
-def _reject_old_processes(connection: sqlalchemy.Connection) -> None:
-    """Raise Unavailable if a store is open. This version only opens one after it has migrated."""
-    query = """
-        SELECT DISTINCT COALESCE(host(client_addr), 'a local or unknown address')
-        FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'foretell'
-    """
-    addresses = sorted(connection.exec_driver_sql(query).scalars())
-    if addresses:
-        raise Unavailable(
-            "cannot migrate the database: an older version of Foretell is connected from "
-            f"{join_names(addresses)}, and can't use the schema {LAST_INCOMPATIBLE}. Nothing was "
-            "changed. Stop all old servers and workers, then try again. In Kubernetes, a rolling "
-            "update doesn't stop them: delete their Deployments, and run `helm upgrade` again"
-        )
+    raise InvalidRequest(
+        f"the database has the schema {current}, which this version of Foretell doesn't know. "
+        "Use the version that migrated it, or restore a backup"
+    )
 
 
 async def migrate_async(dsn: str) -> None:

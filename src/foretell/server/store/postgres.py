@@ -42,7 +42,7 @@ CONNECT_TIMEOUT = timedelta(seconds=30)
 HEALTH_CHECK_TIMEOUT = timedelta(seconds=5)
 """How long `close` waits for a running health check of the pool's connections."""
 _CONNECTION_OPTIONS: dict[str, Any] = {
-    "application_name": "foretell",  # `migrate.py` finds running servers and workers by this name
+    "application_name": "foretell",
     "options": "-c TimeZone=UTC",
     # `Session` begins and ends the transactions.
     "autocommit": True,

@@ -5,12 +5,10 @@ from uuid import uuid4
 
 import psycopg
 import pytest
-from psycopg.conninfo import make_conninfo
 
 from foretell.cli.app import run
-from foretell.errors import Unavailable
-from foretell.server.store.migrate import LAST_INCOMPATIBLE, migrate, migrate_async
-from foretell.server.store.postgres import open_store
+from foretell.errors import InvalidRequest, Unavailable
+from foretell.server.store.migrate import migrate, migrate_async
 from tests.support.server.database import execute
 
 REQUIRED_COLUMNS = {
@@ -64,34 +62,18 @@ async def test_simultaneous_migrations_are_applied_once(
     assert _list_columns(empty_database) >= REQUIRED_COLUMNS
 
 
-async def test_an_old_worker_prevents_an_incompatible_migration(empty_database: str) -> None:
-    migrate(empty_database, "0008")
+@pytest.mark.parametrize("revision", ["0001", "0011_standard_terms"])
+def test_a_database_from_before_the_first_migration_is_left_untouched(
+    empty_database: str, revision: str
+) -> None:
+    execute(empty_database, f"CREATE TABLE alembic_version AS SELECT '{revision}' AS version_num")
     before = _list_columns(empty_database)
 
-    store = await open_store(empty_database)
-    try:
-        with pytest.raises(Unavailable, match="Stop all old servers and workers"):
-            migrate(empty_database)
-    finally:
-        await store.close()
+    with pytest.raises(InvalidRequest, match="commit 82d9b2147"):
+        migrate(empty_database)
 
     assert _list_columns(empty_database) == before
-
-
-def test_a_worker_does_not_block_an_empty_or_current_database(empty_database: str) -> None:
-    with psycopg.connect(empty_database, application_name="foretell"):
-        assert migrate(empty_database)
-        assert migrate(empty_database) is None
-
-
-async def test_other_connections_are_not_old_workers(empty_database: str, postgres: str) -> None:
-    migrate(empty_database, "0010")
-    dsn = make_conninfo(empty_database, application_name="foretell")
-
-    with psycopg.connect(postgres, application_name="foretell"), psycopg.connect(empty_database):
-        await asyncio.gather(migrate_async(dsn), migrate_async(dsn))
-
-    assert execute(empty_database, "TABLE alembic_version")[0][0] >= LAST_INCOMPATIBLE
+    assert execute(empty_database, "TABLE alembic_version") == [(revision,)]
 
 
 def test_a_failed_migration_changes_nothing(empty_database: str) -> None:

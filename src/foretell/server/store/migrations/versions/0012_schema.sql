@@ -64,6 +64,12 @@ CREATE TABLE deployed (
 CREATE INDEX deployed_environment ON deployed (environment_id);
 CREATE INDEX deployed_resource ON deployed (resource_id);
 
+-- A list of targets for each deployment. It outlives the plans that observed them.
+CREATE TABLE observed_targets (
+    deployment_id UUID PRIMARY KEY REFERENCES deployment(id) ON DELETE CASCADE,
+    body JSON NOT NULL
+);
+
 CREATE TABLE token (
     id UUID PRIMARY KEY DEFAULT gen_random_uuid(),
     name TEXT NOT NULL,
@@ -101,7 +107,16 @@ CREATE TABLE deployment_plan (
     -- How a completed plan differs from the plan of the previous push.
     push JSON,
     -- Set at the fan-out, if the plan is for a whole repository.
-    findings JSON
+    findings JSON,
+    -- The step `conclude` is running the later rounds.
+    is_concluding BOOLEAN NOT NULL DEFAULT FALSE,
+    -- The first line of a completed plan, and its document without diffs.
+    headline JSON,
+    brief_document BYTEA,
+    -- For a refresh with an unchanged result, the earlier plan that GitHub still links to.
+    shown_as UUID,
+    -- The pull request's head, if the reporter found that the plan is for another commit.
+    newer_head TEXT COLLATE "C"
 );
 CREATE UNIQUE INDEX deployment_plan_idempotency_key
     ON deployment_plan (workspace_id, deployment_id, idempotency_key)
@@ -122,7 +137,23 @@ CREATE INDEX deployment_plan_pull_request ON deployment_plan (
 CREATE INDEX deployment_plan_commit ON deployment_plan ((request #>> '{github,sha}'))
     WHERE request #>> '{github,sha}' IS NOT NULL;
 
--- What the pages list of a deleted plan. `request` has only the tag and the commit.
+-- A table of its own, so that marking many plans doesn't wait for the locks on their rows.
+CREATE TABLE outdated_plan (
+    outdated_id UUID PRIMARY KEY REFERENCES deployment_plan(id) ON DELETE CASCADE,
+    -- No refresh will bring the plan up to date.
+    is_final BOOLEAN NOT NULL DEFAULT false
+);
+
+-- The deployments whose open pull requests need a refresh. A deleted deployment is among them.
+CREATE TABLE changed_deployment (
+    workspace_id UUID NOT NULL REFERENCES workspace(id) ON DELETE CASCADE,
+    deployment_id UUID NOT NULL,
+    first_changed_at TIMESTAMPTZ NOT NULL,
+    last_changed_at TIMESTAMPTZ NOT NULL,
+    PRIMARY KEY (workspace_id, deployment_id)
+);
+
+-- The summary of a deleted plan, for the pages. `request` has only the tag and the commit.
 CREATE TABLE expired_plan (
     id UUID PRIMARY KEY,
     workspace_id UUID NOT NULL,
@@ -137,8 +168,8 @@ CREATE INDEX expired_plan_deployment ON expired_plan (deployment_id, created_at,
 CREATE INDEX expired_plan_expiry ON expired_plan (expires_at);
 
 -- The names are copied, because the inventory can change after the plan, and a plan can compare
--- revisions of an inventory that isn't stored here. A part has the `parent_id` of the target whose
--- agent planned it.
+-- revisions of an inventory that isn't stored here. An application has the `parent_id` of the
+-- target whose agent planned it.
 CREATE TABLE deployment_plan_target (
     id UUID PRIMARY KEY DEFAULT gen_random_uuid(),
     plan_id UUID NOT NULL REFERENCES deployment_plan(id) ON DELETE CASCADE,
@@ -150,14 +181,19 @@ CREATE TABLE deployment_plan_target (
     change TEXT NOT NULL DEFAULT '',
     parent_id UUID,
     cluster TEXT NOT NULL DEFAULT '',
-    deployment TEXT NOT NULL DEFAULT ''
+    deployment TEXT NOT NULL DEFAULT '',
+    is_base_config BOOLEAN NOT NULL DEFAULT FALSE,
+    -- The step `conclude` adds the targets of later rounds, which can replace some of the first.
+    -- Those keep their rows, because a retry starts from the first round.
+    is_first_round BOOLEAN NOT NULL DEFAULT TRUE,
+    is_replaced BOOLEAN NOT NULL DEFAULT FALSE
 );
 CREATE INDEX deployment_plan_target_plan ON deployment_plan_target (plan_id);
 
 -- One row per kind. The anchor row (id = invocation_id, position = 0) is the invocation and its
--- first kind. The columns up to `completed_at` apply to that row only. `place` orders the
--- invocations of a target. `current` is NULL until the agent has returned results. A part has no
--- `dispatch_context`: it shares that of the invocation `parent_id`.
+-- first kind. The columns from `agent_id` to `completed_at`, and the last two, apply to that row
+-- only. `place` orders the invocations of a target. `current` is NULL until the agent has returned
+-- results. An application has no `agent_context`: it shares that of the invocation `parent_id`.
 CREATE TABLE deployment_plan_target_result (
     id UUID PRIMARY KEY DEFAULT gen_random_uuid(),
     target_id UUID NOT NULL REFERENCES deployment_plan_target(id) ON DELETE CASCADE,
@@ -168,17 +204,13 @@ CREATE TABLE deployment_plan_target_result (
     agent_id TEXT NOT NULL DEFAULT '',
     agent_name TEXT NOT NULL DEFAULT '',
     agent_type TEXT NOT NULL DEFAULT '',
-    dispatch_context JSON,
+    agent_context JSON,
     parent_id UUID,
     agent_state JSON,
     timeout_after INTERVAL,
     attempts INTEGER NOT NULL DEFAULT 0,
     reason TEXT NOT NULL DEFAULT '',
     message TEXT NOT NULL DEFAULT '',
-    phases JSON,
-    is_affected BOOLEAN NOT NULL DEFAULT TRUE,
-    changed_files JSON,
-    doubts JSON NOT NULL DEFAULT '[]',
     started_at TIMESTAMPTZ,
     completed_at TIMESTAMPTZ,
     kind TEXT NOT NULL DEFAULT '',
@@ -197,7 +229,10 @@ CREATE TABLE deployment_plan_target_result (
     fields JSON,
     findings JSON,
     resource_texts JSON,
-    policy_sides JSON
+    policy_sides JSON,
+    agent_evidence JSON NOT NULL DEFAULT '{}',
+    -- The attempts that have failed since the agent last responded.
+    failures INTEGER NOT NULL DEFAULT 0
 ) WITH (fillfactor = 80);
 CREATE INDEX deployment_plan_target_result_plan ON deployment_plan_target_result (plan_id);
 CREATE INDEX deployment_plan_target_result_target ON deployment_plan_target_result (target_id);
@@ -238,6 +273,23 @@ CREATE TABLE deployment_plan_override (
 CREATE INDEX deployment_plan_override_plan ON deployment_plan_override (plan_id);
 CREATE INDEX deployment_plan_override_workspace
     ON deployment_plan_override (workspace_id, created_at);
+
+-- One row for each denial that an override covers in a plan, which may be a later plan than the
+-- override's own. Rows outlive a superseded plan, so they have no foreign key to it.
+CREATE TABLE overridden_denial (
+    plan_id UUID NOT NULL,
+    target_id UUID NOT NULL,
+    override_id UUID NOT NULL REFERENCES deployment_plan_override(id) ON DELETE CASCADE,
+    pull_request_key TEXT COLLATE "C" NOT NULL,
+    head TEXT COLLATE "C" NOT NULL,
+    denial_digest TEXT COLLATE "C" NOT NULL,
+    content_digest TEXT COLLATE "C" NOT NULL,
+    expires_at TIMESTAMPTZ NOT NULL,
+    PRIMARY KEY (plan_id, target_id, override_id, denial_digest)
+);
+CREATE INDEX overridden_denial_pull_request ON overridden_denial (pull_request_key);
+CREATE INDEX overridden_denial_override ON overridden_denial (override_id);
+CREATE INDEX overridden_denial_expiry ON overridden_denial (expires_at);
 
 -- One row per rate limit: the time of the next call, and the end of a pause. Unlogged, because
 -- losing the rows in a crash only allows one burst of calls.
@@ -315,9 +367,12 @@ CREATE INDEX github_delivery_received ON github_delivery (received_at);
 CREATE TABLE pull_request (
     subject TEXT COLLATE "C" PRIMARY KEY,
     body JSON NOT NULL,
-    saved_at TIMESTAMPTZ NOT NULL
+    saved_at TIMESTAMPTZ NOT NULL,
+    -- The workspace whose home page lists the pull request. NULL once it's closed.
+    listed_in UUID
 );
 CREATE INDEX pull_request_saved ON pull_request (saved_at);
+CREATE INDEX pull_request_listed ON pull_request (listed_in) WHERE listed_in IS NOT NULL;
 
 -- The plan results of a pull request's last two heads, by supersede key. Rows outlive their plans,
 -- so they have no foreign key to them.
@@ -340,6 +395,7 @@ CREATE TABLE browser_session (
 );
 CREATE INDEX browser_session_token ON browser_session (token_id);
 
+-- The change groups that each person has marked as reviewed.
 CREATE TABLE reviewed_edit (
     deployment_id UUID NOT NULL REFERENCES deployment ON DELETE CASCADE,
     person TEXT NOT NULL,
@@ -347,3 +403,11 @@ CREATE TABLE reviewed_edit (
     reviewed_at TIMESTAMPTZ NOT NULL DEFAULT now(),
     PRIMARY KEY (deployment_id, person, digest)
 );
+
+-- pgqueuer runs the highest priority first. Webhooks and reports have 1. Any other job has minus the
+-- second in which it's due, so the longer it has waited, the fewer jobs can overtake it.
+CREATE FUNCTION foretell_priority(step TEXT, due TIMESTAMPTZ) RETURNS INTEGER
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT CASE WHEN step IN ('pull_request', 'report') THEN 1
+        ELSE date_part('epoch', TIMESTAMPTZ '2025-01-01 00:00Z' - due)::integer END
+$$;
