@@ -59,8 +59,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
         shown_since: If earlier comments showed the same plans without interruption, the time at
             which the first was posted.
         earlier_heads: The commits of those comments.
-        override_branch: The target branch for which overrides were given. None if there are none,
-            and in the records of earlier versions.
+        override_branch: The target branch for which overrides were given. None if there are none.
     """
 
     head: str

@@ -140,18 +140,10 @@ async def test_an_equal_result_is_not_written_and_can_be_overridden(server: Step
     assert read_check(server) == "neutral"
 
 
-@pytest.mark.parametrize("is_upgraded", [False, True])
-async def test_an_override_lasts_until_the_rule_changes(
-    server: SteppedServer, is_upgraded: bool
-) -> None:
+async def test_an_override_lasts_until_the_rule_changes(server: SteppedServer) -> None:
     await server.put_policy(DENY_HEAD)
     await open_pull(server)
     await override_as_in_comment(server)
-    if is_upgraded:
-        query = (
-            "DELETE FROM overridden_denial WHERE starts_with(denial_digest, 'refresh') RETURNING 1"
-        )
-        assert await server.engine.query(query)
 
     get_agent(server).script = [AgentRejected("no such tag")]
     await record(server, "nope")

@@ -18,7 +18,7 @@ from foretell.model.push import (
 )
 from foretell.report.document.encoding import encode_for_storage
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.server.plans.inherited_overrides import add_missing_digests, inherit_overrides
+from foretell.server.plans.inherited_overrides import inherit_overrides
 from foretell.server.plans.observations import save_observed_versions
 from foretell.server.plans.outdated import lock_refreshed_plans
 from foretell.server.plans.repository_plan import load_commit_report
@@ -34,8 +34,6 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     # Lock these before inheriting, so that none gets an override that this plan would miss.
     replaced = await lock_refreshed_plans(tx, plan)
     previous = await tx.get_report(replaced[-1].id) if replaced else None
-    if previous:
-        await add_missing_digests(tx, replaced[-1], previous)
 
     report = await tx.get_report(plan.id)
     if report and await inherit_overrides(tx, plan, report):

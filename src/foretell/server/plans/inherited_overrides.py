@@ -54,22 +54,6 @@ async def save_override_scope(
     await tx.insert_overridden_denials(plan, denials)
 
 
-async def add_missing_digests(tx: Tx, plan: Plan, report: PlanReport) -> None:
-    """Give a plan's overrides the digest for refreshes, which older versions didn't store."""
-    key = plan.request.webhook.pull_request_key
-    stored = defaultdict[tuple[str, str], list[str]](list)
-    for denial in await tx.list_overridden_denials(plan.deployment_id, [key]):
-        stored[denial.target_id, denial.denial_digest].append(denial.override_id)
-
-    denials = []
-    for rollup in report.targets:
-        for verdict in (verdict for verdict in rollup.verdicts if verdict.overrides):
-            digests = _digest_denial(plan, rollup, verdict.policy, verdict.rule)
-            for override_id in stored[rollup.target.id, digests.with_diffs]:
-                denials += _make_overridden_denials(plan, rollup, override_id, digests)
-    await tx.insert_overridden_denials(plan, denials)
-
-
 async def inherit_overrides(tx: Tx, plan: Plan, report: PlanReport) -> bool:
     """Apply the matching overrides of earlier plans. Return whether there are any."""
     webhook = plan.request.webhook
