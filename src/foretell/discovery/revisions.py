@@ -82,7 +82,7 @@ def read_inventories(
 def _list_notes(
     base: RepositoryRevision, head: RepositoryRevision, old: LoadedInventory, new: LoadedInventory
 ) -> Iterator[str]:
-    yield from (f"warning: {warning}" for warning in list_load_warnings(new, head))
+    yield from (f"warning: {_make_relative(warning, head)}" for warning in new.warnings)
     if base.inventory is None and head.inventory is not None:
         yield f"{base.name} has no {head.inventory.name} yet, so both sides use the new one"
 
@@ -109,11 +109,6 @@ def load_revision(
         return load_inventory([revision.inventory], agents=agents)
     except ForetellError as error:
         raise InvalidRequest(f"at {revision.name}: {_make_relative(error, revision)}") from error
-
-
-def list_load_warnings(loaded: LoadedInventory, revision: RepositoryRevision) -> list[str]:
-    """Return the warnings about a revision's inventory, with paths relative to the repository."""
-    return [_make_relative(warning, revision) for warning in loaded.warnings]
 
 
 def _make_relative(problem: object, revision: RepositoryRevision) -> str:

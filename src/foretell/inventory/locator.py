@@ -21,8 +21,8 @@ from foretell.inventory.load.source_file import LIMITS
 from foretell.system.tree import safe_join_tree
 from foretell.text.yaml import load_documents
 
-OLD_FILE: Final = "inventory.yaml"
-DEFAULT_NAMES: Final = (DEFAULT_FILE, OLD_FILE)
+_OLD_FILE: Final = "inventory.yaml"
+_DEFAULT_NAMES: Final = (DEFAULT_FILE, _OLD_FILE)
 _KEYS: Final = [field.alias or name for name, field in InventoryModel.model_fields.items()]
 _KEY_IN_TEXT: Final = re.compile(rf"(?m)^(?:{'|'.join(_KEYS)})\b|planValidationOpa|\bapprovers\b")
 """Matches a top-level key in invalid YAML. Rules and approvers count at any indentation."""
@@ -37,7 +37,7 @@ class InventoryLocator(Frozen):
 
     Attributes:
         paths: The candidates in order of preference, relative to the repository. A path with one
-            of the `DEFAULT_NAMES` also stands for the other name in the same directory.
+            of the `_DEFAULT_NAMES` also stands for the other name in the same directory.
     """
 
     paths: tuple[Path, ...] = (Path(DEFAULT_FILE),)
@@ -72,17 +72,17 @@ class InventoryLocator(Frozen):
     def list_warnings(self, checkout: Path) -> list[str]:
         """Return a warning if the checkout uses the former name, unless the user has passed it."""
         path = self.find_relative(checkout)
-        if path is None or path.name != OLD_FILE or path in self.paths:
+        if path is None or path.name != _OLD_FILE or path in self.paths:
             return []
         return [f"the name {path} is deprecated: rename it to {path.with_name(DEFAULT_FILE)}"]
 
     def _resolve_name(self, checkout: Path, path: Path) -> Path | None:
         """Return the candidate under the name that the checkout uses, or None if it's missing."""
-        if path.name not in DEFAULT_NAMES:
+        if path.name not in _DEFAULT_NAMES:
             return path if os.path.exists(checkout / path) else None
 
         new_path = path.with_name(DEFAULT_FILE)
-        old_path = path.with_name(OLD_FILE)
+        old_path = path.with_name(_OLD_FILE)
         has_new = os.path.exists(checkout / new_path)
         if not _has_inventory_at(checkout, old_path):
             return new_path if has_new else None
@@ -123,7 +123,7 @@ def _is_inventory_format(text: str) -> bool:
     (True, False)
     """
     try:
-        documents = load_documents(text, source=OLD_FILE, limits=LIMITS)
+        documents = load_documents(text, source=_OLD_FILE, limits=LIMITS)
     except InvalidRequest:
         return _KEY_IN_TEXT.search(text) is not None
 

@@ -27,7 +27,7 @@ from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import DEFAULT_FILE
-from foretell.inventory.locator import DEFAULT_NAMES, OLD_FILE, InventoryLocator
+from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanRequest
 from foretell.planning.approvers import check_approvers, list_weakenings
@@ -244,13 +244,9 @@ def describe_scope(file: Path | None, deployment: str) -> str:
     """
     _, locator = locate_inventory(file)
     path = locator.paths[0]
-    if path.name in DEFAULT_NAMES:
-        # The default file was once called inventory.yaml. Signed comments and the names of required
-        # checks contain the scope, so renaming the file to foretell.yaml must not change it.
-        path = path.with_name(OLD_FILE)
 
     parts = []
-    if path != Path(OLD_FILE):
+    if path != Path(DEFAULT_FILE):
         parts.append(path.as_posix())
     if deployment:
         parts.append(deployment)

@@ -15,7 +15,7 @@ import filecmp
 from collections.abc import Iterator, Mapping, Sequence, Set
 
 from foretell.discovery.repository import RepositoryOrigin
-from foretell.discovery.revisions import RepositoryRevision, list_load_warnings, load_revision
+from foretell.discovery.revisions import RepositoryRevision, load_revision
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import Frozen, replace
 from foretell.inventory.changes import ItemAction, compare_inventories
@@ -90,7 +90,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         changes=(*weakenings, *inventory_changes),
         head_policies=head.inventory.policies if changes_policies else (),
         approvers=tuple(sorted({*base.approvers, *head.approvers})),
-        warnings=(*locator.list_warnings(changes.head), *list_load_warnings(head, head_revision)),
+        warnings=tuple(locator.list_warnings(changes.head)),
     )
 
     return PlannedChange(

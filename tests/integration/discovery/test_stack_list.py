@@ -249,10 +249,3 @@ def test_a_generated_inventory_leaves_out_ambiguous_stacks(
     generated = parse_inventory({"generated.yaml": output.out})
     assert read_configs(generated).keys() == {"shutter/dev"}
     assert "dev, prod may share a state" in output.err
-
-
-def test_the_old_variable_for_the_directory_works_with_a_warning(discover: Discover) -> None:
-    old = discover(FILES | {"foretell.yaml": LIST.replace("directory.name", "folder.name")})
-
-    assert read_configs(old.head) == read_configs(discover(FILES).head)
-    assert any("use `directory`" in note for note in old.notes)

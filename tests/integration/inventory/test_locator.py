@@ -64,12 +64,11 @@ def test_passing_the_old_name_causes_no_warning(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("repository")
-@pytest.mark.parametrize("name", [NEW, OLD])
-def test_the_scope_of_signed_comments_survives_the_rename(name: str) -> None:
+def test_the_scope_names_any_file_but_the_default() -> None:
     Path("infra").mkdir()
 
-    assert describe_scope(Path(name), "") == ""
-    assert describe_scope(Path("infra", name), "web") == "infra/inventory.yaml, web"
+    assert describe_scope(Path(NEW), "") == ""
+    assert describe_scope(Path("infra", NEW), "web") == "infra/foretell.yaml, web"
 
 
 @pytest.mark.parametrize(

@@ -400,21 +400,6 @@ def test_an_invalid_ignore_rule_is_reported_with_its_location(text: str, expecte
     assert expected in str(find_problem(text))
 
 
-def test_the_old_key_for_stack_paths_is_read_with_a_warning() -> None:
-    text = "discovery:\n  stacks:\n    paths: {db: [prod]}\n"
-    new = parse_inventory({"a.yaml": text})
-    old = parse_inventory({"a.yaml": text.replace("paths", "folders")})
-
-    assert old.packed_discovery == new.packed_discovery
-    assert not new.warnings
-    (warning,) = old.warnings
-    assert str(warning).startswith("a.yaml:3")
-    assert "discovery.stacks.paths" in warning.message
-
-    with pytest.raises(InvalidRequest, match="merge the two"):
-        parse_inventory({"a.yaml": text + "    folders: {}"})
-
-
 @pytest.mark.parametrize("name", ["Foretellfile", ".foretellrc", "foretell.json"])
 def test_a_file_is_read_whatever_its_name(tmp_path: Path, name: str) -> None:
     (tmp_path / name).write_text(INVENTORY)

@@ -29,7 +29,6 @@ from foretell.discovery.terraform.variants import (
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.inventory.load.schema import (
-    OLD_DIRECTORY_VARIABLE,
     StackEnvironmentModel,
     StackListModel,
     StackOptionsModel,
@@ -138,12 +137,10 @@ def _may_share_state(stacks: list[FoundStack]) -> bool:
 
 def make_template_variables(directory: str, names: PathNames) -> dict[str, dict[str, str]]:
     """Return the variables for templates in `discovery.stacks` and `discovery.apps`."""
-    location = {"path": directory or ".", "name": posixpath.basename(directory)}
     return {
         "environment": {"name": names.environment or UNNAMED_ENVIRONMENT},
         "resource": {"name": names.cluster},
-        "directory": location,
-        OLD_DIRECTORY_VARIABLE: location,
+        "directory": {"path": directory or ".", "name": posixpath.basename(directory)},
         "deployment": {"name": make_slug(names.deployment)},
     }
 

@@ -9,7 +9,6 @@ repository (see `with_discovered_items`). The package's docstring lists the load
 """
 
 import asyncio
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
@@ -32,8 +31,6 @@ from foretell.inventory.load.files import YAML_EXTENSIONS, find_inventory_files,
 from foretell.inventory.load.parsed import ParsedInventory
 from foretell.inventory.load.rule_files import FilesInMemory, FilesOnDisk, RuleFiles
 from foretell.inventory.load.schema import (
-    OLD_DIRECTORY_VARIABLE,
-    OLD_STACK_PATHS_KEY,
     DiscoveryModel,
     InventoryModel,
 )
@@ -42,11 +39,9 @@ from foretell.inventory.load.source_file import SourceFile, parse_source_file
 from foretell.model.approvers import ApproverRule
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Guesses, Inventory
 from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
-from foretell.text.nested import find_strings, get_map
 
 DEFAULT_WORKSPACE = "default"
 _MAX_PROBLEMS = 1_000
-_OLD_VARIABLE = re.compile(rf"(?<![\w./]){OLD_DIRECTORY_VARIABLE}\.(?:name|path)\b")
 
 
 class PackedDiscovery(Frozen):
@@ -78,7 +73,7 @@ class LoadedInventory(Frozen):
 
     Attributes:
         workspace: The slug of the workspace on a server.
-        warnings: If the inventory was loaded without `agents`, only deprecated keys.
+        warnings: Only filled by `load_inventory` and `parse_inventory` with `agents`.
         jq_expressions: The jq expressions of the ignore rules, each with its location as a Problem
             without a message. They aren't checked yet: pass them to `check_jq`.
         targets: Only filled by `load_inventory` and `parse_inventory` with `agents`.
@@ -219,7 +214,6 @@ def _parse_files(
         workspace,
         build_inventory(workspace, parsed, rule_files),
         jq_expressions=tuple(_list_jq_expressions(parsed)),
-        warnings=tuple(_find_old_keys(sources)),
         lists_deployments=parsed.lists_deployments,
         packed_discovery=_pack_discovery(parsed),
         has_discovery_key=bool(parsed.discovery),
@@ -236,18 +230,6 @@ def _pack_discovery(parsed: ParsedInventory) -> PackedDiscovery:
     return PackedDiscovery.pack(parsed.discovery[0].model)
 
 
-def _find_old_keys(sources: Sequence[SourceFile]) -> Iterator[Problem]:
-    for source in sources:
-        if OLD_STACK_PATHS_KEY in get_map(source.value, "discovery", "stacks"):
-            path = "discovery", "stacks", OLD_STACK_PATHS_KEY
-            yield source.make_problem(path, "this key is deprecated: use `discovery.stacks.paths`")
-
-        texts = find_strings(get_map(source.value, "discovery"))
-        if any(_OLD_VARIABLE.search(text) for text in texts):
-            message = f"the variable `{OLD_DIRECTORY_VARIABLE}` is deprecated: use `directory`"
-            yield source.make_problem(("discovery",), message)
-
-
 def _add_targets(
     loaded: LoadedInventory, parsed: ParsedInventory
 ) -> tuple[LoadedInventory, AgentConfigs]:
@@ -255,7 +237,7 @@ def _add_targets(
     targets, selector_errors = find_targets(loaded.inventory)
     warnings = tuple(find_warnings(parsed, loaded.inventory, targets, selector_errors))
     configs = collect_configs(parsed, loaded.inventory, targets)
-    return replace(loaded, warnings=(*loaded.warnings, *warnings), targets=targets), configs
+    return replace(loaded, warnings=warnings, targets=targets), configs
 
 
 def _list_jq_expressions(parsed: ParsedInventory) -> Iterator[tuple[str, Problem]]:

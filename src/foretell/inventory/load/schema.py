@@ -41,9 +41,6 @@ from foretell.text.globs import compile_path_pattern
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 DEFAULT_FILE = "foretell.yaml"
-# Deprecated names in `discovery.stacks`, which are still read.
-OLD_STACK_PATHS_KEY = "folders"
-OLD_DIRECTORY_VARIABLE = "folder"
 
 _USER = re.compile(r"@?\w[\w.-]*+")
 _TEAM = re.compile(r"@?\w[\w.-]*+(?:/\w[\w.-]*+)*")
@@ -406,18 +403,6 @@ class StackListModel(StackOptionsModel):
     paths: dict[PathPattern, StackPath] | None
     """Maps each directory or glob to a list of environments. To set options for one directory, use
     a map with `environments` and the options instead."""
-
-    @model_validator(mode="before")
-    @classmethod
-    def _accept_old_key(cls, value: Any) -> Any:
-        if not isinstance(value, dict) or OLD_STACK_PATHS_KEY not in value:
-            return value
-        if "paths" in value:
-            raise ValueError(f"`{OLD_STACK_PATHS_KEY}` is the old name of `paths`: merge the two")
-
-        renamed = dict(value)
-        renamed["paths"] = renamed.pop(OLD_STACK_PATHS_KEY)
-        return renamed
 
 
 class AppOptionsModel(StrictModel):

@@ -26,8 +26,7 @@ from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.planned import PlanInputs
 from foretell.errors import AgentUnavailable, InvalidRequest
 from foretell.frozen import Frozen, replace
-from foretell.inventory.load.schema import DEFAULT_FILE
-from foretell.inventory.locator import OLD_FILE, InventoryLocator
+from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport, RepositoryRecord
 from foretell.model.context import Checkout, Revisions, TargetBranch
 from foretell.model.inventory import Deployment, RepositorySettings
@@ -182,9 +181,7 @@ class RepositoryPlanner:
             changes = await self._checkouts.planned.compare(*fetched)
 
         origin = self._find_origin(plan, settings)
-        # Treat the former default file name as the default, so that its deprecation is reported.
-        path = DEFAULT_FILE if settings.inventory == OLD_FILE else settings.inventory
-        locator = InventoryLocator((Path(path),))
+        locator = InventoryLocator((Path(settings.inventory),))
         files = PullRequestFiles(*revisions, changes, origin, locator)
         with reject_expensive_input("finding the deployments of the repository"):
             return await self._tools.isolation.run(read_pull_request, files)
