@@ -9,6 +9,7 @@ concurrency: lock
 
 jobs:
   lock:
+    if: vars.FORETELL_DEVELOPMENT == 'true' # see CONTRIBUTING.md
     runs-on: ubuntu-latest
     permissions:
       contents: write

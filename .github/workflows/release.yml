@@ -12,9 +12,11 @@ defaults:
 
 jobs:
   test:
+    if: vars.FORETELL_DEVELOPMENT == 'true'
     uses: ./.github/workflows/test.yml
 
   build:
+    if: vars.FORETELL_DEVELOPMENT == 'true'
     runs-on: ubuntu-latest
     outputs:
       image: ${{ steps.names.outputs.image }}

@@ -10,8 +10,11 @@ concurrency:
   group: test-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
+# Users push a copy of this repository to run the action, and mustn't pay for these jobs. A fork's
+# pull request may get no variables, and a skipped job would count as passed.
 jobs:
   test:
+    if: vars.FORETELL_DEVELOPMENT == 'true' || github.event.pull_request.head.repo.fork
     name: ${{ matrix.job }}
     strategy:
       fail-fast: false
@@ -51,6 +54,7 @@ jobs:
           JOB: ${{ matrix.job }}
 
   demo:
+    if: vars.FORETELL_DEVELOPMENT == 'true' || github.event.pull_request.head.repo.fork
     strategy:
       fail-fast: false
       matrix:

@@ -190,3 +190,22 @@ def test_the_projects_own_actions_are_pinned_by_commit() -> None:
     actions = [name for file in files for name in re.findall(r"uses: (\w.*)", file.read_text())]
     assert len(actions) > 10
     assert [name for name in actions if not re.search(r"@[0-9a-f]{40} # v\d", name)] == []
+
+
+@pytest.mark.parametrize(
+    ("name", "event"), [("test", "push"), ("lock", "schedule"), ("release", "push")]
+)
+def test_a_copy_of_the_repository_runs_no_job_until_it_is_turned_on(
+    runner: Runner, name: str, event: str
+) -> None:
+    workflow = yaml.safe_load((ROOT / f".github/workflows/{name}.yml").read_text())
+    jobs = {}
+    for job_name, job in workflow["jobs"].items():
+        jobs[job_name] = {key: job[key] for key in ("if", "needs") if key in job}
+        jobs[job_name]["runs-on"] = "ubuntu-latest"
+        replace_steps(jobs[job_name], f"echo {job_name}")
+
+    assert run_jobs(runner, jobs, event, {}) == ""
+
+    runner.repository_variables["FORETELL_DEVELOPMENT"] = "true"
+    assert set(run_jobs(runner, jobs, event, {}).split()) == set(jobs)

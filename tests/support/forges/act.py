@@ -42,6 +42,7 @@ class Runner:
 
     def __init__(self, act: Path, home: Path) -> None:
         self.home, self.caches = home, home / "caches"
+        self.repository_variables: dict[str, str] = {}
         self._act, self._job_directory = act, home / "job"
         self.summary = self._job_directory / "summary"
         self._variables = {"PATH": os.environ["PATH"], "TEST_ENVIRONMENT": sys.prefix}
@@ -78,6 +79,7 @@ class Runner:
             *(f"--directory={directory}", "--workflows=workflow.yml", "--env-file=variables.yml"),
             *("--platform=ubuntu-latest=-self-hosted", "--no-skip-checkout", "--no-cache-server"),
             f"--secret=GITHUB_TOKEN={token}",
+            *(f"--var={name}={value}" for name, value in self.repository_variables.items()),
             *self._list_repository_options(workflow),
         ]
         process = self._run(command)
