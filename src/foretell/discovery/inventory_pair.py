@@ -13,9 +13,8 @@ from msgspec import field
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.inventory import DEPLOYMENT_KEY
 from foretell.discovery.overrides import has_only_defaults, is_denied_credentials
-from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import DiscoveredRepository
-from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.discovery.target import DiscoveredTarget
 from foretell.engine.planned import InventoryAuthority, PlanInputs
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load import LoadedInventory, matches_any_target, with_discovered_items
@@ -38,7 +37,6 @@ class RevisionInventories(Frozen):
         newcomers: The Terraform stacks that don't get their environment's credentials, because
             only the head puts their directories into that environment.
         is_discovered: Neither inventory lists `deployments`.
-        proposals: The `discovery.apps` entry that would confirm each Kubernetes target.
         guessed_defaults: For each target that is guessed to use a chart's defaults, the chart's
             targets that have values files.
     """
@@ -50,7 +48,6 @@ class RevisionInventories(Frozen):
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     newcomers: frozenset[str] = frozenset()
     is_discovered: bool = False
-    proposals: Mapping[str, PathProposal] = field(default_factory=dict)
     guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
 
     def merge_policies(self) -> list[Policy]:
@@ -156,15 +153,11 @@ def add_discovered(
         if not matches_any_target(policy, split_by_deployment(head).values())
     ]
 
-    entries = repository.proposals.entries
     assumptions = {}
-    proposals = {}
     newcomers = set()
     for target in repository.targets:
         if assumption := _find_assumption(target, repository.settings):
             assumptions[target.identifier] = assumption
-        if target.tool is not Tool.TERRAFORM and target.path in entries:
-            proposals[target.identifier] = PathProposal(target.path, entries[target.path])
         if is_denied_credentials(target, repository.settings):
             newcomers.add(target.identifier)
 
@@ -176,7 +169,6 @@ def add_discovered(
         assumptions=assumptions,
         newcomers=frozenset(newcomers),
         is_discovered=True,
-        proposals=proposals,
         guessed_defaults=_map_guessed_defaults(repository.targets),
     )
 

@@ -23,14 +23,12 @@ from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
 from foretell.discovery.names import make_slug, shorten
 from foretell.discovery.overrides import is_enabled, matches_override
-from foretell.discovery.proposals import EntryProposals, make_entry, propose_entries
+from foretell.discovery.proposals import EntryProposals, propose_entries
 from foretell.discovery.roots import find_roots
 from foretell.discovery.stack_ambiguities import list_terraform_ambiguities
-from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at, make_target
+from foretell.discovery.targets import PathTargetBuilder, build_graph, make_target
 from foretell.discovery.terraform.list_writer import format_directory_line, format_stack_list
-from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
@@ -116,7 +114,7 @@ def discover_repository(
         settings=settings.model_copy(update=detected),
         assumed_aliases=aliases.assumed,
         apps=builder.apps,
-        app_ambiguities=list(_suggest_for_unresolved(ambiguities, builder, proposals)),
+        app_ambiguities=_omit_resolved(ambiguities, builder),
         proposals=proposals,
         stacks=stacks,
     )
@@ -311,23 +309,12 @@ def _list_removal_ambiguities(
         yield Ambiguity(text, (path,), source=path)
 
 
-def _suggest_for_unresolved(
-    ambiguities: Iterable[Ambiguity], builder: PathTargetBuilder, proposals: EntryProposals
-) -> Iterator[Ambiguity]:
-    """Yield the ambiguities that no setting resolves, each with an entry for `discovery.apps`."""
-    for ambiguity in ambiguities:
-        source = ambiguity.source or ""  # such as a chart
-        subject = ambiguity.paths[0]  # such as one of its values files
-        is_resolved = (
-            builder.apps.is_listed(source)
-            or builder.is_excluded(subject)
-            or matches_any(subject, builder.settings.include)
-        )
-        if is_resolved:
-            continue
-
-        entry = proposals.entries.get(source)
-        if entry is None:  # the path isn't planned
-            entry = make_entry(build_targets_at(builder.graph, source, builder.settings))
-        # An empty entry would mark the path as undeployed, which nothing proves.
-        yield replace(ambiguity, suggestion=declare_path(source, entry or [UNNAMED_ENVIRONMENT]))
+def _omit_resolved(ambiguities: Iterable[Ambiguity], builder: PathTargetBuilder) -> list[Ambiguity]:
+    """Return the ambiguities that no setting resolves."""
+    return [
+        ambiguity
+        for ambiguity in ambiguities
+        if not builder.apps.is_listed(ambiguity.source or "")
+        and not builder.is_excluded(ambiguity.paths[0])
+        and not matches_any(ambiguity.paths[0], builder.settings.include)
+    ]

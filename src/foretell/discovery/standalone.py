@@ -21,14 +21,12 @@ from typing import NamedTuple
 from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.moved_manifests import build_shared_targets
-from foretell.discovery.proposals import make_entry
 from foretell.discovery.references import simplify
 from foretell.discovery.standalone_sources import (
     StandaloneSource,
     StandaloneSources,
     collect_sources,
 )
-from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at
 from foretell.discovery.values import has_other_purpose
@@ -37,10 +35,8 @@ from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.data_files import is_data_file
 from foretell.kubernetes.sources.files import RepositoryFiles
-from foretell.model.diagnostic import make_suggestion
 from foretell.model.evidence import SourceUse
 from foretell.model.names import is_collection
-from foretell.reasons import Reason
 from foretell.text.globs import matches_any
 from foretell.text.wording import join_names
 
@@ -178,7 +174,6 @@ def _list_with_values_file(
 ) -> Iterator[StandaloneSource]:
     """Yield the chart with this file as its values, once for each revision."""
     environment = posixpath.splitext(posixpath.basename(file))[0]
-    other_environments = [target for target in targets if target.files]
     one_per_revision = {target.revision: target for target in targets}
     for revision, target in one_per_revision.items():
         if file not in graph.layout.files.revisions[revision].files:
@@ -189,9 +184,7 @@ def _list_with_values_file(
             f"{target.path or 'the chart'} was rendered with {file} as its values, because "
             "Foretell found no other use of that file"
         )
-        entry = make_entry([*other_environments, guess])
-        suggestion = make_suggestion(**declare_path(target.path, entry))
-        yield StandaloneSource(guess, _name_application(guess, file), assumption, suggestion)
+        yield StandaloneSource(guess, _name_application(guess, file), assumption)
 
 
 def _list_in_place_of_deployers(
@@ -242,16 +235,12 @@ def _make_source_for_deployers(
     namespaces = {use.namespace for use in uses if _LITERAL_NAMESPACE.fullmatch(use.namespace)}
     namespace = namespaces.pop() if len(namespaces) == 1 else "default"
 
-    can_be_listed = all(use.can_plan_as_listed_app for use in uses)
     suggestion = ""
     problems: dict[str, str] = {}  # by deployer
     for use in uses:
         assert use.diagnostic  # every unfollowed deployer has one
         problems.setdefault(use.deployer, use.diagnostic.detail)
-        # An entry in `discovery.apps` is more useful than a made-up list of Argo CD's clusters.
-        prefers_entry = can_be_listed and use.diagnostic.reason is Reason.UNKNOWN_CLUSTERS
-        if not suggestion and not prefers_entry:
-            suggestion = use.diagnostic.suggestion
+        suggestion = suggestion or use.diagnostic.suggestion
 
     # `revision` is set if a deployer tracks another branch or a tag. A template simplifies to `*`.
     if all(use.revision and "*" not in simplify(use.revision) for use in uses):
@@ -265,7 +254,6 @@ def _make_source_for_deployers(
         application=_name_application(target, file),
         assumption=f"{target.path or '.'} was rendered on its own, {reason}",
         suggestion=suggestion,
-        can_be_listed=can_be_listed,
     )
 
 

@@ -10,14 +10,12 @@ from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.inventory import describe_targets
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.names import is_shared, shorten
-from foretell.discovery.proposals import make_entry
-from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex
-from foretell.model.diagnostic import Assumption, AssumptionKind, make_suggestion
+from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.names import TargetNames
 from foretell.model.rollup import ASSUMED
 
@@ -31,8 +29,7 @@ class StandaloneSource(Frozen):
         guess: The target that discovery builds for its path, with the names from that path.
         application: Its name in the report.
         assumption: The report's sentence about why it was rendered on its own.
-        suggestion: The settings that would make that unnecessary, as JSON, if already known.
-        can_be_listed: Without a `suggestion`, suggest an entry for its path in `discovery.apps`.
+        suggestion: The settings that would make that unnecessary, as JSON, if there are any.
         new_path: Its path in the head, if it has moved. Both revisions are named after that.
     """
 
@@ -41,7 +38,6 @@ class StandaloneSource(Frozen):
     assumption: str
     suggestion: str = ""
     kind: AssumptionKind = AssumptionKind.UNRENDERED_FILE
-    can_be_listed: bool = True
     new_path: str | None = None
 
     @property
@@ -132,13 +128,8 @@ def _list_assumptions(sources: Sequence[StandaloneSource]) -> dict[str, Assumpti
     assumptions = {}
     for source in sources:
         path = source.guess.path
-        suggestion = source.suggestion
-        if source.can_be_listed and not suggestion:
-            entry = make_entry([other.guess for other in sources if other.guess.path == path])
-            suggestion = make_suggestion(**declare_path(path, entry))
-
         is_undeployed = source.kind is AssumptionKind.UNPLANNED_SOURCE or is_skipped(f"{path}/")
         assumptions[source.target.identifier] = Assumption(
-            source.kind, source.assumption, suggestion, is_probably_undeployed=is_undeployed
+            source.kind, source.assumption, source.suggestion, is_probably_undeployed=is_undeployed
         )
     return assumptions

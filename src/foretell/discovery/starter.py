@@ -43,8 +43,6 @@ def _format_apps(repository: DiscoveredRepository) -> list[str]:
     # those that no Flux or Argo CD object deploys.
     guesses: dict[str, Suggestion] = {}
     proposals = repository.proposals
-    for ambiguity in repository.app_ambiguities:
-        guesses[ambiguity.source or ""] = ambiguity.suggestion
     for target in sorted(repository.targets, key=lambda target: not target.lacks_deployer):
         if target.tool is not Tool.TERRAFORM and target.path in proposals.entries:
             guesses[target.path] = declare_path(target.path, proposals.entries[target.path])

@@ -86,16 +86,11 @@ def declare_path(path: str, entry: AppEntry) -> Suggestion:
 
 
 def merge_suggestions(suggestions: Iterable[Suggestion]) -> Suggestion:
-    """Combine the lists and maps of suggestions. Of two entries for a path, the longer one wins."""
+    """Combine the lists and maps of suggestions."""
     merged: dict[str, Any] = {}  # a TypedDict can't be indexed with a variable
     for suggestion in suggestions:
         for key, value in suggestion.items():
-            if key == "apps":
-                entries = merged.setdefault(key, {"paths": {}})["paths"]
-                for path, entry in suggestion["apps"]["paths"].items():
-                    candidates = entries.get(path, []), entry
-                    entries[path] = max(candidates, key=lambda candidate: len(str(candidate)))
-            elif isinstance(value, list):
+            if isinstance(value, list):
                 known = merged.setdefault(key, [])
                 known += [element for element in value if element not in known]
             elif isinstance(value, Mapping):

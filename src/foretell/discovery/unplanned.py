@@ -17,13 +17,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.overlays import is_included_overlay
-from foretell.discovery.proposals import make_entry
 from foretell.discovery.standalone_sources import (
     StandaloneSource,
     StandaloneSources,
     collect_sources,
 )
-from foretell.discovery.suggestions import declare_path
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder, build_graph
 from foretell.frozen import replace
@@ -31,7 +29,7 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.data_files import is_data_file
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, is_within
-from foretell.model.diagnostic import AssumptionKind, make_suggestion
+from foretell.model.diagnostic import AssumptionKind
 from foretell.model.evidence import SourceUse
 from foretell.text.paths import join
 
@@ -105,8 +103,7 @@ class _SourceFinder:
                 added += guesses
 
         if len(removed) == len(added) == 1:
-            suggestion = make_suggestion(**declare_path(added[0].path, make_entry(added)))
-            new = _make_source(added[0], suggestion)
+            new = _make_source(added[0])
             # With the same names, the two are compared as one target.
             old_guess = replace(new.guess, path=removed[0].path, revision=BASE)
             yield new
@@ -153,13 +150,12 @@ class _SourceFinder:
         values_choices = [_NO_VALUES_FILES]
         if guesses[0].is_chart:
             values_choices += [(file,) for file in self._list_values_files(path)]
-        suggestion = make_suggestion(**declare_path(path, make_entry(guesses)))
 
         planned = {use.paths for use in uses}  # each is a directory, followed by its values files
         for files in values_choices:
             if (path or ".", *files) not in planned:
                 for guess in one_per_revision.values():
-                    yield _make_source(replace(guess, files=files), suggestion)
+                    yield _make_source(replace(guess, files=files))
 
     def _list_values_files(self, chart: str) -> list[str]:
         """Return the files in both revisions that Helm could get as values, whatever their name."""
@@ -175,7 +171,7 @@ class _SourceFinder:
         return sorted(file for file in files if not self._builder.is_excluded(file))
 
 
-def _make_source(guess: DiscoveredTarget, suggestion: str) -> StandaloneSource:
+def _make_source(guess: DiscoveredTarget) -> StandaloneSource:
     path = guess.path or "."
     if guess.files:
         label = guess.files[0]
@@ -191,5 +187,5 @@ def _make_source(guess: DiscoveredTarget, suggestion: str) -> StandaloneSource:
     # The real environment is unknown. The label takes its place, and keeps the renders distinct.
     guess = replace(guess, environment=label, resource="")
     return StandaloneSource(
-        guess, guess.deployment, assumption, suggestion, kind=AssumptionKind.UNPLANNED_SOURCE
+        guess, guess.deployment, assumption, kind=AssumptionKind.UNPLANNED_SOURCE
     )

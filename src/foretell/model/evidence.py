@@ -9,7 +9,7 @@ from collections.abc import Set
 from dataclasses import dataclass, field
 
 from foretell.model.baseline import NOT_COMPARED, ComparedRevisions
-from foretell.model.diagnostic import ABOUT_DESTINATION, Diagnostic
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.names import TargetNames
 from foretell.reasons import Reason
 
@@ -64,17 +64,6 @@ class SourceUse:
         The fallback renderer can then substitute the planned commit.
         """
         return bool(self.revision or self.missing_source)
-
-    @property
-    def can_plan_as_listed_app(self) -> bool:
-        """Whether listing its path under `discovery.apps` would be enough to plan that path.
-
-        Such an entry specifies where a path is deployed, but lacks the deployer's inline values.
-        """
-        lacks_only_destination = (
-            self.diagnostic is None or self.diagnostic.reason in ABOUT_DESTINATION
-        )
-        return lacks_only_destination and not self.passes_values
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -10,7 +10,6 @@ from typing import Self
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.inventory_pair import RevisionInventories
-from foretell.discovery.proposals import PathProposal
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
@@ -31,19 +30,16 @@ class TargetGuesses:
 
     Attributes:
         assumptions: What was assumed if a target's values or GitOps object weren't found.
-        proposals: The `discovery.apps` entry that would confirm a target.
         chart_defaults: For a target that renders a chart's defaults, the chart's other targets.
     """
 
     assumptions: Mapping[str, Assumption]
-    proposals: Mapping[str, PathProposal]
     chart_defaults: Mapping[str, frozenset[str]]
 
     @classmethod
     def from_inventories(cls, inventories: RevisionInventories) -> Self:
         return cls(
             assumptions=inventories.assumptions,
-            proposals=inventories.proposals,
             chart_defaults=inventories.guessed_defaults,
         )
 

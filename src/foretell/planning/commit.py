@@ -121,7 +121,7 @@ async def conclude_commit(
         lists_files=True,
     )
 
-    suggestions = collect_suggestions(change, report, draft.suggestions)
+    suggestions = collect_suggestions(change, report)
     # A server assesses the risk again whenever it reads the report, as an override can change it.
     return replace(report, risk=assess_risk(report), suggestions=suggestions)
 

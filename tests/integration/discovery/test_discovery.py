@@ -750,7 +750,7 @@ def test_a_resource_set_deploys_its_paths(discover: Discover, resource_set: str)
     assert list_paths(discover(files)) == ["clusters/prod"]
 
 
-def test_no_entry_is_proposed_that_would_merge_two_clusters(discover: Discover) -> None:
+def test_two_roots_of_one_name_are_two_clusters(discover: Discover) -> None:
     files = {}
     for name in ("dev", "prod"):
         files[f"argo/root-{name}.yaml"] = application("root", f"web/{name}")
@@ -759,7 +759,6 @@ def test_no_entry_is_proposed_that_would_merge_two_clusters(discover: Discover) 
     inventories = discover(files)
 
     assert set(list_targets(inventories.head)) == {"argo/dev/argo", "argo/prod/argo"}
-    assert not inventories.proposals
 
 
 def test_a_base_is_unused_if_a_nested_overlay_uses_its_sibling(discover: Discover) -> None:

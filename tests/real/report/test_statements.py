@@ -535,22 +535,6 @@ async def test_a_new_target_that_fails_shows_only_its_files(shop: Shop) -> None:
     assert "the agent's config (" not in run.comment
 
 
-@pytest.mark.parametrize("is_deleted", [True, False])
-async def test_only_a_remaining_path_is_suggested(shop: Shop, is_deleted: bool) -> None:
-    path = "live/db/prod/kustomization.yaml"
-    files = {
-        **write_flux_root("live"),
-        "live/kustomization.yaml": "resources: [flux-system/gotk-sync.yaml]",
-        "live/db/prod/a.yaml": config_map("db"),
-        path: "resources: [a.yaml, gone.yaml]",
-    }
-    deletion = dict.fromkeys([path, "live/db/prod/a.yaml"])
-
-    run = await plan(shop, files, deletion if is_deleted else {path: "resources: [gone.yaml]"})
-
-    assert ("live/db/prod: [" in run.comment) != is_deleted
-
-
 @pytest.mark.parametrize(
     ("old", "new", "is_unknown"),
     [

@@ -16,7 +16,6 @@ from foretell.cli.target_tables import print_targets
 from foretell.discovery.overrides import is_enabled
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.stack_ambiguities import list_stack_ambiguities
-from foretell.discovery.suggestions import format_suggestion, merge_suggestions
 from foretell.frozen import replace
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
@@ -86,15 +85,8 @@ def discover(
 
 
 def _print_ambiguities(repository: DiscoveredRepository) -> None:
-    """Print the ambiguities, and the settings that resolve those of Kubernetes applications."""
     for ambiguity in repository.list_ambiguities():
         typer.echo(escape_invisible(f"ambiguous: {ambiguity.text}"))
-
-    suggestion = merge_suggestions(ambiguity.suggestion for ambiguity in repository.app_ambiguities)
-    if suggestion:
-        typer.echo("\nTo resolve this, add this to the inventory:\n\ndiscovery:")
-        for line in format_suggestion(suggestion):
-            typer.echo(escape_invisible(f"  {line}"))
 
 
 def _print_guessed_stacks(repository: DiscoveredRepository) -> None:

@@ -18,15 +18,10 @@ from foretell.planning.reports import list_targets, list_uses, remove_targets, r
 
 
 class DraftReport(Frozen):
-    """The report of each deployment, and the coverage of each changed file.
-
-    Attributes:
-        suggestions: The settings that would cover the remaining files, from `make_suggestion`.
-    """
+    """The report of each deployment, and the coverage of each changed file."""
 
     reports: Sequence[PlanReport]
     files: tuple[ChangedFile, ...]
-    suggestions: tuple[str, ...] = ()
 
     @property
     def targets(self) -> list[TargetRollup]:

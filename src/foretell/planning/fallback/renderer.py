@@ -16,7 +16,7 @@ An assumed render can show a change, but proves nothing, so one without changes 
 `engine/outcomes/assumptions.py` decides how an assumption affects a target's verdicts.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.layout import is_skipped
@@ -307,8 +307,7 @@ async def _render_without_deployers(
     draft = _add_standalone_targets(draft, reports, shown)
 
     files = tuple(_explain_unread(file, tried, sources) for file in draft.files)
-    suggestions = _suggest_entries(files, tried, sources)
-    return replace(draft, files=files, suggestions=(*draft.suggestions, *suggestions))
+    return replace(draft, files=files)
 
 
 def _adds_information(rollup: TargetRollup, unrendered: _UsesByFile) -> bool:
@@ -353,21 +352,6 @@ def _explain_unread(
     else:
         return file
     return replace(file, coverage=Coverage.NOT_COVERED, note=f"{file.input_type}; {advice}")
-
-
-def _suggest_entries(
-    files: Sequence[ChangedFile], tried: Sequence[TargetRollup], sources: StandaloneSources
-) -> Iterator[str]:
-    """Yield the `discovery.apps` entry of each chart or overlay that reads an uncovered file.
-
-    A file without such a reader gets none. Marking it as undeployed would hide its later changes.
-    """
-    paths = {
-        file.path for file in files if file.is_unread and file.coverage is Coverage.NOT_COVERED
-    }
-    for rollup in tried:
-        if not paths.isdisjoint(rollup.changed_files):
-            yield sources.assumptions[rollup.target.resource_identifier].suggestion
 
 
 async def _render_unplanned_sources(
