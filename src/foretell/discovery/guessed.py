@@ -17,9 +17,10 @@ from foretell.discovery.clusters import ManifestCluster, assign_clusters
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.manifest_directories import ManifestDirectories
 from foretell.discovery.names import read_names
+from foretell.discovery.path_targets import make_target
 from foretell.discovery.roots import Roots
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.targets import GuessedTargets, PathTargetBuilder, make_target
+from foretell.discovery.targets import GuessedTargets, PathTargetBuilder
 from foretell.frozen import replace
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files import is_within

@@ -16,8 +16,8 @@ import posixpath
 import re
 
 from foretell.discovery.graph import SourceGraph
-from foretell.discovery.layout import RepositoryLayout
-from foretell.discovery.names import PathNames, is_shared, read_names
+from foretell.discovery.names import is_shared, read_names
+from foretell.discovery.path_targets import has_base
 from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
 
@@ -36,7 +36,7 @@ def is_included_overlay(graph: SourceGraph, path: str) -> bool:
         name = _find_distinguishing_name(path, reader)
         if name is None or is_shared(name):
             continue
-        if name == read_names(path).environment or _has_base(layout, path):
+        if name == read_names(path).environment or has_base(layout, path):
             return True
     return False
 
@@ -69,7 +69,7 @@ def is_unused_base(graph: SourceGraph, path: str, overlays: set[str]) -> bool:
     `overlays` are all kustomizations that may be deployed.
     """
     layout = graph.layout
-    if _has_base(layout, path):
+    if has_base(layout, path):
         return False
 
     # Inside another overlay, it's a disabled part (`overlays/prod/debug`), unless it names its own
@@ -91,18 +91,10 @@ def is_unused_base(graph: SourceGraph, path: str, overlays: set[str]) -> bool:
     application = posixpath.dirname(nearest_shared)
     siblings = layout.kustomizations.keys() & layout.files.list_children(nearest_shared)
     return any(
-        _has_base(layout, overlay) or not siblings.isdisjoint(graph.list_parts(overlay))
+        has_base(layout, overlay) or not siblings.isdisjoint(graph.list_parts(overlay))
         for overlay in overlays
         if application in list_parents(overlay) and not is_within(overlay, {nearest_shared})
     )
-
-
-def _has_base(layout: RepositoryLayout, path: str) -> bool:
-    """Return whether a kustomization includes another one from outside its own directory."""
-    if not path:
-        return False  # nothing is outside the repository root
-    outside = (part for part in layout.list_parts(path) if part and not is_within(part, {path}))
-    return any(part in layout.kustomizations and part not in layout.components for part in outside)
 
 
 def _is_among_bases(path: str) -> bool:
@@ -119,18 +111,3 @@ def _find_distinguishing_name(path: str, sibling: str) -> str | None:
 
     differences = [name for name, other in zip(names, sibling_names, strict=True) if name != other]
     return differences[0] if len(differences) == 1 else None
-
-
-def read_overlay_names(layout: RepositoryLayout, path: str) -> PathNames:
-    """Return the names in a path. Beside `web/production`, `web/north` is an environment too."""
-    names = read_names(path)
-    if names.environment or path not in layout.kustomizations or not _has_base(layout, path):
-        return names
-
-    parent, _, name = path.rpartition("/")
-    for sibling in layout.files.list_children(parent):
-        sibling_names = read_names(sibling)
-        is_environment = sibling_names.environment == posixpath.basename(sibling)
-        if is_environment and sibling in layout.kustomizations:
-            return PathNames(sibling_names.deployment, name)
-    return names

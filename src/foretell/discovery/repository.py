@@ -23,11 +23,12 @@ from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
 from foretell.discovery.names import make_slug, shorten
 from foretell.discovery.overrides import is_enabled, matches_override
+from foretell.discovery.path_targets import make_target
 from foretell.discovery.proposals import EntryProposals, propose_entries
 from foretell.discovery.roots import find_roots
 from foretell.discovery.stack_ambiguities import list_terraform_ambiguities
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.targets import PathTargetBuilder, build_graph, make_target
+from foretell.discovery.targets import PathTargetBuilder, build_graph
 from foretell.discovery.terraform.list_writer import format_directory_line, format_stack_list
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.frozen import Frozen, replace

@@ -10,9 +10,7 @@ The targets of the base and the head are paired by name, and one without a partn
 created or deleted. So each guess considers both revisions, and applies to both (ADR 25).
 """
 
-import posixpath
 from collections.abc import Sequence, Set
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -22,25 +20,14 @@ from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
 from foretell.discovery.layout import RepositoryLayout, read_layout
-from foretell.discovery.names import (
-    PathNames,
-    is_generic,
-    is_in_environments_directory,
-    make_slug,
-    read_names,
-)
-from foretell.discovery.overlays import read_overlay_names
+from foretell.discovery.path_targets import build_path_targets, make_target
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.values import EnvironmentFiles, find_values_files
-from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.renderers import find_file_renderer
-from foretell.kubernetes.sources.files import RepositoryFiles, RevisionIndex, is_within
+from foretell.kubernetes.sources.files import RepositoryFiles, is_within
 from foretell.text.globs import matches_any
-from foretell.text.nested import get_field
 from foretell.text.stages import is_production
-from foretell.text.yaml.reading import load_documents
 
 
 def build_graph(
@@ -91,12 +78,13 @@ class PathTargetBuilder:
         return matches_any(path, self.settings.exclude) or self.apps.is_undeployed(path)
 
     def build(self, path: str) -> GuessedTargets:
-        """Return a path's targets. The first matching kind wins, and the last accepts any path."""
+        """Return a path's targets in all revisions."""
         if path in self.layout.helmfiles.roots:
             return GuessedTargets(self._build_helmfile(path))
-        if path in self.layout.charts and path not in self.layout.kustomizations:
-            return self._build_chart(path)
-        return GuessedTargets(self._build_program(path) or self._build_directory(path))
+        targets = build_path_targets(self.layout, path)
+        if any(target.is_chart for target in targets):
+            return self._build_chart(path, defaults=targets)
+        return GuessedTargets(targets)
 
     def _build_helmfile(self, path: str) -> list[DiscoveredTarget]:
         names = read_helmfile_names(path)
@@ -110,19 +98,13 @@ class PathTargetBuilder:
                 targets.append(replace(target, helmfile_environment=environment))
         return targets
 
-    def _build_chart(self, chart: str) -> GuessedTargets:
+    def _build_chart(self, chart: str, defaults: Sequence[DiscoveredTarget]) -> GuessedTargets:
         """Return a target for each environment with a values file, and maybe for the defaults."""
         files = self.layout.files
-        chart_name = _read_chart_name(files, chart)
-        names = _name_chart(chart, chart_name)
-        release_name = make_slug(chart_name or names.deployment)
-        gitops_objects = self.graph.list_objects(chart)
-        tool = Tool.APP_OF_APPS if gitops_objects else Tool.HELM
-
         values = EnvironmentFiles(files, chart, self._list_values_files(chart))
         environments_by_revision = {
-            revision: values.list_files(files.revisions[revision])
-            for revision in files.list_revisions(posixpath.join(chart, "Chart.yaml"))
+            target.revision: values.list_files(files.revisions[target.revision])
+            for target in defaults
         }
         has_values_files = any(environments_by_revision.values())
         # Production may run on the chart's defaults, so plan them unless every revision has values
@@ -133,11 +115,10 @@ class PathTargetBuilder:
         )
 
         targets = []
-        for revision, environments in environments_by_revision.items():
-            target = replace(make_target(revision, tool, chart, names), release_name=release_name)
+        for target in defaults:
             if plans_defaults:
                 targets.append(replace(target, is_beside_values_files=has_values_files))
-            for environment, values_files in environments.items():
+            for environment, values_files in environments_by_revision[target.revision].items():
                 targets.append(replace(target, environment=environment, files=values_files))
         return GuessedTargets(targets, values.ambiguities)
 
@@ -154,76 +135,3 @@ class PathTargetBuilder:
             if file.startswith(f"{chart}/") or not is_within(file, self.gitops_paths):
                 values_files.append(file)
         return values_files
-
-    def _build_program(self, path: str) -> list[DiscoveredTarget]:
-        """Return the targets of a file such as `web.jsonnet`, or [] if the path is no program.
-
-        A renderer can plan a file as its directory. `path` may then be either of them.
-        """
-        files = self.layout.files
-        targets = []
-        for file in files.list_children(path) or [path]:
-            renderer = find_file_renderer(file)
-            if renderer is None:
-                continue
-            target_path = renderer.get_target_path(file)
-            if path not in (file, target_path):
-                continue
-
-            names = read_names(posixpath.splitext(file)[0] if target_path == file else target_path)
-            for revision in files.list_revisions(file):
-                targets.append(make_target(revision, Tool(renderer.agent_type), target_path, names))
-        return targets
-
-    def _build_directory(self, path: str) -> list[DiscoveredTarget]:
-        """Return the targets of a kustomization, a Flux cluster or plain manifests."""
-        files = self.layout.files
-        kustomization = self.layout.kustomizations.get(path)
-        revisions = files.list_revisions(path)
-        tool = Tool.MANIFESTS
-        if kustomization and files.list_revisions(kustomization) == revisions:
-            tool = Tool.KUSTOMIZE
-        elif kustomization:
-            # The change adds or removes the kustomization, and `MANIFESTS` renders both forms.
-            # A revision gets a target only if it has the kustomization or YAML directly in `path`.
-            revisions = files.list_revisions(kustomization)
-            for child in files.list_children(path):
-                if child in files.files and child.endswith((".yaml", ".yml")):
-                    revisions |= files.list_revisions(child)
-
-        names = read_overlay_names(self.layout, path)
-        return [make_target(revision, tool, path, names) for revision in revisions]
-
-
-def make_target(
-    revision: RevisionIndex, tool: Tool, path: str, names: PathNames
-) -> DiscoveredTarget:
-    return DiscoveredTarget(
-        revision,
-        tool,
-        path,
-        deployment=names.deployment,
-        environment=names.environment,
-        resource=names.cluster,
-    )
-
-
-def _name_chart(directory: str, chart_name: str) -> PathNames:
-    """Name a chart after its directory, unless that is an environment, or generic like `helm`."""
-    parent, name = posixpath.split(directory)
-    # A chart called `sandbox` isn't an environment, but `envs/sandbox` is.
-    environment_path = directory if is_in_environments_directory(directory) else parent
-    environment = read_names(environment_path).environment
-    if name in ("", environment) or is_generic(name):
-        name = chart_name
-    return PathNames(name, environment)
-
-
-def _read_chart_name(files: RepositoryFiles, chart: str) -> str:
-    """Return the name in the first valid version of Chart.yaml, or ""."""
-    for revision in files.revisions:
-        content = revision.read(posixpath.join(chart, "Chart.yaml")) or b""
-        with suppress(InvalidRequest):
-            for document in load_documents(content, source=chart):
-                return str(get_field(document.value, "name") or "")
-    return ""
