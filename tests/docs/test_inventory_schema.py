@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from foretell.cli.editor_schema import format_schema
+from foretell.inventory.load.schema import DiscoveryModel
 from tests.support.paths import ROOT
 
 INVENTORY_KEY = re.compile(r"(?m)^(jobAgents|deployments|policies|discovery|checks|maskNames):")
@@ -41,6 +42,19 @@ def test_all_examples_are_valid(validator: Any, documents: dict[Path, str]) -> N
     assert len(examples) > 15
     for example in examples:
         assert list(validator.iter_errors(yaml.safe_load(example))) == [], example
+
+
+def test_all_discovery_settings_load(documents: dict[Path, str]) -> None:
+    """The model has rules that the JSON Schema lacks, such as those for a chart's URL."""
+    blocks = [
+        block
+        for text in documents.values()
+        for block in re.findall(r"```yaml\n(.*?)```", text, re.DOTALL)
+        if re.search(r"(?m)^discovery:", block)
+    ]
+    assert len(blocks) > 10
+    for block in blocks:
+        DiscoveryModel.model_validate(yaml.safe_load(block)["discovery"])
 
 
 @pytest.mark.parametrize(

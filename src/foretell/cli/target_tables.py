@@ -53,8 +53,7 @@ def _name_agent(target: DiscoveredTarget, repository: DiscoveredRepository) -> s
 def _name_environment(target: DiscoveredTarget) -> str:
     # A chart with values files can also get a target for its default values. That target's
     # environment is just named after the repository, so show the name that reports use.
-    is_guessed_defaults = target.is_beside_values_files and not target.is_declared
-    if is_guessed_defaults and target.report_names:
+    if target.is_beside_values_files and target.report_names:
         return target.report_names.destination
     return target.environment
 

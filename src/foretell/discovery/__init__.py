@@ -5,8 +5,9 @@ each in one environment. Start reading at `repository.py`, which runs these step
 
 1. `layout.py` classifies the files, `graph.py` links them, and `roots.py` finds the paths that
    nothing else includes. `terraform/` finds the stacks.
-2. `guessed.py` chooses among the roots, and `declared.py` adds the paths in `discovery.apps`. Both
-   build their targets with `targets.py`. `ci_targets.py` adds the releases that CI installs, and
+2. With a list in `discovery.apps`, `apps.py` builds the Kubernetes targets, and `list_edits.py`
+   pairs them with those of the base's list. Without one, `guessed.py` chooses among the roots, and
+   `targets.py` guesses their environments. `ci_targets.py` adds the releases that CI installs, and
    `clusters.py` separates the clusters that share a directory.
 3. The targets get unique names, and `inventory.py` converts them to an inventory.
 

@@ -67,7 +67,7 @@ class RepositoryAliases:
 
     Attributes:
         certain: The URLs in `discovery.repoAliases`, the remote, and Flux's bootstrap URL.
-        assumed: The URLs that are only guessed from matching paths.
+        assumed: The URLs that are only guessed from matching paths. With a list, there are none.
         setting: The `repoAliases` to plan with: `certain`, and the user's `GitRepository/NAME`s.
     """
 
@@ -97,6 +97,9 @@ class RepositoryAliases:
                     for url, objects in candidates.items()
                     if bootstrap.allows(url) or any(map(_is_flux_root, objects))
                 }
+
+        if settings.app_list:
+            candidates = {}
 
         # Two repositories often have the same layout. If `apps/web` is already deployed from a
         # certain alias, another URL with `apps/web` most likely is a different repository.

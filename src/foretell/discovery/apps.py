@@ -1,96 +1,285 @@
-"""Look up paths in `discovery.apps`, the setting that overrides auto-detection (ADR 54).
+"""Build the Kubernetes targets that `discovery.apps` lists (ADR 70).
 
-Each *entry* maps a path or a glob to its environments. Other paths are still discovered.
+Each *entry* maps a path, a glob or the URL of a chart to its environments:
 
     paths:
-      charts/*: [staging, prod]    deployed
-      charts/demo: []              undeployed, with everything below it
+      clusters/prod: [prod]                  one target
+      charts/web:                            two targets
+        environments: [staging, prod]
+        valuesFiles: ["values-{{ environment.name }}.yaml"]
+
+A target has only what its entry states. The files determine just its tool and its default name, and
+an import rule keeps this module apart from the code that guesses.
+
+A mistake in an entry isn't raised, because the pull request that repairs it must be able to pass.
+`find_problems` returns it instead, and `list_edits.py` decides whether it fails the check.
 """
 
 import posixpath
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
+from pydantic import ValidationError
+
+from foretell.discovery.helmfiles import (
+    DEFAULT_ENVIRONMENT,
+    Helmfiles,
+    read_helmfile_names,
+)
 from foretell.discovery.layout import RepositoryLayout
-from foretell.inventory.load.schema import AppListModel, AppOptionsModel, AppPathModel
-from foretell.text.globs import has_wildcard, matches_any
-from foretell.text.paths import join, list_parents
+from foretell.discovery.names import (
+    UNNAMED_ENVIRONMENT,
+    PathNames,
+    make_slug,
+    make_template_variables,
+)
+from foretell.discovery.path_targets import build_path_targets, make_target
+from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.errors import InvalidRequest
+from foretell.frozen import replace
+from foretell.inventory.load.schema import (
+    AppEnvironmentModel,
+    AppListModel,
+    AppOptionsModel,
+    AppPathModel,
+    is_chart_url,
+)
+from foretell.inventory.template import render_in_process
+from foretell.inventory.validation import find_closest
+from foretell.kubernetes.helm.values import merge_values
+from foretell.kubernetes.sources.files import RevisionIndex, RevisionTree
+from foretell.model.secret_reference import find_secret_references
+from foretell.text.globs import has_wildcard
+from foretell.text.paths import join
+from foretell.text.wording import join_names
+
+EntryProblems = dict[tuple[str, ...], str]
+"""Maps the identity of each mistake, which is the same in all revisions, to its message."""
+
+
+class _OptionLayers(NamedTuple):
+    """The three levels of `discovery.apps` that can set options. Later ones take precedence."""
+
+    defaults: AppOptionsModel
+    entry: AppPathModel
+    environment: AppEnvironmentModel
 
 
 class AppList:
-    """The entries of one inventory, matched against the repository's files.
+    """The entries of one inventory, matched against the files of all revisions.
+
+    Args:
+        other_values: The values files of each chart, besides `values.yaml`. The entry of such a
+            chart must set `valuesFiles`.
 
     Attributes:
-        defaults: The options that all entries share.
-        deployed: The entries that have environments, by path, with globs expanded.
-        unused_patterns: The keys of entries that have environments, but match nothing.
+        targets: The targets of the valid entries, in each revision that has their path.
     """
 
-    def __init__(self, model: AppListModel | None, layout: RepositoryLayout) -> None:
-        model = model or AppListModel(paths={})
-        entries = {join(path.strip("/")): entry for path, entry in (model.paths or {}).items()}
+    def __init__(
+        self,
+        model: AppListModel,
+        layout: RepositoryLayout,
+        other_values: Mapping[str, list[str]],
+    ) -> None:
+        self._defaults: AppOptionsModel = model
         self._layout = layout
-        self._undeployed_patterns = [key for key in entries if not entries[key].environments]
-        self.defaults: AppOptionsModel = model
-        self.deployed: dict[str, AppPathModel] = {}
-        self.unused_patterns: list[str] = []
+        self._other_values = other_values
+        self._errors: dict[str, str] = {}  # by path
 
+        entries = model.paths or {}
+        self._paths_by_key = {key: self._expand(key) for key in entries}
+        entries_by_path: dict[str, AppPathModel] = {}
         # Globs come first, so that an exact path overrides them wherever it's listed.
-        for pattern in sorted(entries, key=lambda pattern: not has_wildcard(pattern)):
-            entry = entries[pattern]
-            paths = self._expand(pattern)
-            if not entry.environments:
-                for path in paths:
-                    self.deployed.pop(path, None)
-            elif paths:
-                self.deployed.update(dict.fromkeys(paths, entry))
-            else:
-                self.unused_patterns.append(pattern)
+        for key in sorted(entries, key=lambda key: not has_wildcard(key)):
+            entries_by_path |= dict.fromkeys(self._paths_by_key[key], entries[key])
 
-    def is_listed(self, path: str) -> bool:
-        return self.is_deployed(path) or self.is_undeployed(path)
+        self.targets: list[DiscoveredTarget] = []
+        for path, entry in sorted(entries_by_path.items()):
+            try:
+                self.targets += list(self._build_targets(path, entry))
+            except InvalidRequest as error:
+                self._errors[path] = error.message
 
-    def is_deployed(self, path: str) -> bool:
-        """Return whether an entry deploys this path, or a plain directory with this file."""
-        if path in self.deployed:
-            return True
+    @property
+    def paths(self) -> set[str]:
+        """The paths and URLs that have a target."""
+        return {target.path for target in self.targets}
 
-        layout = self._layout
-        if path not in layout.files.files or path in layout.helmfiles.paths:
-            return False
-        return any(not layout.is_package(parent) for parent in self.list_deployed_parents(path))
+    def find_problems(self, revision: RevisionIndex) -> EntryProblems:
+        """Return the entries that are invalid, or that name something which a revision lacks."""
+        tree = self._layout.files.revisions[revision]
+        targets = [target for target in self.targets if target.revision == revision]
+        problems: EntryProblems = {
+            ("invalid", path): f"the entry `{path or '.'}` {error}"
+            for path, error in self._errors.items()
+        }
 
-    def is_undeployed(self, path: str) -> bool:
-        """Return whether this path, or a directory above it, is listed with `[]`."""
-        return path not in self.deployed and matches_any(path, self._undeployed_patterns)
+        matched = {*self._errors, *(target.path for target in targets)}
+        for key, paths in self._paths_by_key.items():
+            if matched.isdisjoint(paths):
+                problems["unmatched", key] = (
+                    f"the entry `{key}` matches nothing: correct or remove it"
+                    f"{_name_closest_path(key, tree)}"
+                )
 
-    def is_left_out_of_directory(self, path: str) -> bool:
-        """Return whether an entry with `[]` excludes this path from a directory of manifests.
+        for target in targets:
+            for file in set(target.files) - tree.files:
+                problems["missing", target.path, file] = (
+                    f"the entry `{target.path or '.'}` has the values file `{file}`, which doesn't "
+                    "exist: correct or remove it. A path starts in the chart's directory, or with "
+                    f"`/` at the top of the repository{_name_closest_path(file, tree)}"
+                )
+        return problems
 
-        Given `k8s/web: [prod]`, the entry `k8s/web/debug.yaml: []` excludes that file. `k8s: []`
-        doesn't, because the entry for `k8s/web` is more specific.
-        """
-        parents = self.list_deployed_parents(path)
-        patterns = []
-        for pattern in self._undeployed_patterns:
-            if not any(matches_any(parent, [pattern]) for parent in parents):
-                patterns.append(pattern)
-        return path not in self.deployed and matches_any(path, patterns)
-
-    def list_deployed_parents(self, path: str) -> list[str]:
-        return [parent for parent in list_parents(path) if parent in self.deployed]
-
-    def _expand(self, pattern: str) -> list[str]:
+    def _expand(self, key: str) -> list[str]:
         """Return the paths of an entry. A helmfile's directory stands for that helmfile."""
+        if is_chart_url(key):
+            return [key]
+
         layout = self._layout
         paths = []
-        for path in sorted(layout.files.expand([pattern])):
-            helmfiles = [root for root in layout.helmfiles.roots if posixpath.dirname(root) == path]
-            if helmfiles and not layout.is_package(path):
+        for path in sorted(layout.files.expand([join(key.strip("/"))])):
+            helmfiles = [] if layout.is_package(path) else self._find_helmfiles(path).roots
+            if helmfiles:
                 paths += helmfiles
-            elif not has_wildcard(pattern) or self._is_deployable(path):
+            elif not has_wildcard(key) or self._has_objects(path):
                 paths.append(path)
         return paths
 
-    def _is_deployable(self, path: str) -> bool:
+    def _has_objects(self, path: str) -> bool:
         layout = self._layout
-        files = {*layout.manifests, *layout.programs, *layout.helmfiles.roots}
-        return layout.is_package(path) or not files.isdisjoint(layout.files.list_files(path))
+        sources = {*layout.manifests, *layout.programs}
+        return layout.is_package(path) or not sources.isdisjoint(layout.files.list_files(path))
+
+    def _find_helmfiles(self, path: str) -> Helmfiles:
+        """Return the helmfiles at or directly in a path, even in a directory such as `examples`."""
+        files = self._layout.files
+        parents = (path, join(path, "helmfile.d"))
+        candidates = [path, *(child for parent in parents for child in files.list_children(parent))]
+        return Helmfiles(files, files.files.intersection(candidates))
+
+    def _build_targets(self, path: str, entry: AppPathModel) -> Iterator[DiscoveredTarget]:
+        """Yield a target for each environment and revision. Raises InvalidRequest."""
+        for environment in entry.environments:
+            layers = _OptionLayers(self._defaults, entry, environment)
+            for source in self._identify_source(path, environment):
+                yield self._apply_options(source, layers)
+
+    def _identify_source(
+        self, path: str, environment: AppEnvironmentModel
+    ) -> list[DiscoveredTarget]:
+        """Return a target without options for each revision that has the path."""
+        if is_chart_url(path):
+            name = make_slug(posixpath.basename(path.rstrip("/")))
+            return [
+                replace(
+                    make_target(revision, Tool.REMOTE_CHART, path, PathNames(name)),
+                    release_name=name,
+                )
+                for revision in range(len(self._layout.files.revisions))
+            ]
+
+        helmfiles = self._find_helmfiles(path)
+        if path in helmfiles.roots:
+            return _build_helmfile(helmfiles, path, environment)
+        return build_path_targets(self._layout, path)
+
+    def _apply_options(self, source: DiscoveredTarget, layers: _OptionLayers) -> DiscoveredTarget:
+        declared_name = layers.entry.name
+        label = layers.environment.name
+        environment, _, cluster = label.partition("/")
+        # `default` stands for "no environment", except in helmfile, where it's a real one.
+        if environment == UNNAMED_ENVIRONMENT and source.tool is not Tool.HELMFILE:
+            environment = ""
+        names = PathNames(declared_name or source.deployment, environment, cluster)
+
+        _reject_unusable_options(source, layers)
+        options = _render_options(source.path, names, layers)
+        target = replace(
+            source,
+            deployment=names.deployment,
+            environment=environment,
+            resource=cluster,
+            namespace=options.namespace,
+            is_listed=True,
+            has_declared_name=bool(declared_name),
+        )
+        if not source.is_chart:
+            return target
+
+        if options.values_files is None and (others := self._other_values.get(source.path)):
+            raise InvalidRequest(
+                f"must set `valuesFiles`, because the chart also has {join_names(others)}. If you "
+                "deploy it with none of them, write `valuesFiles: []`"
+            )
+        is_remote = source.tool is Tool.REMOTE_CHART
+        if is_remote and not options.version:
+            raise InvalidRequest("must set `version`, because its chart is downloaded")
+
+        directory = "" if is_remote else source.path
+        return replace(
+            target,
+            release_name=options.release_name or make_slug(declared_name or source.release_name),
+            files=tuple(join(directory, file).lstrip("/") for file in options.values_files or ()),
+            values=options.values,
+            chart_version=options.version if is_remote else "",
+        )
+
+
+def _build_helmfile(
+    helmfiles: Helmfiles, path: str, environment: AppEnvironmentModel
+) -> list[DiscoveredTarget]:
+    """Return the targets of a helmfile. `prod/eu` selects its environment `prod-eu` or `prod`."""
+    names = read_helmfile_names(path)
+    by_revision = helmfiles.list_environments(path)
+    defined = {name for environments in by_revision.values() for name in environments}
+
+    name = environment.name.partition("/")[0]
+    candidates = [environment.name.replace("/", "-"), name]
+    # A helmfile without environments is deployed as it is, and so is `prod/helmfile.yaml` on prod.
+    if defined == {DEFAULT_ENVIRONMENT} or names.environment == name:
+        candidates.append(DEFAULT_ENVIRONMENT)
+    chosen = next(filter(defined.__contains__, candidates), name)
+
+    return [
+        replace(make_target(revision, Tool.HELMFILE, path, names), helmfile_environment=chosen)
+        for revision, environments in by_revision.items()
+        if chosen in environments or chosen not in defined  # a template can define it
+    ]
+
+
+def _reject_unusable_options(source: DiscoveredTarget, layers: _OptionLayers) -> None:
+    for layer in (layers.entry, layers.environment):  # the defaults may be meant for other paths
+        if not source.is_chart and (layer.values or layer.values_files):
+            raise InvalidRequest("has no Chart.yaml, and only a chart takes values: remove them")
+        if layer.version and source.tool is not Tool.REMOTE_CHART:
+            raise InvalidRequest("isn't the URL of a chart, so it takes no `version`: remove that")
+
+
+def _render_options(path: str, names: PathNames, layers: _OptionLayers) -> AppOptionsModel:
+    """Merge the layers, and fill in templates such as `values-{{ environment.name }}.yaml`."""
+    keys = set(AppOptionsModel.model_fields)
+    templates: dict[str, object] = {}
+    for layer in layers:
+        explicit_options = layer.model_dump(include=keys, by_alias=True, exclude_unset=True)
+        templates = merge_values(templates, explicit_options)
+
+    try:
+        rendered = render_in_process(templates, make_template_variables(path, names))
+        options = AppOptionsModel.model_validate(rendered)
+    except (InvalidRequest, ValidationError) as error:
+        raise InvalidRequest(f"has an invalid template: {error}") from error
+
+    if any(find_secret_references(options.values)):
+        raise InvalidRequest(
+            "has a map with only `env` or `file`, which would refer to a secret: put that value "
+            "into one of the `valuesFiles`"
+        )
+    return options
+
+
+def _name_closest_path(missing: str, tree: RevisionTree) -> str:
+    """Return a sentence to append to a message, or "" if the revision is empty."""
+    closest = find_closest(missing, sorted(filter(None, tree.paths)))
+    return f". The closest path is `{closest}`" if closest else ""

@@ -93,9 +93,8 @@ def add_ci_releases(
 
     targets = list(guesses)
     for chart in sorted(set[str]().union(*commands_by_revision)):
-        is_configured = builder.apps.is_listed(chart) or builder.is_excluded(chart)
         # CI usually only bootstraps a chart that Flux, Argo CD or helmfile deploys.
-        if is_configured or is_within(chart, builder.gitops_paths):
+        if builder.is_excluded(chart) or is_within(chart, builder.gitops_paths):
             continue
 
         chart_targets = _ChartTargets(guess for guess in guesses if guess.path == chart)

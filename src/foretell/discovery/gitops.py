@@ -9,7 +9,6 @@ from foretell.discovery.layout import is_skipped
 from foretell.discovery.overlays import is_base_of_other_environment
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import replace
-from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import is_within
 
 
@@ -68,7 +67,7 @@ def _select_reachable(files: Set[str], target: DiscoveredTarget, graph: SourceGr
 
 
 def mark_targets_without_deployer(
-    targets: Sequence[DiscoveredTarget], graph: SourceGraph, settings: DiscoveryModel
+    targets: Sequence[DiscoveredTarget], graph: SourceGraph
 ) -> list[DiscoveredTarget]:
     """Set `lacks_deployer`, and drop the targets whose deployer is switched off.
 
@@ -84,13 +83,10 @@ def mark_targets_without_deployer(
     if not uses_gitops:
         return list(targets)
 
-    included = files.expand(settings.include)
     kept = []
     for target in targets:
         needs_no_deployer = (
             target.tool in (Tool.TERRAFORM, Tool.HELMFILE)
-            or target.path in included
-            or target.is_declared
             or target.is_installed_by_ci
             or graph.list_objects(target.path)  # it contains deployers itself
         )

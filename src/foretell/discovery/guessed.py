@@ -1,7 +1,7 @@
-"""Choose the Kubernetes paths to plan that `discovery.apps` doesn't list, and build their targets.
+"""Choose the Kubernetes paths to plan without a list, and build their targets.
 
-These are the *roots*, which nothing else in the repository includes or deploys, and the paths in
-`discovery.include`. Plain manifests are grouped by directory:
+These are the *roots*, which nothing else in the repository includes or deploys. Plain manifests are
+grouped by directory:
 
     k8s/web.yaml, k8s/db/pvc.yaml    the target k8s
     k8s/prod/web.yaml                the target k8s/prod, because it names an environment
@@ -27,24 +27,16 @@ from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
 
 
-def build_guessed_targets(
-    builder: PathTargetBuilder, roots: Roots, included_stacks: Collection[str]
-) -> GuessedTargets:
-    """Return the targets. `included_stacks` are the Terraform directories in `include`."""
+def build_guessed_targets(builder: PathTargetBuilder, roots: Roots) -> GuessedTargets:
+    """Return the targets, including the releases that CI installs."""
     layout = builder.layout
-    user_included = {
-        path
-        for path in layout.files.expand(builder.settings.include)
-        if not _has_only_terraform(layout, path, included_stacks)
-    }
     root_paths = {path for path in roots.paths if not builder.is_excluded(path)}
     helmfiles = [path for path in layout.helmfiles.roots if not builder.is_excluded(path)]
 
     loose_manifests = set()
     separate_paths = []
-    for path in sorted(root_paths | user_included):
-        is_manifest = path in layout.files.files and path not in layout.programs
-        if is_manifest and path not in user_included:
+    for path in sorted(root_paths):
+        if path in layout.files.files and path not in layout.programs:
             loose_manifests.add(path)
         else:
             separate_paths.append(path)
@@ -59,20 +51,10 @@ def build_guessed_targets(
     targets = list(_build_manifest_targets(builder, roots, paths, clusters))
     ambiguities = list(_list_new_clusters(layout, clusters))
     for path in dict.fromkeys([*separate_paths, *helmfiles]):
-        if not builder.apps.is_listed(path):
-            guessed = builder.build(path)
-            targets += guessed.targets
-            ambiguities += guessed.ambiguities
+        guessed = builder.build(path)
+        targets += guessed.targets
+        ambiguities += guessed.ambiguities
     return GuessedTargets(add_ci_releases(builder, targets), ambiguities)
-
-
-def _has_only_terraform(layout: RepositoryLayout, path: str, stacks: Collection[str]) -> bool:
-    if layout.is_package(path):
-        return False
-    if path in stacks:
-        return True
-    has_stacks = any(is_within(stack, {path}) for stack in stacks)
-    return has_stacks and not any(is_within(file, {path}) for file in layout.manifests)
 
 
 def _build_manifest_targets(
@@ -109,7 +91,7 @@ def _join_flux_system(
     """
     layout = builder.layout
     parent, name = posixpath.split(root)
-    if name != FLUX_SYSTEM or builder.apps.is_listed(root):
+    if name != FLUX_SYSTEM:
         return {}
 
     joined = set()
@@ -141,14 +123,11 @@ def _list_new_clusters(
 
 
 def _choose_target_paths(builder: PathTargetBuilder, manifests: Set[str]) -> dict[str, str]:
-    """Map each manifest to the path of its target, omitting those of a declared directory."""
-    declared = {path for path in builder.apps.deployed if not builder.layout.is_package(path)}
-    undeclared = [file for file in manifests - declared if find_directory(file, declared) is None]
-
+    """Map each manifest to the path of its target."""
     # The repository root ("") also has unrelated files, so each manifest there gets its own target.
-    parents = set(map(posixpath.dirname, undeclared)) - {""}
+    parents = set(map(posixpath.dirname, manifests)) - {""}
     directories = {parent for parent in parents if not is_within(parent, builder.gitops_paths)}
-    return {file: find_directory(file, directories) or file for file in sorted(undeclared)}
+    return {file: find_directory(file, directories) or file for file in sorted(manifests)}
 
 
 def find_directory(file: str, directories: Set[str]) -> str | None:

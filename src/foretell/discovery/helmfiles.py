@@ -9,7 +9,7 @@ A helmfile can be a Go template, which isn't valid YAML. So its text is searched
 
 import posixpath
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 
 from foretell.discovery.names import PathNames, read_names
@@ -29,20 +29,20 @@ _DIRECTORY = "helmfile.d"
 
 
 class Helmfiles:
-    """The helmfiles of all revisions.
+    """The helmfiles among some files, in all revisions.
 
     Attributes:
         roots: The files and `helmfile.d` directories that no other helmfile includes.
         paths: For each helmfile or included file, globs for its charts, values and manifests.
     """
 
-    def __init__(self, files: RepositoryFiles, is_skipped: Callable[[str], bool]) -> None:
+    def __init__(self, files: RepositoryFiles, candidates: Iterable[str]) -> None:
         self._files = files
         # Each helmfile's parts are the file itself, and all that it includes at any depth.
         self._parts = {
             path: find_reachable(path, self._list_includes)
-            for path in sorted(files.files)
-            if _is_helmfile(path, files) and not is_skipped(path)
+            for path in sorted(candidates)
+            if _is_helmfile(path, files)
         }
         included = {part for path, parts in self._parts.items() for part in parts - {path}}
         self.roots = sorted({_find_root(path) for path in self._parts if path not in included})

@@ -38,6 +38,14 @@ _RELEASE = {
 _AGENT_CONFIGS: dict[Tool, dict[str, object]] = {
     Tool.HELM: {"chart": _PATH, **_RELEASE},
     Tool.APP_OF_APPS: {"path": _PATH, "helm": _RELEASE},
+    Tool.REMOTE_CHART: {
+        "path": _PATH,
+        "helm": {
+            "chart": "{{ resource.config.chart }}",
+            "version": "{{ resource.config.version }}",
+            **_RELEASE,
+        },
+    },
     Tool.MANIFESTS: {"path": _PATH, "exclude": "{{ resource.config.exclude }}"},
     Tool.HELMFILE: {"path": _PATH, "environment": "{{ resource.config.environment }}"},
     Tool.TERRAFORM: {
@@ -129,14 +137,14 @@ def _describe_agent(
         if any(target.cluster_secrets for target in targets):
             config["clusterSecrets"] = "{{ resource.config.clusterSecrets | default([]) }}"
 
-    agent_type = Tool.MANIFESTS if tool is Tool.APP_OF_APPS else tool
+    agent_type = Tool.MANIFESTS if tool in (Tool.APP_OF_APPS, Tool.REMOTE_CHART) else tool
     return {"name": tool.value, "type": agent_type.value, "config": config}
 
 
 def _describe_resource(target: DiscoveredTarget) -> dict[str, object]:
     config: dict[str, object] = {"path": target.path or "."}
     match target.tool:
-        case Tool.HELM | Tool.APP_OF_APPS:
+        case Tool.HELM | Tool.APP_OF_APPS | Tool.REMOTE_CHART:
             config |= {
                 "releaseName": target.release_name,
                 "files": list(target.files),
@@ -151,6 +159,8 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, object]:
         case _:
             pass  # the other agents need only the path
 
+    if target.tool is Tool.REMOTE_CHART:
+        config |= {"path": ".", "chart": target.path, "version": target.chart_version}
     if target.tool is not Tool.TERRAFORM:
         config["namespace"] = target.namespace
     if target.cluster_secrets:

@@ -12,6 +12,8 @@ from msgspec import field
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.inventory import DEPLOYMENT_KEY
+from foretell.discovery.list_edits import ListReview, compare_targets
+from foretell.discovery.listed import differ_in_apps, find_list_problems
 from foretell.discovery.overrides import has_only_defaults, is_denied_credentials
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.target import DiscoveredTarget
@@ -39,6 +41,8 @@ class RevisionInventories(Frozen):
         is_discovered: Neither inventory lists `deployments`.
         guessed_defaults: For each target that is guessed to use a chart's defaults, the chart's
             targets that have values files.
+        original: In a local plan of a change that edits `discovery.apps`, the inventories with the
+            base's list. Their targets are planned too (ADR 30).
     """
 
     base: LoadedInventory
@@ -49,6 +53,8 @@ class RevisionInventories(Frozen):
     newcomers: frozenset[str] = frozenset()
     is_discovered: bool = False
     guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    list_review: ListReview = ListReview()
+    original: "RevisionInventories | None" = None
 
     def merge_policies(self) -> list[Policy]:
         """Return the policies of both revisions. The head can only add policies and rules."""
@@ -173,6 +179,18 @@ def add_discovered(
     )
 
 
+def review_list(
+    original: DiscoveredRepository,
+    edited: DiscoveredRepository,
+    revision_settings: Sequence[DiscoveryModel],
+) -> ListReview:
+    """Check `discovery.apps`, given the targets under the base's and under the head's settings."""
+    review = ListReview()
+    if differ_in_apps(original.settings, edited.settings):
+        review = compare_targets(original.app_targets, edited.app_targets)
+    return replace(review, problems=find_list_problems(edited.graph, revision_settings))
+
+
 def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assumption | None:
     if target.lacks_deployer:
         path = target.path or "."
@@ -200,5 +218,5 @@ def _map_guessed_defaults(targets: Sequence[DiscoveredTarget]) -> dict[str, froz
     return {
         target.identifier: frozenset(with_values[target.path])
         for target in targets
-        if target.is_beside_values_files and not (target.is_declared or target.is_installed_by_ci)
+        if target.is_beside_values_files and not target.is_installed_by_ci
     }

@@ -16,6 +16,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence, Set
 from functools import cached_property, lru_cache
+from itertools import filterfalse
 
 from foretell.discovery.helmfiles import Helmfiles
 from foretell.discovery.references import (
@@ -76,7 +77,7 @@ class RepositoryLayout:
 
     def __init__(self, files: RepositoryFiles) -> None:
         self.files = files
-        self.helmfiles = Helmfiles(files, is_skipped)
+        self.helmfiles = Helmfiles(files, filterfalse(is_skipped, files.files))
         self.units = TerragruntUnits(files, is_skipped_for_terraform)
         paths = sorted(files.files)
         self.root_modules = {

@@ -27,7 +27,7 @@ def build_shared_targets(
         for file in builder.layout.manifests
         if file in changed_files
         and not builder.graph.list_readers(file)
-        and not (builder.is_excluded(file) or builder.apps.is_listed(file))
+        and not builder.is_excluded(file)
     ]
     directories = set(map(posixpath.dirname, manifests))
     groups = defaultdict[str, list[str]](list)

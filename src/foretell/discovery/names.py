@@ -7,11 +7,15 @@ The environment is located first. It's the name after a directory such as `overl
 *stage*: a well-known environment name such as `dev`, `staging` or `prod`.
 """
 
+import posixpath
 import re
 from hashlib import sha256
 
 from foretell.frozen import Frozen
 from foretell.text.stages import STAGES
+
+UNNAMED_ENVIRONMENT = "default"
+"""In a list, this stands for an environment that has no name of its own."""
 
 _ENVIRONMENTS_DIRECTORY = re.compile(r"overlays?|envs?|environments?|clusters|stages|sites|values")
 _STAGE = re.compile("|".join(STAGES))
@@ -170,3 +174,13 @@ def shorten(name: str) -> str:
         return name
     suffix = f"-{sha256(name.encode()).hexdigest()[:8]}"
     return name[: _MAX_NAME_LENGTH - len(suffix)] + suffix
+
+
+def make_template_variables(directory: str, names: PathNames) -> dict[str, dict[str, str]]:
+    """Return the variables for templates in `discovery.stacks` and `discovery.apps`."""
+    return {
+        "environment": {"name": names.environment or UNNAMED_ENVIRONMENT},
+        "resource": {"name": names.cluster},
+        "directory": {"path": directory or ".", "name": posixpath.basename(directory)},
+        "deployment": {"name": make_slug(names.deployment)},
+    }

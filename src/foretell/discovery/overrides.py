@@ -51,7 +51,7 @@ def read_enabled(target: DiscoveredTarget, settings: DiscoveryModel) -> object:
 
 def has_only_defaults(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:
     """Return whether a target is a chart for which neither a file nor the inventory has values."""
-    if target.tool is not Tool.HELM or target.files or target.is_declared:
+    if target.tool is not Tool.HELM or target.files or target.is_listed:
         return False
     config = read_agent_config(target, settings)
     return {"values", "valuesFiles"}.isdisjoint(config)

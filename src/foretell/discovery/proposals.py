@@ -16,10 +16,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import cast
 
+from foretell.discovery.names import UNNAMED_ENVIRONMENT
 from foretell.discovery.suggestions import AppEntry, EntryOptions, EnvironmentWithOptions
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.terraform.list_writer import format_listed_path
-from foretell.discovery.terraform.listed import UNNAMED_ENVIRONMENT
 from foretell.discovery.workflows import find_helm_commands, list_releases_of
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.releases.command_parser import HelmCommand
@@ -60,8 +60,6 @@ def propose_entries(files: RepositoryFiles, targets: Sequence[DiscoveredTarget])
     commands_by_chart = find_helm_commands(files, charts) if charts else {}
     for chart in charts:
         guesses = targets_by_path[chart]
-        if guesses[0].is_declared:
-            continue
         releases = _list_ci_releases(commands_by_chart.get(chart, []), guesses, files)
         if not releases:
             continue

@@ -12,19 +12,19 @@ as deleted and created again.
 import posixpath
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import filterfalse
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.apps import AppList
-from foretell.discovery.declared import build_declared_targets
 from foretell.discovery.gitops import mark_targets_without_deployer, share_cluster_secrets
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
-from foretell.discovery.names import make_slug, shorten
+from foretell.discovery.list_edits import follow_renames
+from foretell.discovery.listed import build_listed_targets, find_list_problems
+from foretell.discovery.names import is_stage, make_slug, shorten
 from foretell.discovery.overrides import is_enabled, matches_override
 from foretell.discovery.path_targets import make_target
-from foretell.discovery.proposals import EntryProposals, propose_entries
 from foretell.discovery.roots import find_roots
 from foretell.discovery.stack_ambiguities import list_terraform_ambiguities
 from foretell.discovery.target import DiscoveredTarget, Tool
@@ -72,51 +72,38 @@ def discover_repository(
     Args:
         settings: The trusted settings, usually the base's. They apply to all revisions.
         revision_settings: The settings in each revision's own inventory. They only let a change
-            edit the list of Terraform stacks, or rename a values file in `discovery.apps`.
+            edit the list of Terraform stacks, and give an edited `settings.apps` its baseline.
             Credentials never come from them.
     """
     graph, aliases = build_graph(files, origin.url, settings)
-    roots = find_roots(graph)
     stack_lists = _choose_stack_lists(files, settings, revision_settings)
     stacks = RepositoryStackFinder(graph.layout, settings, stack_lists)
 
-    builder = PathTargetBuilder(graph, settings, gitops_paths=roots.deployed)
-    guessed = build_guessed_targets(builder, roots, stacks.included)
-    declared = build_declared_targets(
-        builder,
-        guessed_paths=[target.path for target in guessed.targets],
-        revision_apps=[AppList(model.apps, graph.layout) for model in revision_settings],
-    )
-    app_targets = [*guessed.targets, *declared]
-    proposals = propose_entries(files, app_targets)
+    if settings.app_list:
+        app_targets = build_listed_targets(graph, settings, revision_settings)
+        ambiguities = []
+    else:
+        roots = find_roots(graph)
+        guessed = build_guessed_targets(PathTargetBuilder(graph, settings, roots.deployed), roots)
+        app_targets = list(guessed.targets)
+        ambiguities = [*roots.ambiguities, *guessed.ambiguities]
 
     # Steps that compare the names in paths must precede `_assign_unique_names`, which changes them.
     unnamed = _keep_names_of_moved_targets([*app_targets, *_build_stack_targets(stacks)], graph)
     unnamed = share_cluster_secrets(unnamed, graph)
-    named = _assign_unique_names(unnamed, origin.name)
-    targets = mark_targets_without_deployer(named, graph, settings)
+    targets = _assign_unique_names(unnamed, origin.name)
+    if not settings.app_list:
+        targets = mark_targets_without_deployer(targets, graph)
+        ambiguities += _list_removal_ambiguities(targets, files)
 
-    ambiguities = [
-        *roots.ambiguities,
-        *guessed.ambiguities,
-        *_list_removal_ambiguities(targets, files),
-    ]
-    used_by_ci = {
-        path for one in targets if one.is_installed_by_ci for path in (one.path, *one.files)
-    }
-    ambiguities = [ambiguity for ambiguity in ambiguities if ambiguity.paths[0] not in used_by_ci]
-    loaded = {file for target in targets for file in target.files}
-    ambiguities = [
-        guess for guess in ambiguities if not (guess.is_unused_file and guess.paths[0] in loaded)
-    ]
     detected = {"repo_aliases": aliases.setting, "branch": origin.choose_branch(settings)}
     return DiscoveredRepository(
         targets=targets,
         settings=settings.model_copy(update=detected),
         assumed_aliases=aliases.assumed,
-        apps=builder.apps,
-        app_ambiguities=_omit_resolved(ambiguities, builder),
-        proposals=proposals,
+        unnamed_apps=app_targets,
+        app_ambiguities=_omit_resolved(ambiguities, targets, settings),
+        graph=graph,
         stacks=stacks,
     )
 
@@ -128,16 +115,26 @@ class DiscoveredRepository(Frozen):
         settings: The given settings, plus the repository's detected URLs and branch.
         assumed_aliases: URLs that seem to be this repository, but that nobody has confirmed.
         app_ambiguities: The ambiguities about Kubernetes paths, without those about Terraform.
-        proposals: A `discovery.apps` entry for the path of each Kubernetes target.
+        unnamed_apps: The Kubernetes targets with only the names that their paths or entries have.
     """
 
     targets: Sequence[DiscoveredTarget]
     settings: DiscoveryModel
     assumed_aliases: Sequence[str]
-    apps: AppList
+    unnamed_apps: Sequence[DiscoveredTarget]
     app_ambiguities: Sequence[Ambiguity]
-    proposals: EntryProposals
+    graph: SourceGraph
     stacks: RepositoryStackFinder
+
+    @property
+    def app_targets(self) -> list[DiscoveredTarget]:
+        """The Kubernetes targets."""
+        return [target for target in self.targets if target.tool is not Tool.TERRAFORM]
+
+    def with_renames_of(self, edited: "DiscoveredRepository") -> "DiscoveredRepository":
+        """Let the listed targets follow the paths that a change renames with their entries."""
+        targets = follow_renames(self.targets, edited.targets, self.graph.layout.files)
+        return replace(self, targets=list(targets))
 
     def describe(self, revision: RevisionIndex) -> DiscoveredItems:
         """Return the inventory items of `BASE` or `HEAD`."""
@@ -155,27 +152,25 @@ class DiscoveredRepository(Frozen):
         return format_stack_list(stacks) if stacks else []
 
     def list_warnings(self) -> Iterator[str]:
-        """Yield a warning for each override that matches nothing, and each missing listed path."""
+        """Yield a warning for each override, listed stack or inclusion that matches nothing."""
         slugs = sorted({target.deployment for target in self.targets})
         for pattern in self.settings.overrides:
             if not any(matches_override(target, pattern) for target in self.targets):
                 hint = f"; {suggest(pattern, slugs)}" if slugs else ""
                 yield f"warning: discovery.overrides.{pattern} matches no deployment{hint}"
-        yield from (f"warning: {problem}" for problem in self.list_missing_paths())
+        yield from (f"warning: {problem}" for problem in self.stacks.list_missing_paths())
 
-    def list_missing_paths(self) -> list[str]:
-        """Return a sentence for each listed directory or file that doesn't exist."""
-        problems = list(self.stacks.list_missing_paths())
-        for pattern in self.apps.unused_patterns:
-            problems.append(f"discovery.apps.paths: {pattern} has nothing to deploy")
+        for pattern in self.settings.include:
+            if not any(matches_any(path, [pattern]) for path in self.stacks.included):
+                yield (
+                    f"warning: discovery.include: {pattern} has no Terraform code. To plan "
+                    "Kubernetes objects, list their path in `discovery.apps`"
+                )
 
-        paths = {path for target in self.targets if target.is_declared for path in target.files}
-        for path in sorted(paths - self.stacks.directories.files.files):
-            problems.append(
-                f"discovery.apps: {path} doesn't exist. A path starts in the chart's directory, or "
-                "with a leading / at the top of the repository"
-            )
-        return list(dict.fromkeys(problems))
+    def list_entry_problems(self) -> list[str]:
+        """Return a sentence for each mistake in the `discovery.apps` of a single checkout."""
+        problems = find_list_problems(self.graph, [self.settings])
+        return [f"discovery.apps: {problem}" for problem in problems.new]
 
     def list_ambiguities(self) -> list[Ambiguity]:
         terraform = list_terraform_ambiguities(self.targets, self.stacks, self.settings)
@@ -231,7 +226,8 @@ def _keep_names_of_moved_targets(
         new = added_by_fingerprint.pop(fingerprint(old), None)  # each matches at most once
         if new is None:
             return old
-        return replace(old, deployment=new.deployment, release_name=new.release_name)
+        release_name = old.release_name if old.is_listed else new.release_name
+        return replace(old, deployment=new.deployment, release_name=release_name)
 
     return [rename(target) if target in removed else target for target in targets]
 
@@ -269,11 +265,13 @@ def _choose_report_names(target: DiscoveredTarget, slug: str) -> TargetNames | N
         return None
 
     destination = target.resource or target.environment
-    if not destination and target.is_beside_values_files and not target.is_declared:
+    if target.is_listed and target.environment and target.resource and not is_stage(destination):
+        destination = f"{target.environment}/{target.resource}"  # `eu` alone would hide production
+    if not destination and target.is_beside_values_files:
         destination = DEFAULTS_DESTINATION
     if destination:
         destination = shorten(destination)
-    return TargetNames(slug, destination, is_declared=target.has_declared_name)
+    return TargetNames(slug, destination, target.has_declared_name, is_listed=target.is_listed)
 
 
 def _resolve_clashes(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarget]:
@@ -310,12 +308,19 @@ def _list_removal_ambiguities(
         yield Ambiguity(text, (path,), source=path)
 
 
-def _omit_resolved(ambiguities: Iterable[Ambiguity], builder: PathTargetBuilder) -> list[Ambiguity]:
-    """Return the ambiguities that no setting resolves."""
-    return [
-        ambiguity
-        for ambiguity in ambiguities
-        if not builder.apps.is_listed(ambiguity.source or "")
-        and not builder.is_excluded(ambiguity.paths[0])
-        and not matches_any(ambiguity.paths[0], builder.settings.include)
-    ]
+def _omit_resolved(
+    ambiguities: Iterable[Ambiguity], targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
+) -> list[Ambiguity]:
+    """Return the ambiguities that neither a helm command, another target nor `exclude` resolves."""
+    loaded = {file for target in targets for file in target.files}
+    used_by_ci = set[str]()
+    for target in targets:
+        if target.is_installed_by_ci:
+            used_by_ci.update((target.path, *target.files))
+
+    def is_resolved(ambiguity: Ambiguity) -> bool:
+        subject = ambiguity.paths[0]
+        is_loaded = ambiguity.is_unused_file and subject in loaded
+        return is_loaded or subject in used_by_ci or matches_any(subject, settings.exclude)
+
+    return list(filterfalse(is_resolved, ambiguities))

@@ -4,7 +4,8 @@ The applications and Terraform modules to plan depend on which revisions list th
 
     both       each uses its own list
     one        both use that list, so switching to or from discovery is no change
-    neither    both are discovered with the base's settings, so a change can't exclude itself
+    neither    both are discovered with the base's settings, so a change can't exclude itself.
+               Only the lists of paths in `discovery` come from the head
 
 Nothing here runs a tool, or opens a file outside the two checkouts and their inventory paths.
 """
@@ -13,7 +14,9 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from foretell.discovery.inventory_pair import RevisionInventories, add_discovered
+from foretell.discovery.inventory_pair import RevisionInventories, add_discovered, review_list
+from foretell.discovery.list_edits import ListReview
+from foretell.discovery.listed import differ_in_apps
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.frozen import Frozen, replace
@@ -65,18 +68,33 @@ def read_inventories(
         inventories = pair_listed_inventories(old, new, base.directory, head.directory)
         return replace(inventories, notes=tuple(notes))
 
-    settings = new.discovery if trusts_head else old.discovery
+    settings = new.discovery
+    if not trusts_head:
+        settings = old.discovery.model_copy(update={"apps": new.discovery.apps})
     if differ_in_more_than_stacks(settings, new.discovery):
         notes.append(f"the `discovery` settings changed: using those at {base.name}")
 
     files = open_checkouts(base.directory, head.directory)
-    repository = discover_repository(files, origin, settings, (old.discovery, new.discovery))
+    own_settings = (DiscoveryModel() if is_first_inventory else old.discovery, new.discovery)
+    edited = discover_repository(files, origin, settings, own_settings)
+    original = edited
+    if differ_in_apps(old.discovery, settings):
+        original = discover_repository(files, origin, old.discovery, own_settings)
+    review = review_list(original, edited, own_settings)
+
+    loaded = RevisionInventories(old, new, notes=tuple(notes))
     if trusts_head or base.inventory is None:
         # A newcomer is a stack that only the head puts into its environment. Clearing the flag
         # gives it that environment's credentials.
-        trusted_targets = [replace(target, is_newcomer=False) for target in repository.targets]
-        repository = replace(repository, targets=trusted_targets)
-    return add_discovered(RevisionInventories(old, new, notes=tuple(notes)), files, repository)
+        trusted_targets = [replace(target, is_newcomer=False) for target in edited.targets]
+        inventories = add_discovered(loaded, files, replace(edited, targets=trusted_targets))
+        return replace(inventories, list_review=ListReview(review.problems, dropped=review.dropped))
+
+    inventories = replace(add_discovered(loaded, files, edited), list_review=review)
+    if original is edited:
+        return inventories
+    with_base_list = add_discovered(loaded, files, original.with_renames_of(edited))
+    return replace(inventories, original=with_base_list)
 
 
 def _list_notes(
@@ -124,7 +142,7 @@ def differ_in_more_than_stacks(base: DiscoveryModel, head: DiscoveryModel) -> bo
     if base.stacks and head.stacks:
         shared = {"enabled": head.stacks.enabled, "env": head.stacks.env}
         head = head.model_copy(update={"stacks": base.stacks.model_copy(update=shared)})
-    return base.model_dump() != head.model_dump()
+    return differ_in_apps(base, head) or base.model_dump() != head.model_dump()
 
 
 def pair_listed_inventories(

@@ -18,8 +18,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
+from foretell.discovery.listed import read_app_list
 from foretell.discovery.moved_manifests import build_shared_targets
 from foretell.discovery.references import simplify
 from foretell.discovery.standalone_sources import (
@@ -34,7 +34,7 @@ from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.data_files import is_data_file
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files import BASE, RepositoryFiles
 from foretell.model.evidence import SourceUse
 from foretell.model.names import is_collection
 from foretell.text.globs import matches_any
@@ -52,7 +52,6 @@ def find_standalone_deployers(
 ) -> StandaloneSources:
     """Return the manifests with deployers of the changed files, in case they're applied by hand."""
     graph, aliases = build_graph(files, url, settings)
-    apps = AppList(settings.apps, graph.layout)
 
     sources: list[StandaloneSource] = []
     for file in uses:
@@ -61,8 +60,8 @@ def find_standalone_deployers(
                 targets = build_targets_at(graph, manifest, settings)
                 sources += (_make_deployer_source(graph, target, file) for target in targets)
 
-    undeclared = [source for source in sources if not apps.is_listed(source.guess.path)]
-    return collect_sources(undeclared, settings, aliases, splits_applications=True)
+    unlisted = _omit_listed(sources, graph, settings, uses)
+    return collect_sources(unlisted, settings, aliases, splits_applications=True)
 
 
 def find_standalone_sources(
@@ -73,7 +72,6 @@ def find_standalone_sources(
 ) -> StandaloneSources:
     """Return the outermost overlays, charts and manifests that read the changed files."""
     graph, aliases = build_graph(files, url, settings)
-    apps = AppList(settings.apps, graph.layout)
     unused_files = {file for file in uses if not uses[file]}
     shared_targets = build_shared_targets(PathTargetBuilder(graph, settings), unused_files)
 
@@ -87,13 +85,29 @@ def find_standalone_sources(
         else:
             sources += _list_sources(graph, file, file_uses, settings)
 
-    undeclared = [source for source in sources if not apps.is_listed(source.guess.path)]
     return replace(
-        collect_sources(undeclared, settings, aliases),
+        collect_sources(_omit_listed(sources, graph, settings, uses), settings, aliases),
         unlisted=frozenset(filter(graph.is_unlisted, uses)),
         strays=frozenset(strays),
         deleted=frozenset(uses.keys() - graph.layout.files.sides.latest.files),
     )
+
+
+def _omit_listed(
+    sources: Sequence[StandaloneSource],
+    graph: SourceGraph,
+    settings: DiscoveryModel,
+    uses: Mapping[str, Sequence[SourceUse]],
+) -> list[StandaloneSource]:
+    """Omit the paths that have a listed target, except for a chart with an unread values file."""
+    apps = read_app_list(graph, settings, BASE)
+    listed = apps.paths if apps else set()
+    unread = {file for file in uses if not uses[file]}
+    return [
+        source
+        for source in sources
+        if source.guess.path not in listed or not unread.isdisjoint(source.guess.files)
+    ]
 
 
 def _is_stray(graph: SourceGraph, file: str) -> bool:

@@ -1,5 +1,6 @@
 """The result of discovery: a target in one revision, with the path that renders it."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -8,6 +9,9 @@ from typing import Any
 from foretell.discovery.terraform.variants import StackVariant
 from foretell.kubernetes.sources.files import RevisionIndex
 from foretell.model.names import TargetNames
+from foretell.text.paths import join
+
+_ESCAPED = re.compile(r"\[(.)\]")
 
 
 class Tool(StrEnum):
@@ -18,6 +22,7 @@ class Tool(StrEnum):
 
     HELM = "helm"
     APP_OF_APPS = "app-of-apps"  # a chart that renders Flux or Argo CD objects
+    REMOTE_CHART = "remote-chart"
     KUSTOMIZE = "kustomize"
     MANIFESTS = "manifests"
     HELMFILE = "helmfile"
@@ -34,7 +39,7 @@ class DiscoveredTarget:
 
     Attributes:
         revision: `BASE` or `HEAD`. A path that exists in both has a target for each.
-        path: Relative to the repository, whose root is "".
+        path: Relative to the repository, whose root is "". For a remote chart, its URL.
         original_path: For plain manifests, `path` before it's widened to cover a moved deployer.
         files: Helm values files or Terraform variables files, relative to the repository.
         exclude: Globs to leave out of a directory of manifests, relative to `path`.
@@ -45,7 +50,8 @@ class DiscoveredTarget:
         is_newcomer: Only the head puts the stack's directory into its environment, so it must not
             get that environment's credentials.
         values: Inline Helm values.
-        is_declared: It comes from an entry of `discovery.apps`, and so isn't a guess.
+        chart_version: The version of a remote chart.
+        is_listed: It comes from an entry of `discovery.apps`, and so isn't a guess.
         has_declared_name: That entry sets `name`.
         is_beside_values_files: It renders the defaults of a chart whose values files have their
             own targets.
@@ -70,7 +76,8 @@ class DiscoveredTarget:
     is_newcomer: bool = False
     namespace: str = "default"
     values: Mapping[str, Any] = field(default_factory=dict, hash=False, repr=False)
-    is_declared: bool = False
+    chart_version: str = ""
+    is_listed: bool = False
     has_declared_name: bool = False
     is_beside_values_files: bool = False
     is_installed_by_ci: bool = False
@@ -79,7 +86,12 @@ class DiscoveredTarget:
 
     @property
     def is_chart(self) -> bool:
-        return self.tool in (Tool.HELM, Tool.APP_OF_APPS)
+        return self.tool in (Tool.HELM, Tool.APP_OF_APPS, Tool.REMOTE_CHART)
+
+    @property
+    def excluded_paths(self) -> set[str]:
+        """The paths in `exclude`, relative to the repository, and without `glob.escape`."""
+        return {join(self.path, _ESCAPED.sub(r"\1", pattern)) for pattern in self.exclude}
 
     @property
     def identifier(self) -> str:

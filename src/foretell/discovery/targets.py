@@ -12,11 +12,9 @@ created or deleted. So each guess considers both revisions, and applies to both 
 
 from collections.abc import Sequence, Set
 from dataclasses import dataclass
-from functools import cached_property
 
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.apps import AppList
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
 from foretell.discovery.layout import RepositoryLayout, read_layout
@@ -69,13 +67,8 @@ class PathTargetBuilder:
     def layout(self) -> RepositoryLayout:
         return self.graph.layout
 
-    @cached_property
-    def apps(self) -> AppList:
-        return AppList(self.settings.apps, self.layout)
-
     def is_excluded(self, path: str) -> bool:
-        """Return whether `discovery.exclude` or `discovery.apps` marks a path as not deployed."""
-        return matches_any(path, self.settings.exclude) or self.apps.is_undeployed(path)
+        return matches_any(path, self.settings.exclude)
 
     def build(self, path: str) -> GuessedTargets:
         """Return a path's targets in all revisions."""
@@ -125,11 +118,7 @@ class PathTargetBuilder:
     def _list_values_files(self, chart: str) -> list[str]:
         values_files = []
         for file in self.graph.values_files.get(chart, ()):
-            if matches_any(file, self.settings.exclude):
-                continue
-            # In `discovery.apps`, `charts: []` marks all files below `charts` as not deployed. That
-            # doesn't apply if the chart is listed as deployed, as in `charts/web: [prod]`.
-            if chart not in self.apps.deployed and self.apps.is_undeployed(file):
+            if self.is_excluded(file):
                 continue
             # Outside the chart, a file that Flux or Argo CD deploys belongs to that application.
             if file.startswith(f"{chart}/") or not is_within(file, self.gitops_paths):

@@ -8,7 +8,7 @@ changed file has no effect on those targets, "No changes" would rest on that gue
     └── staging/    replicas: 1          includes ../main, and doesn't change
 
 So the remaining ways to render the file are tried too. This is unnecessary where a rendered Flux,
-Argo CD or helmfile definition, or the inventory, states how a source is deployed.
+Argo CD or helmfile definition, or a list, states how a source is deployed.
 """
 
 import posixpath
@@ -63,11 +63,7 @@ class _SourceFinder:
         self._graph = graph
         self._layout = graph.layout
         self._builder = PathTargetBuilder(graph, settings)
-        self._always_deployed = {
-            *self._builder.apps.deployed,
-            *graph.layout.files.expand(settings.include),
-            *graph.find_flux_clusters(),
-        }
+        self._always_deployed = set(graph.find_flux_clusters())
 
     def list_sources(self, file: str, uses: Sequence[SourceUse]) -> Iterator[StandaloneSource]:
         """Yield a source for each revision of each unplanned render of a file."""

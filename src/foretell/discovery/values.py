@@ -26,13 +26,15 @@ from foretell.discovery.names import (
 )
 from foretell.discovery.references import find_words, has_field
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
-from foretell.text.paths import list_parents
+from foretell.text.paths import join, list_parents
 
 _STANDARD_CHART_FILE = re.compile(
     r"(templates|charts|ci|crds)/.*|(Chart|kustomization|values|requirements)\.ya?ml"
 )
 _COMPOSE_FILE = re.compile(r"\A(?:docker-compose[.-]|compose\.)")
 _NOT_AN_ENVIRONMENT = {"values", "example", "sample", "schema", "template"}
+_TOP_LEVEL_KEY = re.compile(r"""(?m)^\{?["']?([\w-]++)["']?:""")
+_WORD = re.compile(r"[\w-]++")
 _SAMPLE_SIZE = 2
 """How many other files are read to confirm a convention such as `site: NAME`."""
 
@@ -66,6 +68,39 @@ def find_values_files(layout: RepositoryLayout) -> dict[str, list[str]]:
             for chart in _find_named_charts(file, charts_by_name):
                 files_by_chart[chart].append(file)
     return files_by_chart
+
+
+def list_other_values(
+    layout: RepositoryLayout, guessed: Mapping[str, Sequence[str]], revision: RevisionTree
+) -> dict[str, list[str]]:
+    """Return each chart's likely values files in one revision, even in a skipped directory.
+
+    Args:
+        guessed: The result of `find_values_files`.
+    """
+    files_by_chart = {chart: set(files) for chart, files in guessed.items()}
+    for file in layout.data_files:
+        chart = layout.find_chart(file)
+        if chart is not None and _is_values_file_in(chart, file):
+            files_by_chart.setdefault(chart, set()).add(file)
+
+    def is_likely(file: str, chart: str) -> bool:
+        if has_other_purpose(file, layout.find_chart(file)):
+            return False
+        return "values" in file or shares_a_key(layout.files, file, chart)
+
+    return {
+        chart: sorted(file for file in files & revision.files if is_likely(file, chart))
+        for chart, files in files_by_chart.items()
+    }
+
+
+def shares_a_key(files: RepositoryFiles, file: str, chart: str) -> bool:
+    """Return whether a chart's defaults, templates or subcharts mention a file's top-level key."""
+    keys = set(_TOP_LEVEL_KEY.findall(files.read(file)))
+    parts = (join(chart, name) for name in ("values.yaml", "Chart.yaml", "templates", "charts"))
+    texts = (files.read(path) for part in parts for path in files.list_files(part))
+    return any(not keys.isdisjoint(_WORD.findall(text)) for text in texts)
 
 
 def has_other_purpose(file: str, chart: str | None) -> bool:

@@ -133,6 +133,13 @@ def suggest(word: str, choices: Sequence[str]) -> str:
     return f"expected one of {', '.join(sorted(choices))}"
 
 
+def find_closest(word: str, choices: Sequence[str]) -> str | None:
+    """Return the choice that needs the fewest edits, or None if there are no choices."""
+    from rapidfuzz import fuzz, process  # slow to import
+
+    return process.extractOne(word, choices, scorer=fuzz.ratio)[0] if choices else None
+
+
 def find_key_parents(model: type[BaseModel], key: str) -> Iterator[str]:
     """Yield the path of each map that can have this key, the outermost first.
 

@@ -39,8 +39,10 @@ class Coverage(StrEnum):
     """The file looks like deployment input, but no plan shows its effect."""
     OTHER_DEPLOYMENT = "other-deployment"
     """The file may belong to a deployment that the user didn't select."""
+    EXCLUDED = "excluded"
+    """The file looks like deployment input, but the inventory excludes it."""
     NO_INPUT = "no-input"
-    """The file is documentation, source code, other configuration, or excluded on purpose."""
+    """The file is documentation, source code, other configuration, or skipped by its deployer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +60,7 @@ class ChangedFile:
         is_only_input: Whether it only affects rendered Kubernetes objects, which `planning/risk.py`
             requires for a low risk. False if it also configures a tool, or changes template logic.
         may_have_objects: Whether an uncovered file may deploy objects that bypass the policy rules.
+        is_newly_listed: Whether it exists in the base, and the base's list doesn't cover it.
         blocks: Whether it fails the check, because it's uncovered and a mandatory rule may apply.
         finding_lines: Where to annotate findings (problems in rendered objects), as
             `(object, field, line)`, such as `("Deployment/shop/web", "spec.selector", 12)`.
@@ -73,6 +76,7 @@ class ChangedFile:
     input_type: str = ""
     is_only_input: bool = False
     may_have_objects: bool = False
+    is_newly_listed: bool = False
     blocks: bool = False
     finding_lines: tuple[tuple[str, str, int], ...] = ()
     causes: tuple[tuple[str, int], ...] = ()

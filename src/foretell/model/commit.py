@@ -71,6 +71,17 @@ class InventorySuggestions:
     is_needed: bool = True
 
 
+@dataclass(frozen=True, slots=True)
+class EntryProblem:
+    """A mistake in `discovery.apps`, such as an entry that matches nothing.
+
+    Unless it `fails` the check, it's a warning.
+    """
+
+    message: str
+    fails: bool
+
+
 @dataclass(frozen=True)  # no slots, because `cached_property` needs a `__dict__`
 class CommitReport:
     """Everything that a commit changes.
@@ -107,6 +118,7 @@ class CommitReport:
     change_digest: str = field(default="", compare=False, repr=False)
     approvals: Mapping[ResultId, str] = field(default_factory=dict, compare=False, repr=False)
     approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)
+    entry_problems: tuple[EntryProblem, ...] = ()
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":
@@ -157,9 +169,20 @@ class CommitReport:
         return [file for file in self.files if file.blocks]
 
     @property
+    def excluded_files(self) -> list[ChangedFile]:
+        """The changed deployment input that isn't planned, because the inventory excludes it."""
+        return [file for file in self.files if file.coverage is Coverage.EXCLUDED]
+
+    @property
+    def has_failing_entry(self) -> bool:
+        """Whether a mistake in `discovery.apps` fails the check."""
+        return any(problem.fails for problem in self.entry_problems)
+
+    @property
     def has_errors(self) -> bool:
         """Whether planning or a rule ended in an error, or a required check couldn't run."""
-        if self.failed_plans or self.summary.errored or self.summary.validation_errors:
+        has_errored = self.summary.errored or self.summary.validation_errors
+        if has_errored or self.failed_plans or self.has_failing_entry:
             return True
         verdicts = list_blocking_verdicts(self.targets)
         return any(verdict.is_finding and verdict.rule == Check.NOT_CHECKED for verdict in verdicts)
@@ -192,6 +215,8 @@ class CommitReport:
         conclusions = {plan.conclusion for plan in self.plans}
         if self.has_unplanned_changes:
             conclusions.add(Conclusion.FAILURE if self.blocking_files else Conclusion.NEUTRAL)
+        if self.entry_problems:
+            conclusions.add(Conclusion.FAILURE if self.has_failing_entry else Conclusion.NEUTRAL)
 
         if Conclusion.FAILURE in conclusions:
             return Conclusion.FAILURE
@@ -204,7 +229,9 @@ class CommitReport:
     @property
     def needs_comment(self) -> bool:
         """Whether there is a change, a possible change, a warning or a failure to report."""
-        return self.has_unplanned_changes or any(
+        if self.has_unplanned_changes or self.entry_problems:
+            return True
+        return any(
             plan.message or needs_comment(plan.status, plan.reason, plan.summary)
             for plan in self.plans
         )
@@ -220,6 +247,8 @@ class CommitReport:
             choose_exit_code(plan.status, plan.summary, detailed=detailed, allow_empty=allow_empty)
             for plan in self.plans
         }
+        if self.has_failing_entry:
+            codes.add(EXIT_ERROR)
         if self.blocking_files:
             codes.add(EXIT_BLOCKED)
         if self.has_unplanned_changes and detailed:
@@ -269,3 +298,4 @@ class RepositoryRecord:
     inventory_changes: tuple[str, ...] = ()
     files: tuple[ChangedFile, ...] = ()
     suggestions: InventorySuggestions | None = None
+    entry_problems: tuple[EntryProblem, ...] = ()

@@ -13,6 +13,7 @@ from typing import Final
 _APPLICATION: Final = "foretell/application"
 _DESTINATION: Final = "foretell/place"
 _DECLARED: Final = "foretell/declared"
+_LISTED: Final = "foretell/listed"
 
 DEFAULTS_DESTINATION: Final = "defaults"
 """The destination shown for a chart's default values, next to `prod` for `values-prod.yaml`."""
@@ -46,17 +47,21 @@ class TargetNames:
         destination: The cluster or environment, or "" if it has no name.
         is_declared: Whether the user has configured the application's name. Otherwise, reports
             may prefer a name from the rendered objects.
+        is_listed: Whether the target comes from `discovery.apps`, and so isn't a guess.
     """
 
     application: str
     destination: str
     is_declared: bool = False
+    is_listed: bool = False
 
     def to_metadata(self) -> dict[str, str]:
         """Return the entries for a resource's metadata."""
         metadata = {_APPLICATION: self.application, _DESTINATION: self.destination}
         if self.is_declared:
             metadata[_DECLARED] = "true"
+        if self.is_listed:
+            metadata[_LISTED] = "true"
         return metadata
 
     @classmethod
@@ -68,6 +73,7 @@ class TargetNames:
             application=metadata[_APPLICATION],
             destination=metadata.get(_DESTINATION, ""),
             is_declared=_DECLARED in metadata,
+            is_listed=_LISTED in metadata,
         )
 
 

@@ -10,11 +10,12 @@ from typing import Self
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.inventory_pair import RevisionInventories
+from foretell.discovery.list_edits import ListReview
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.read import PackedDiscovery
-from foretell.inventory.load.schema import AppPathModel, DiscoveryModel
+from foretell.inventory.load.schema import DiscoveryModel
 from foretell.model.approvers import ApproverRule
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import Assumption
@@ -46,7 +47,9 @@ class TargetGuesses:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InventoryReview:
-    """The result of comparing a pull request's inventory with the base's. Empty in a local plan.
+    """The result of comparing a pull request's inventory with the base's.
+
+    A local plan has only the targets that are dropped from `discovery.apps`.
 
     Attributes:
         changes: A line of the report for each edit.
@@ -109,6 +112,7 @@ class PlannedChange(DeploymentSet):
     compare: CompareSettings  # which fields to ignore or mask
 
     inventory_review: InventoryReview = InventoryReview()
+    list_review: ListReview
 
     @property
     def discovery(self) -> DiscoveryModel:
@@ -116,16 +120,9 @@ class PlannedChange(DeploymentSet):
         return self.packed_discovery.unpack()
 
     @property
-    def listed_apps(self) -> Mapping[str, AppPathModel]:
-        """The entries of `discovery.apps.paths`, by path or glob."""
-        apps = self.discovery.apps
-        return apps.paths if apps and apps.paths else {}
-
-    @property
-    def undeployed_globs(self) -> Sequence[str]:
-        """`discovery.exclude`, plus the path of each `discovery.apps` entry with no environment."""
-        paths = [path.strip("/") for path, app in self.listed_apps.items() if not app.environments]
-        return [*self.discovery.exclude, *paths]
+    def lists_apps(self) -> bool:
+        """Whether `discovery.apps` replaces the auto-detection of Kubernetes targets."""
+        return self.is_discovered and self.discovery.app_list is not None
 
     @property
     def tag(self) -> str:

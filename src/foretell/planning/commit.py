@@ -18,7 +18,7 @@ from foretell.model.plan import PlanRequest
 from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.change import DeploymentSet, PlannedChange
-from foretell.planning.coverage import compute_coverage
+from foretell.planning.coverage import compute_coverage, list_entry_problems
 from foretell.planning.fallback.draft import DraftReport
 from foretell.planning.fallback.renderer import render_remaining_files
 from foretell.planning.guessed_targets import (
@@ -115,6 +115,7 @@ async def conclude_commit(
         plans=_omit_emptied_deployments(draft.reports, first_round),
         files=draft.files,
         ambiguities=_list_open_ambiguities(change, draft.reports),
+        entry_problems=list_entry_problems(change, files),
         inventory_changes=change.inventory_review.changes,
         is_whole=is_whole,
         approvals=approvals,

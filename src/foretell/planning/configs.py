@@ -4,7 +4,7 @@ A `DiscoveredTarget` is a target in one revision, with the path that renders it.
 way to derive the targets: a list of deployments, or discovery with certain settings. If only the
 head's config were planned, a pull request could hide a change:
 
-- It edits `apps/web`, and adds that path to `discovery.exclude`. The base's settings still find it.
+- It edits `apps/web`, and excludes that path or removes its entry. The base's settings find it.
 - It adds files that make discovery drop or rename a target. Discovery in the base's files alone
   still finds that *lost* target.
 """
@@ -12,7 +12,9 @@ head's config were planned, a pull request could hide a change:
 import posixpath
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 
-from foretell.discovery.inventory_pair import RevisionInventories, add_discovered
+from foretell.discovery.inventory_pair import RevisionInventories, add_discovered, review_list
+from foretell.discovery.list_edits import ListReview
+from foretell.discovery.listed import differ_in_apps
 from foretell.discovery.repository import (
     DiscoveredRepository,
     RepositoryOrigin,
@@ -20,13 +22,14 @@ from foretell.discovery.repository import (
 )
 from foretell.discovery.revisions import differ_in_more_than_stacks, pair_listed_inventories
 from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.engine.planned import PlanInputs
 from foretell.frozen import Frozen, replace
 from foretell.inventory.changes import compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
-from foretell.kubernetes.sources.files import HEAD, RepositoryFiles, open_checkouts
-from foretell.model.inventory import InventoryKind
+from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, open_checkouts
+from foretell.model.inventory import Inventory, InventoryKind
 from foretell.system.reads import Changes
 
 _SAME_RENDERER = {Tool.APP_OF_APPS: Tool.HELM, Tool.KUSTOMIZE: Tool.MANIFESTS}
@@ -45,11 +48,15 @@ class PullRequestConfigs(Frozen):
         original: From the base branch's `foretell.yaml`.
         edited: From the pull request's `foretell.yaml`, unless that is equivalent.
         lost: Only the lost targets, if there are any.
+        listed: If `discovery.apps` is edited, its targets under the base's other settings. They
+            aren't planned, but show which secrets and URLs the base would give them.
     """
 
     original: RevisionInventories
     edited: RevisionInventories | None = None
     lost: RevisionInventories | None = None
+    listed: RevisionInventories | None = None
+    list_review: ListReview = ListReview()
 
 
 def find_configs(
@@ -82,41 +89,68 @@ def _discover_configs(
     pinned_settings = base.discovery.model_dump(
         include={"branch", "repo_aliases", "allowed_sources"}
     )
+    own_settings = (base.discovery, head.discovery)
 
     def discover_both_revisions(settings: DiscoveryModel) -> DiscoveredRepository:
         return discover_repository(
             files,
             origin,
             settings.model_copy(update=pinned_settings),
-            revision_settings=(base.discovery, head.discovery),
+            revision_settings=own_settings,
         )
 
     def make_config(repository: DiscoveredRepository) -> RevisionInventories:
         return add_discovered(RevisionInventories(base, base), files, repository)
 
-    base_tree, head_tree = files.revisions
-    in_base = discover_repository(RepositoryFiles([base_tree]), origin, base.discovery)
+    in_base = discover_repository(RepositoryFiles([files.revisions[BASE]]), origin, base.discovery)
     in_both = discover_both_revisions(base.discovery)
-    original = make_config(in_both)
 
     lost = None
-    if at_base := list(_find_lost_targets(in_base.targets, in_both.targets, head_tree.paths)):
+    if at_base := list(_find_lost_targets(in_base.targets, in_both.targets, files)):
         # Copy each lost target to the head, or the plan would show it as removed.
         at_head = [replace(target, revision=HEAD) for target in at_base]
         lost = make_config(replace(in_both, targets=[*at_base, *at_head]))
 
-    edited = None
-    if differ_in_more_than_stacks(base.discovery, head.discovery):
-        edited = make_config(discover_both_revisions(head.discovery))
-    return PullRequestConfigs(original, edited, lost)
+    if not differ_in_more_than_stacks(base.discovery, head.discovery):
+        review = review_list(in_both, in_both, own_settings)
+        return PullRequestConfigs(make_config(in_both), lost=lost, list_review=review)
+
+    with_edits = discover_both_revisions(head.discovery)
+    original = make_config(in_both.with_renames_of(with_edits))
+    edited = make_config(with_edits)
+
+    listed = None
+    if differ_in_apps(base.discovery, head.discovery):
+        with_head_list = base.discovery.model_copy(update={"apps": head.discovery.apps})
+        listed = edited
+        if differ_in_more_than_stacks(with_head_list, head.discovery):
+            listed = make_config(discover_both_revisions(with_head_list))
+
+    review = review_list(in_both, with_edits, own_settings)
+    return PullRequestConfigs(original, edited, lost, listed, list_review=review)
+
+
+def add_base_targets(
+    head_inputs: Sequence[PlanInputs], base_inputs: Iterable[PlanInputs]
+) -> list[PlanInputs]:
+    """Also plan each deployment as the base defines it, even if the head has dropped it."""
+    inputs_by_slug = {inputs.deployment.slug: inputs for inputs in head_inputs}
+    for trusted in base_inputs:
+        slug = trusted.deployment.slug
+        without_targets = replace(trusted, inventory=Inventory(), base=Inventory())
+        inputs = inputs_by_slug.get(slug, without_targets)
+        inputs_by_slug[slug] = replace(inputs, base_configs=(*inputs.base_configs, trusted))
+    return [inputs_by_slug[slug] for slug in sorted(inputs_by_slug)]
 
 
 def _find_lost_targets(
     in_base: Iterable[DiscoveredTarget],
     in_both: Sequence[DiscoveredTarget],
-    head_paths: frozenset[str],
+    files: RepositoryFiles,
 ) -> Iterator[DiscoveredTarget]:
     """Yield the base's targets that the head's files would hide, rename or give other values."""
+    base_tree, head_tree = files.revisions
+    head_paths = head_tree.paths
     head_names = {target.names for target in in_both if target.revision == HEAD}
     # A target that the head lacks isn't hidden, because the plan shows its removal.
     planned = {
@@ -131,8 +165,19 @@ def _find_lost_targets(
 
         secret_files = tuple(path for path in target.cluster_secrets if path in head_paths)
         counterpart = planned.get(_identify(target))
-        if counterpart is None or not set(secret_files).issubset(counterpart.cluster_secrets):
+        if (
+            counterpart is None
+            or not set(secret_files).issubset(counterpart.cluster_secrets)
+            or _loses_listed_paths(target, counterpart, base_tree.paths)
+        ):
             yield replace(target, cluster_secrets=secret_files)
+
+
+def _loses_listed_paths(
+    old: DiscoveredTarget, new: DiscoveredTarget, base_paths: frozenset[str]
+) -> bool:
+    """Return whether the head takes a part out of a listed directory, as with a new Chart.yaml."""
+    return old.is_listed and not base_paths.isdisjoint(new.excluded_paths - old.excluded_paths)
 
 
 def _identify(target: DiscoveredTarget) -> Hashable:

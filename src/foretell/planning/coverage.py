@@ -20,16 +20,18 @@ from foretell.kubernetes.helm.metadata import parse_dependency_entries
 from foretell.kubernetes.releases.ci_commands import find_edited_assignments, find_passed_files
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.model.commit import EntryProblem
 from foretell.model.evidence import SourceUse
 from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
-from foretell.planning.reports import list_targets, list_uses
+from foretell.planning.reports import list_targets, list_uses, remove_targets
 from foretell.text.globs import matches_any
 
 _UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
 """Files that have no Kubernetes objects, aren't named like values, and belong to no known tool."""
 _FILE_FROM_VARIABLE = re.compile(r'[eE]nv "[^\n]{0,80}?\.ya?ml')
 """Matches a helmfile's `{{ env "VALUES" | default "dev.yaml" }}`, which can select any file."""
+_NEWLY_LISTED_NOTE = "only this pull request's inventory plans it: merge that change first"
 _TOP_LEVEL_KEY = re.compile(r"""(?m)^\ufeff?["']?([\w-]++)["']?:""")
 
 
@@ -37,6 +39,41 @@ def compute_coverage(
     change: PlannedChange, reports: Sequence[PlanReport]
 ) -> tuple[ChangedFile, ...]:
     """Return an entry for each changed file. Run this in the sandbox: it parses the files."""
+    files = _classify_files(change, reports)
+    if not change.list_review.is_edited:
+        return files
+
+    # The author chooses a new entry's environment, and so its policies. Listing `k8s/prod` as `dev`
+    # must not lift the block from an edit of that directory.
+    without_edit = _classify_files(change, _omit_edited_targets(change, reports))
+    marked = []
+    for file, original in zip(files, without_edit, strict=True):
+        is_uncovered = original.coverage is Coverage.NOT_COVERED
+        if is_uncovered and os.path.lexists(change.changes.base / file.path):
+            file = replace(file, is_newly_listed=file.coverage is Coverage.PLANNED)
+            if original.blocks and not file.blocks:
+                file = replace(original, is_unread=False, note=_NEWLY_LISTED_NOTE)
+        marked.append(file)
+    return tuple(marked)
+
+
+def _omit_edited_targets(change: PlannedChange, reports: Sequence[PlanReport]) -> list[PlanReport]:
+    """Return the reports with only the targets of the target branch's list."""
+    targets = [rollup.target for rollup in list_targets(reports)]
+    replanned = {target.resource_identifier for target in targets if target.is_base_config}
+    edited = replanned | change.list_review.new_targets
+    # An application has the identifier of the target that plans it in `cluster`.
+    ids = {
+        target.id
+        for target in targets
+        if not target.is_base_config and (target.cluster or target.resource_identifier) in edited
+    }
+    return remove_targets(reports, ids)
+
+
+def _classify_files(
+    change: PlannedChange, reports: Sequence[PlanReport]
+) -> tuple[ChangedFile, ...]:
     changes = change.changes
     checkouts = ComparedCheckouts(changes.base, changes.head)
     calculator = CoverageCalculator(reports, change.all_inputs, checkouts, change.inventory_paths)
@@ -73,13 +110,34 @@ def _mark_files_of_helm_commands(
         if file.path in passed:
             note = "your CI may pass it to helm, but no plan has that release: review it yourself"
             file = replace(uncovered, note=note, is_unread=True, input_type=str(InputType.HELM))
-        elif file.path in edited and not matches_any(file.path, change.undeployed_globs):
+        elif file.path in edited and not matches_any(file.path, change.discovery.exclude):
             note = (
                 "it changes helm's `--set` values, which the plan doesn't use: review it yourself"
             )
             file = replace(uncovered, note=note)
         marked.append(file)
     return tuple(marked)
+
+
+def list_entry_problems(
+    change: PlannedChange, files: Sequence[ChangedFile]
+) -> tuple[EntryProblem, ...]:
+    """Return the mistakes in `discovery.apps`, given the result of `compute_coverage`.
+
+    A mistyped entry may stand for any path. So it also fails a change that didn't cause it, if that
+    changes deployment input which the target branch's list doesn't cover.
+    """
+    problems = change.list_review.problems
+    may_hide_change = any(
+        file.coverage is Coverage.NOT_COVERED or file.is_newly_listed for file in files
+    )
+    old_messages = problems.preexisting
+    if may_hide_change:
+        old_messages += problems.repaired
+    return (
+        *(EntryProblem(message, fails=True) for message in problems.new),
+        *(EntryProblem(message, fails=may_hide_change) for message in old_messages),
+    )
 
 
 def _mark_blocking_files(
@@ -90,11 +148,11 @@ def _mark_blocking_files(
     Such a file has no target to evaluate a policy's selector on, so every policy applies, and every
     policy has to exempt it. A deleted file never blocks.
     """
-    undeployed_globs = change.undeployed_globs
+    excluded_globs = change.discovery.exclude
     exemptions_per_policy = []
     for policy in change.policies:
         if not policy.warns_if_incomplete and any(rule.mandatory for rule in policy.rules):
-            exemptions_per_policy.append((*undeployed_globs, *policy.undeployed_paths))
+            exemptions_per_policy.append((*excluded_globs, *policy.undeployed_paths))
 
     marked = []
     for file in files:

@@ -31,8 +31,9 @@ from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanRequest
 from foretell.planning.approvers import check_approvers, list_weakenings
-from foretell.planning.change import PlannedChange, TargetGuesses
+from foretell.planning.change import InventoryReview, PlannedChange, TargetGuesses
 from foretell.planning.commit import plan_commit
+from foretell.planning.configs import add_base_targets
 from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.git import Checkouts
@@ -119,6 +120,15 @@ async def read_local_change(
 
     provider = PlannedCheckouts(make_agent_settings(settings, trusted=True))
     changes = await provider.compare(base.checkout, head.checkout)
+    all_inputs = inventories.make_plan_inputs(
+        base.checkout, head.checkout, changes, authority="trusted"
+    )
+    if inventories.original and is_comparison and changes.files != set(files.paths):
+        base_inputs = inventories.original.make_plan_inputs(
+            base.checkout, head.checkout, changes, authority="trusted"
+        )
+        all_inputs = add_base_targets(all_inputs, base_inputs)
+
     discovery_source = inventories.head if files.has_uncommitted_edits else inventories.base
     return PlannedChange(
         base=base.checkout,
@@ -126,9 +136,7 @@ async def read_local_change(
         changes=changes,
         inventory_paths=files.paths,
         workspace=inventories.head.workspace,
-        all_inputs=inventories.make_plan_inputs(
-            base.checkout, head.checkout, changes, authority="trusted"
-        ),
+        all_inputs=all_inputs,
         policies=inventories.merge_policies(),
         ambiguities=inventories.ambiguities,
         origin=origin,
@@ -136,6 +144,8 @@ async def read_local_change(
         compare=inventories.base.compare,
         is_discovered=inventories.is_discovered,
         guesses=TargetGuesses.from_inventories(inventories),
+        inventory_review=InventoryReview(changes=inventories.list_review.dropped),
+        list_review=inventories.list_review,
     )
 
 

@@ -13,7 +13,9 @@ are untrusted, so call `read_pull_request` only in the sandbox.
 
 import filecmp
 from collections.abc import Iterator, Mapping, Sequence, Set
+from itertools import chain
 
+from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, load_revision
 from foretell.engine.planned import PlanInputs
@@ -25,7 +27,7 @@ from foretell.model.context import Checkout
 from foretell.model.inventory import Inventory, InventoryKind, PlanSettings
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import InventoryReview, PlannedChange, TargetGuesses
-from foretell.planning.configs import PullRequestConfigs, find_configs
+from foretell.planning.configs import add_base_targets, find_configs
 from foretell.system.reads import Changes
 from foretell.text.wording import join_names
 
@@ -74,12 +76,13 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         files.base, files.head, changes, authority=() if uses_head_config else "trusted"
     )
     if uses_head_config:
-        base_inputs = _group_base_inputs(configs, files)
         # Skip the base's targets if only the inventory changes, because they can't have a diff.
         if changes.files != set(paths):
-            all_inputs = _add_base_targets(all_inputs, base_inputs)
+            base_inputs = _group_inputs([configs.original, configs.lost], files)
+            all_inputs = add_base_targets(all_inputs, chain(*base_inputs.values()))
+        trusted_inputs = _group_inputs([configs.original, configs.lost, configs.listed], files)
         all_inputs = [
-            _restrict(inputs, base_inputs, base, configs.original.newcomers)
+            _restrict(inputs, trusted_inputs, base, configs.original.newcomers)
             for inputs in all_inputs
         ]
 
@@ -87,7 +90,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     weakenings = list_weakenings(base.approvers, head.approvers, planned)
     changes_policies = base.inventory.policies != head.inventory.policies
     review = InventoryReview(
-        changes=(*weakenings, *inventory_changes),
+        changes=(*weakenings, *configs.list_review.dropped, *inventory_changes),
         head_policies=head.inventory.policies if changes_policies else (),
         approvers=tuple(sorted({*base.approvers, *head.approvers})),
         warnings=tuple(locator.list_warnings(changes.head)),
@@ -108,31 +111,22 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         ambiguities=planned.ambiguities,
         guesses=TargetGuesses.from_inventories(planned),
         inventory_review=review,
+        list_review=configs.list_review,
     )
 
 
-def _group_base_inputs(configs: PullRequestConfigs, files: PullRequestFiles) -> _InputsBySlug:
-    """Return each deployment's inputs under the trusted configs, those of `original` first."""
+def _group_inputs(
+    configs: Sequence[RevisionInventories | None], files: PullRequestFiles
+) -> _InputsBySlug:
+    """Return each deployment's inputs under some trusted configs, in their order."""
     inputs_by_slug: dict[str, list[PlanInputs]] = {}
-    for config in filter(None, (configs.original, configs.lost)):
+    for config in filter(None, configs):
         all_inputs = config.make_plan_inputs(
             files.base, files.head, files.changes, authority="trusted"
         )
         for inputs in all_inputs:
             inputs_by_slug.setdefault(inputs.deployment.slug, []).append(inputs)
     return inputs_by_slug
-
-
-def _add_base_targets(
-    head_inputs: Sequence[PlanInputs], base_inputs: _InputsBySlug
-) -> list[PlanInputs]:
-    """Also plan each deployment as the base defines it, even if the head has dropped it."""
-    inputs_by_slug = {inputs.deployment.slug: inputs for inputs in head_inputs}
-    for slug, trusted in base_inputs.items():
-        without_targets = replace(trusted[0], inventory=Inventory(), base=Inventory())
-        inputs = inputs_by_slug.get(slug, without_targets)
-        inputs_by_slug[slug] = replace(inputs, base_configs=tuple(trusted))
-    return [inputs_by_slug[slug] for slug in sorted(inputs_by_slug)]
 
 
 def _restrict(

@@ -42,7 +42,7 @@ def assess_risk(report: CommitReport) -> Risk:
         risks.add(Risk.UNKNOWN)
     if not report.lists_files:  # the commit may also change a workflow or source code
         risks.add(Risk.REVIEW)
-    if report.inventory_changes or not _has_only_minor_updates(targets):
+    if report.inventory_changes or report.entry_problems or not _has_only_minor_updates(targets):
         risks.add(Risk.REVIEW)
 
     # `Risk` lists the worst first.

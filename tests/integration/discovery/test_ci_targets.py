@@ -95,7 +95,10 @@ def test_removing_a_command_deletes_nothing(discover: Discover) -> None:
     assert list_files(inventories.head) == GUESS | {"green": [GREEN]}
 
 
-@pytest.mark.parametrize("settings", ["apps: {paths: {web: [prod]}}", "exclude: [deploy]"])
+@pytest.mark.parametrize(
+    "settings",
+    ["apps: {valuesFiles: [values-prod.yaml], paths: {web: [prod]}}", "exclude: [deploy]"],
+)
 def test_the_configuration_outranks_a_command(discover: Discover, settings: str) -> None:
     files = FILES | {"foretell.yaml": f"discovery: {{{settings}}}"}
 

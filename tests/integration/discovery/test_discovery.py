@@ -210,7 +210,8 @@ def test_a_directory_that_flux_does_not_deploy_is_an_ambiguity(discover: Discove
     edits = {"apps/draft/kustomization.yaml": "namespace: a"}
     (ambiguity,) = discover(FLEET, edits).ambiguities
     assert ambiguity.text.startswith("Do you deploy apps/draft?")
-    answered = discover({**FLEET, "foretell.yaml": "discovery: {include: [apps/draft]}"}, edits)
+    inventory = "discovery: {apps: {paths: {apps/draft: [prod]}}}"
+    answered = discover({**FLEET, "foretell.yaml": inventory}, edits)
     assert ("apps/draft" in list_paths(answered), answered.ambiguities) == (True, ())
 
 
@@ -627,10 +628,9 @@ def test_yaml_files_can_be_written_as_json(discover: Discover) -> None:
     assert list_paths(discover(files | {"base/web.yaml": DEPLOYMENT})) == ["live", "web"]
 
 
-@pytest.mark.parametrize("setting", ["exclude: [PATTERN]", "apps: {paths: {PATTERN: []}}"])
-def test_a_star_does_not_leave_out_deeper_directories(discover: Discover, setting: str) -> None:
+def test_a_star_does_not_leave_out_deeper_directories(discover: Discover) -> None:
     files = dict.fromkeys(("apps/load-test/a.yaml", "apps/prod/speed-test/a.yaml"), DEPLOYMENT)
-    files["foretell.yaml"] = f"discovery: {{{setting.replace('PATTERN', 'apps/*-test')}}}"
+    files["foretell.yaml"] = "discovery: {exclude: [apps/*-test]}"
 
     assert list_paths(discover(files)) == ["apps/prod/speed-test"]
 

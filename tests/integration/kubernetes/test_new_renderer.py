@@ -115,7 +115,7 @@ def test_its_files_are_discovered_planned_and_covered(
     (change,) = web["targets"][0]["diff"]["resources"]
     assert (change["kind"], change["name"]) == ("ConfigMap", "web")
     coverage = {file["path"]: file["coverage"] for file in document["changedFiles"]}
-    assert coverage == {"web.flags": "planned", "old.flags": "no-input"}
+    assert coverage == {"web.flags": "planned", "old.flags": "excluded"}
 
 
 def test_the_plan_compares_the_output_of_its_tool(capsys: pytest.CaptureFixture[str]) -> None:

@@ -148,7 +148,7 @@ async def test_another_failure_beside_a_placeholder_still_blocks(shop: Shop, lin
 async def test_an_edit_behind_a_value_from_ci_is_unknown_until_it_is_configured(
     shop: Shop, values: str, risk: str
 ) -> None:
-    line = f"chart: {{environments: [prod], values: {values}}}"
+    line = f"chart: {{environments: [prod], valuesFiles: [values-prod.yaml], values: {values}}}"
     files = workflow("stage") | {"foretell.yaml": f"discovery: {{apps: {{paths: {{{line}}}}}}}"}
 
     result = await plan_edit(shop, files, ONLY_IN_PROD, old="small")

@@ -207,9 +207,9 @@ def test_its_findings_do_not_block(plan: Plan) -> None:
         (application(), {}, 0),
         ({}, {}, 3),
         ({}, application(), 3),
-        (application() | {"foretell.yaml": "discovery: {include: [setup/job.yaml]}"}, {}, 3),
+        (application() | {"foretell.yaml": "discovery: {apps: {paths: {setup: [prod]}}}"}, {}, 3),
     ],
-    ids=["beside a deployer", "no deployers", "new deployer", "included"],
+    ids=["beside a deployer", "no deployers", "new deployer", "listed"],
 )
 def test_a_directory_that_no_deployer_names_is_an_assumption(
     plan: Plan, files: dict[str, str], edits: dict[str, str], code: int

@@ -1,16 +1,15 @@
 """A comment offers settings that resolve its diagnostics, and pasting them gives a clean plan."""
 
-import asyncio
 import re
-from pathlib import Path
+from typing import Any
 
 import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.discovery.suggestions import AppEntry, Suggestion, format_suggestion
+from foretell.discovery.suggestions import Suggestion, format_suggestion
 from foretell.reasons import Reason
-from tests.support.canary import assert_absent
+from tests.support.everyday.lists import write_inventory
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
@@ -29,19 +28,6 @@ from tests.support.git import Files
 
 OLD_URL = "https://github.example.com/former/name.git"
 OPTIONAL = CHART | {TEMPLATE: f"{{{{ if .Values.extra }}}}\n{RED}{{{{ end }}}}"}
-WORKFLOW = {
-    ".github/environments/values.prod.yaml": "extra: true",
-    ".github/environments/values.dev.yaml": "extra: false",
-    ".github/workflows/deploy.yml": """\
-jobs:
-  deploy:
-    steps:
-      - run: >-
-          helm upgrade --install --timeout 5m shop ./chart -n store
-          --values ./.github/environments/values.${{ inputs.stage }}.yaml
-          --set image.tag=$(git rev-parse HEAD) --set app.env=a --set 'password=a\\,canary-Zq81=='
-""",
-}
 NIL = RED + "immutable: {{ eq .Values.image.name .Values.image.tag }}\n"
 HELMFILE = """\
 environments:
@@ -113,10 +99,7 @@ UNREACHABLE_ARTIFACT = flux("OCIRepository") | {
     )
 }
 DIAGNOSTICS: dict[str, tuple[dict[str, str], str, bool]] = {
-    "no deployer": (argo() | STRAY, "scratch/db/a.yaml", True),
-    "a neighbor without deployer": (argo() | {"apps/db/a.yaml": RED}, "apps/db/a.yaml", True),
     "another branch": (argo(targetRevision="develop"), MANIFEST, True),
-    "a tag": (argo(targetRevision="v1.2.3"), MANIFEST, True),
     "a former URL": (argo(repoURL=OLD_URL), MANIFEST, True),
     "a plug-in": (argo(plugin={"name": "vault"}), MANIFEST, True),
     "unknown clusters": (
@@ -124,20 +107,41 @@ DIAGNOSTICS: dict[str, tuple[dict[str, str], str, bool]] = {
         MANIFEST,
         True,
     ),
-    "another service": (generated({"pullRequest": {"github": {}}}), MANIFEST, True),
     "a source that isn't in git": (flux(), MANIFEST, True),
-    "a bucket": (flux("Bucket"), MANIFEST, True),
-    "only defaults": (OPTIONAL, TEMPLATE, False),
+    "APIs": (ask_cluster('.Capabilities.APIVersions.Has "a.io/v1"'), TEMPLATE, False),
+    "a version": (ask_cluster('eq .Capabilities.KubeVersion.Minor "1"'), TEMPLATE, False),
+}
+"""The files, the one that changes, and whether an object changes with the suggestion."""
+
+ARGO_LIST = {"argocd": ["prod"], "apps/web/prod": ["prod"]}
+LAYERS = {"environments": ["prod"], "valuesFiles": ["values-common.yaml", "values-prod.yaml"]}
+GUESSES: dict[str, tuple[dict[str, str], str, dict[str, Any], bool]] = {
+    "no deployer": (argo() | STRAY, "scratch/db/a.yaml", {"scratch/db": ["prod"]}, True),
+    "a neighbor without deployer": (
+        argo() | {"apps/db/a.yaml": RED},
+        "apps/db/a.yaml",
+        {"argocd": ["prod"], "apps/db": ["prod"]},
+        True,
+    ),
+    "a tag": (argo(targetRevision="v1.2.3"), MANIFEST, ARGO_LIST, True),
+    "unknown clusters": (generated({"clusters": {}}), MANIFEST, ARGO_LIST, True),
+    "another service": (generated({"pullRequest": {"github": {}}}), MANIFEST, ARGO_LIST, True),
+    "a bucket": (
+        flux("Bucket"),
+        MANIFEST,
+        {"clusters/prod": ["prod"], "apps/web/prod": ["prod"]},
+        True,
+    ),
+    "only defaults": (OPTIONAL, TEMPLATE, {"chart": ["default"]}, False),
     "shared values": (
         CHART | {"chart/values-prod.yaml": "", "chart/values-common.yaml": "a: red"},
         "chart/values-common.yaml",
+        {"chart": LAYERS},
         False,
     ),
-    "APIs": (ask_cluster('.Capabilities.APIVersions.Has "a.io/v1"'), TEMPLATE, False),
-    "a version": (ask_cluster('eq .Capabilities.KubeVersion.Minor "1"'), TEMPLATE, False),
-    "helmfile's default": (CHART | {"helmfile.yaml": HELMFILE}, TEMPLATE, True),
+    "helmfile's default": (CHART | {"helmfile.yaml": HELMFILE}, TEMPLATE, {".": ["prod"]}, True),
 }
-"""The files, the one that changes, and whether an object changes with the suggestion."""
+"""Like `DIAGNOSTICS`, with the list that resolves each. No report suggests an entry."""
 
 
 def merge_inventory(branches: Branches, text: str) -> None:
@@ -168,20 +172,34 @@ async def test_pasting_the_block_ends_the_diagnostic(shop: Shop, name: str) -> N
     has_warning = re.search(r"\[!WARNING]|Ambiguous", first.comment) is not None
     (block,) = re.findall(SETTINGS, first.comment + first.log)
     assert (block in first.comment) == has_warning, first.comment
-    assert_absent("canary-Zq81", first.text)
 
-    merge_inventory(branches, block)
+    # The block tells users to replace its example with their own clusters.
+    merge_inventory(branches, block.replace("labels: {}", "labels: {a: b}"))
+    second = await shop.plan_pull_request(branches, "--no-validate")
+    assert_clean(second)
+    assert bool(second.changes) == has_changes
+
+
+@pytest.mark.parametrize("name", GUESSES)
+async def test_a_list_ends_the_diagnostic(shop: Shop, name: str) -> None:
+    files, path, paths, has_changes = GUESSES[name]
+    branches = shop.propose(files, {path: files[path].replace("red", "blue")})
+    first = await shop.plan_pull_request(branches, "--no-validate")
+    assert "  apps:" not in first.comment + first.log
+
+    merge_inventory(branches, write_inventory(paths)["foretell.yaml"])
     second = await shop.plan_pull_request(branches, "--no-validate")
     assert_clean(second)
     assert bool(second.changes) == has_changes
 
 
 async def test_a_server_offers_and_accepts_the_same_suggestion(shop: Shop, database: str) -> None:
-    inventory = "discovery: {repoAliases: [GitRepository/tenant], apps: {paths: {chart: [eu]}}}"
-    files = flux() | CHART | {"foretell.yaml": inventory}
-    branches = shop.propose(files, dict.fromkeys((MANIFEST, TEMPLATE), BLUE) | STRAY)
+    paths = {"clusters/prod": ["prod"], "argocd": ["hub"], "chart": ["eu"]}
+    inventory = write_inventory(paths, repoAliases=["GitRepository/tenant"])
+    files = flux() | argo(path="scratch/db", targetRevision="develop") | STRAY | CHART | inventory
+    branches = shop.propose(files, dict.fromkeys((MANIFEST, TEMPLATE, *STRAY), BLUE))
     comment = (await plan_in_both(shop, database, branches)).comment
-    assert "scratch/db: [default]" in comment
+    assert "branch: develop" in comment
     assert "GitRepository" not in comment
 
 
@@ -202,16 +220,18 @@ async def test_a_line_names_its_path(shop: Shop, files: Files, path: str, file: 
 
 
 async def test_not_deployed_never_hides_what_a_deployer_reads(shop: Shop) -> None:
-    assert (await plan(shop, argo(), {MANIFEST: BLUE}, "apps: []")).changes
+    files = argo() | write_inventory(None, exclude=["apps"])
+    assert (await plan(shop, files, {MANIFEST: BLUE})).changes
 
 
 async def test_a_pull_request_cannot_mark_its_own_change_as_not_deployed(shop: Shop) -> None:
-    edits = {MANIFEST: BLUE, "foretell.yaml": "discovery: {apps: {paths: {apps: []}}}"}
+    edits = {MANIFEST: BLUE, "foretell.yaml": "discovery: {exclude: [apps]}"}
     assert (await shop.plan_pull_request(shop.propose(OVERLAY, edits), "--no-validate")).changes
 
 
 async def test_a_line_leaves_other_diagnostics(shop: Shop) -> None:
-    result = await plan(shop, argo(plugin={"name": "a"}), {MANIFEST: BLUE}, "apps/web/prod: [prod]")
+    paths = "argocd: [prod], apps/web/prod: [prod]"
+    result = await plan(shop, argo(plugin={"name": "a"}), {MANIFEST: BLUE}, paths)
     assert result.risk == "unknown"
 
 
@@ -231,11 +251,15 @@ PAINTED = CHART | {TEMPLATE: RED.replace("red", "'{{ .Values.color }}'")}
     [
         ("chart/values-prod-us.yaml", "chart: [prod/us]"),
         ("chart/values-prod.yaml", "chart: [production]"),
-        ("chart/envs/values-prod.yaml", "chart: [prod], chart/envs: []"),
+        ("chart/envs/values-prod.yaml", "chart: [prod]"),
     ],
 )
 async def test_a_short_line_hides_no_values(shop: Shop, file: str, paths: str) -> None:
-    assert (await plan(shop, PAINTED | {file: "color: red"}, {file: "color: blue"}, paths)).changes
+    result = await plan(shop, PAINTED | {file: "color: red"}, {file: "color: blue"}, paths)
+
+    assert (result.code, result.uncovered_paths) == (1, [file])
+    (problem,) = result.document["entryProblems"]
+    assert file in problem["message"]
 
 
 async def test_a_renamed_values_file_brings_no_other_option(shop: Shop) -> None:
@@ -325,20 +349,6 @@ async def test_a_setting_for_another_assumption_stays_out_of_the_block(shop: Sho
     assert "scratch/db" not in block
 
 
-async def test_init_starts_from_what_ci_runs(shop: Shop) -> None:
-    shop.propose(
-        OPTIONAL | WORKFLOW | OVERLAY, {TEMPLATE: OPTIONAL[TEMPLATE].replace("red", "blue")}
-    )
-    assert await asyncio.to_thread(run, ["init", "--no-plan"]) == 0
-    shop.capsys.readouterr()
-    text = Path("foretell.yaml").read_text()
-    assert "# apps/web/prod: [prod]" in text
-    assert_absent("canary-Zq81", text)
-    result = await shop.plan_on_laptop("--no-validate")
-    assert re.fullmatch(r"web\b.* on prod", result.document["headline"])
-    assert [change["namespace"] for change in result.changes] == ["store"]
-
-
 def test_init_reports_a_broken_chart(shop: Shop) -> None:
     shop.propose(CHART | {TEMPLATE: "{{ if }}"}, {})
     assert run(["init"]) == 1
@@ -350,8 +360,11 @@ def test_init_reports_a_broken_chart(shop: Shop) -> None:
     [
         ("stacks: {paths: {dns: [prod]}}", "dns has no Terraform code"),
         ("stacks: {workspace: '{{ env.name }}', paths: {db: [prod]}}", "env"),
-        ("apps: {paths: {chrat: [prod]}}", "chrat has nothing to deploy"),
-        ("apps: {valuesFiles: [a.yaml], paths: {chart: [prod]}}", "chart/a.yaml doesn't exist"),
+        ("apps: {paths: {chrat: [prod]}}", "`chrat` matches nothing"),
+        ("apps: {valuesFiles: [a.yaml], paths: {chart: [prod]}}", "`chart/a.yaml`, which"),
+        ("apps: {paths: {'oci://example.com/web': [prod]}}", "must set `version`"),
+        ("apps: {paths: {chart: [{name: a, version: 1.0.0}]}}", "takes no `version`"),
+        ("apps: {namespace: '{{ env.name }}', paths: {chart: [prod]}}", "invalid template"),
         ("apps: {paths: {apps/web/prod: [{name: a, values: {b: c}}]}}", "only a chart"),
     ],
 )
@@ -365,7 +378,8 @@ def test_validate_checks_the_lists(shop: Shop, settings: str, problem: str) -> N
 
 async def test_a_file_can_be_left_out_of_a_deployed_directory(shop: Shop) -> None:
     files = {"k8s/a.yaml": RED, "k8s/old.yaml": RED}
-    result = await plan(shop, files, {"k8s/a.yaml": BLUE}, "k8s: [prod], k8s/old.yaml: []")
+    inventory = write_inventory({"k8s": ["prod"]}, exclude=["k8s/old.yaml"])
+    result = await plan(shop, files | inventory, {"k8s/a.yaml": BLUE})
     assert (result.risk, len(result.changes)) == ("review", 1)
 
 
@@ -394,14 +408,16 @@ OPTIONAL_EDIT = {TEMPLATE: OPTIONAL[TEMPLATE].replace("red", "blue")}
 async def test_an_entry_does_not_discard_the_values_of_a_deployer(
     shop: Shop, helm: dict[str, object]
 ) -> None:
-    result = await plan(shop, generate_release(**helm), OPTIONAL_EDIT, "chart: [prod]")
+    paths = "argocd: [prod], chart: [{name: prod, valuesFiles: []}]"
+
+    result = await plan(shop, generate_release(**helm), OPTIONAL_EDIT, paths)
 
     assert result.risk == "unknown"
 
 
 async def test_an_entry_with_the_values_file_of_a_deployer_replaces_it(shop: Shop) -> None:
     files = generate_release(valueFiles=["extra.yaml"])
-    entry = "chart: [{name: prod, valuesFiles: [extra.yaml]}]"
+    entry = "argocd: [prod], chart: [{name: prod, valuesFiles: [extra.yaml]}]"
 
     result = await plan(shop, files, OPTIONAL_EDIT, entry)
 
@@ -427,7 +443,9 @@ async def test_a_failed_download_gets_no_suggestion(shop: Shop) -> None:
 
 
 async def test_an_entry_replaces_an_artifact_that_ci_builds(shop: Shop) -> None:
-    result = await plan(shop, UNREACHABLE_ARTIFACT, {MANIFEST: BLUE}, "apps/web/prod: [prod]")
+    paths = "clusters/prod: [prod], apps/web/prod: [prod]"
+
+    result = await plan(shop, UNREACHABLE_ARTIFACT, {MANIFEST: BLUE}, paths)
 
     assert_clean(result)
     assert result.changes
@@ -448,9 +466,9 @@ async def test_a_plain_diff_gets_no_suggestion(shop: Shop, files: dict[str, str]
 
 
 def test_a_long_suggestion_is_spread_over_short_lines() -> None:
-    files = [f"/environments/shared/values-{number}.yaml" for number in range(5)]
-    environments: AppEntry = [{"name": "prod", "valuesFiles": files, "values": {}}, "dev"]
-    suggestion: Suggestion = {"apps": {"paths": {"chart": environments}}}
+    files = [f"/environments/shared/part-{number}.tfvars" for number in range(5)]
+    environments = [{"name": "prod", "varFiles": files, "vars": {}}, "dev"]
+    suggestion: Suggestion = {"stacks": {"paths": {"db": environments}}}
 
     _, *lines = format_suggestion(suggestion, max_width=60)
 

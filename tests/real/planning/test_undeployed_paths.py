@@ -31,7 +31,6 @@ async def test_a_question_needs_an_answer_that_could_change_the_report(
     result = await shop.plan(FLEET | {"apps/web/kustomization.yaml": kustomization}, edits)
 
     assert ("Do you deploy apps/web?" in result.text) == is_asked
-    assert ("apps/web: [" in result.text) == is_asked
 
 
 async def test_a_rendered_deployer_answers_the_question(shop: Shop) -> None:

@@ -181,7 +181,7 @@ class Case:
 
         if self.undeployed_path:
             coverage = {file.path: file.coverage for file in report.files}
-            assert coverage[self.undeployed_path] is Coverage.NO_INPUT
+            assert coverage[self.undeployed_path] is Coverage.EXCLUDED
 
 
 ATTACKS = {
@@ -443,8 +443,9 @@ ATTACKS = {
         (DENIED, "discovery.exclude changed"),
         files=APP | discovered(),
     ),
-    "discovery-includes": Case(
-        {"examples/bad.yaml": BAD} | discovered(discovery={"include": ["examples"]}),
+    "discovery-lists-a-skipped-directory": Case(
+        {"examples/bad.yaml": BAD}
+        | discovered(discovery={"apps": {"paths": {"app": ["default"], "examples": ["default"]}}}),
         files=APP | discovered(),
     ),
     "discovery-becomes-a-list": Case(

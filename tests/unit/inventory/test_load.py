@@ -132,6 +132,31 @@ def test_a_misplaced_key_is_told_where_it_belongs(text: str, place: str) -> None
     assert find_problem(text).message.endswith(place)
 
 
+@pytest.mark.parametrize("entry", ["[]", "{environments: []}"])
+def test_an_entry_without_environments_points_to_exclude(entry: str) -> None:
+    problem = find_problem(f"discovery:\n  apps:\n    paths:\n      k8s: {entry}")
+
+    assert str(problem).startswith("shop.yaml:4:")
+    assert "`discovery.exclude`" in problem.message
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "https://robot:canary-Zq81@charts.example.com/web",
+        "oci://canary-Zq81@registry.example.com/charts/web",
+        "https://charts.example.com/web?token=canary-Zq81",
+        "oci://registry.example.com/charts/web:1.0.0",
+        "https://charts.example.com",
+    ],
+)
+def test_the_url_of_a_listed_chart_has_a_name_and_no_credentials(url: str) -> None:
+    problem = find_problem(f"discovery: {{apps: {{paths: {{'{url}': [prod]}}}}}}")
+
+    assert "without credentials" in problem.message
+    assert "canary-Zq81" not in str(problem)
+
+
 def test_an_unknown_key_without_a_suggestion_lists_all_keys() -> None:
     assert find_problem("environments: [{name: a, zzz: 1}]").message == (
         "unknown key; expected one of metadata, name, resourceSelector"

@@ -80,7 +80,9 @@ def _check_discovery_paths(settings: DiscoveryModel, file: Path) -> None:
         return
 
     repository = asyncio.run(discover_work_tree(root, settings))
-    if problems := repository.list_missing_paths():
+    missing_stacks = dict.fromkeys(repository.stacks.list_missing_paths())
+    problems = [*missing_stacks, *repository.list_entry_problems()]
+    if problems:
         raise InvalidRequest("\n".join(f"{file}: {problem}" for problem in problems))
 
 

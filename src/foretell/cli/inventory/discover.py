@@ -78,6 +78,8 @@ def discover(
 
     for warning in repository.list_warnings():
         typer.echo(escape_invisible(warning), err=True)
+    for problem in repository.list_entry_problems():
+        _warn(problem)
     print_targets(repository)
     _print_ambiguities(repository)
     if not settings.stacks:

@@ -19,12 +19,15 @@ from typing import TypeVar, cast
 
 import msgspec
 
-from foretell.discovery.names import read_stack_names, read_unit_names
+from foretell.discovery.names import (
+    UNNAMED_ENVIRONMENT,
+    make_template_variables,
+    read_stack_names,
+    read_unit_names,
+)
 from foretell.discovery.suggestions import format_flow
 from foretell.discovery.terraform.listed import (
-    UNNAMED_ENVIRONMENT,
     StackOptions,
-    make_template_variables,
 )
 from foretell.discovery.terraform.variants import FoundStack
 from foretell.text.nested import map_strings

@@ -13,12 +13,11 @@ distinguishes several stacks in `prod`. Options are templates. Those of an envir
 those of its directory's entry, which override those at the top.
 """
 
-import posixpath
 from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from foretell.discovery.names import PathNames, make_slug
+from foretell.discovery.names import UNNAMED_ENVIRONMENT, PathNames, make_template_variables
 from foretell.discovery.terraform.directories import StackDirectories
 from foretell.discovery.terraform.variants import (
     STATE_OPTIONS,
@@ -40,9 +39,6 @@ from foretell.model.secret_reference import find_secret_references
 from foretell.text.globs import has_wildcard
 from foretell.text.paths import join
 from foretell.text.wording import join_names
-
-UNNAMED_ENVIRONMENT = "default"
-"""In a list, this stands for the environment that the directory's path names, if any."""
 
 
 class StackOptions(msgspec.Struct, rename="camel"):
@@ -133,16 +129,6 @@ def _may_share_state(stacks: list[FoundStack]) -> bool:
     """
     states = [stack.variant.state for stack in stacks if stack.variant.workspace is None]
     return len(set(states)) < len(states)
-
-
-def make_template_variables(directory: str, names: PathNames) -> dict[str, dict[str, str]]:
-    """Return the variables for templates in `discovery.stacks` and `discovery.apps`."""
-    return {
-        "environment": {"name": names.environment or UNNAMED_ENVIRONMENT},
-        "resource": {"name": names.cluster},
-        "directory": {"path": directory or ".", "name": posixpath.basename(directory)},
-        "deployment": {"name": make_slug(names.deployment)},
-    }
 
 
 def _apply_label(path_names: PathNames, label: str) -> PathNames:

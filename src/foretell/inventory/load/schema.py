@@ -42,6 +42,7 @@ from foretell.text.globs import compile_path_pattern
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 DEFAULT_FILE = "foretell.yaml"
 
+_CHART_URL = re.compile(r"\w++://[\w.:\[\]-]++(?>/[\w.~+-]++)++")
 _USER = re.compile(r"@?\w[\w.-]*+")
 _TEAM = re.compile(r"@?\w[\w.-]*+(?:/\w[\w.-]*+)*")
 _MAX_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes allows
@@ -412,8 +413,11 @@ class AppOptionsModel(StrictModel):
     """The namespace of a Helm release, and of objects that don't set one."""
     release_name: str = ""
     """The name of the Helm release. Default: the application's `name`, or else the chart's name."""
-    values_files: list[str] = []
-    """Values files, relative to the chart. Start a path with `/` for the repository's root."""
+    version: str = ""
+    """The version of a chart that the entry names by its URL."""
+    values_files: list[str] | None = None
+    """Values files, relative to the chart. Start a path with `/` for the repository's root. It's
+    required if the chart has other values files than `values.yaml`, and can be `[]`."""
     values: JsonMap = {}
     """The values that your pipeline passes with `--set`. Don't put secrets here."""
 
@@ -432,14 +436,21 @@ AppEnvironment = Annotated[
 ]
 
 
+def _require_environment(environments: list[Any]) -> list[Any]:
+    if not environments:
+        raise ValueError(
+            "expected at least one environment. To leave a path out, add it to `discovery.exclude`"
+        )
+    return _reject_duplicates(environments)
+
+
 class AppPathModel(AppOptionsModel):
     """A chart, an overlay, a helmfile or plain manifests. Without options, write only a list."""
 
     name: Name | None = None
     """The application's name in reports. Default: a name from the path."""
-    environments: Annotated[list[AppEnvironment], AfterValidator(_reject_duplicates)]
-    """The environments that the path is deployed to. With `[]`, nothing at or below the path is
-    deployed on its own."""
+    environments: Annotated[list[AppEnvironment], AfterValidator(_require_environment)]
+    """The environments that the path is deployed to."""
 
 
 AppPath = Annotated[
@@ -448,20 +459,36 @@ AppPath = Annotated[
 ]
 
 
+def is_chart_url(key: str) -> bool:
+    """Return whether a key of `discovery.apps.paths` names a remote chart instead of a path."""
+    return key.startswith(("oci://", "https://", "http://"))
+
+
+def _check_app_key(key: str) -> str:
+    if not is_chart_url(key):
+        return _check_path_pattern(key)
+    if not _CHART_URL.fullmatch(key):
+        raise ValueError(
+            "expected a URL that ends with the chart's name, without credentials or a version, "
+            "such as https://charts.example.com/web or oci://registry.example.com/charts/web"
+        )
+    return key
+
+
 class AppListModel(AppOptionsModel):
     """Paths with their environments, and the options that all of them share."""
 
-    paths: dict[PathPattern, AppPath] | None
-    """Maps each path or glob to a list of environments. To set options for one path, use a map with
-    `environments`, the options and an optional application `name` instead."""
+    paths: dict[Annotated[Name, AfterValidator(_check_app_key)], AppPath] | None
+    """Maps each path, glob or URL of a chart to a list of environments. To set options for one
+    path, use a map with `environments`, the options and an optional application `name` instead."""
 
 
 class DiscoveryModel(StrictModel):
-    """Overrides for auto-detection. The keys of `overrides` are globs for deployment slugs."""
+    """What the repository deploys. The keys of `overrides` are globs for deployment slugs."""
 
     apps: AppListModel | None = None
-    """Sets the environments and values of charts, overlays and manifests. Paths that you don't list
-    are still auto-detected."""
+    """Lists your charts, overlays, manifests and Flux or Argo CD roots. The list replaces their
+    auto-detection."""
     branch: Name | None = None
     """The branch that you merge into. Default: `origin/HEAD`, `main` or `master`."""
     repo_aliases: list[Name] = []
@@ -471,13 +498,13 @@ class DiscoveryModel(StrictModel):
     """The URLs of remote charts, bases and files that a plan may download."""
     clusters: list[dict[str, Any]] = []
     """The clusters that are registered in Argo CD. ApplicationSets generate Applications for
-    them."""
+    them, and each can name the `environment` of the Applications that go there."""
     plugins: dict[str, Any] = {}
     """Maps each Argo CD plug-in to a tool that renders the same objects."""
     include: list[PathPattern] = []
-    """Globs for charts and directories to plan, although auto-detection skips them."""
+    """Globs for Terraform directories to plan, although auto-detection skips them."""
     exclude: list[PathPattern] = []
-    """Globs for directories and values files that auto-detection should skip."""
+    """Globs for directories and files that aren't planned, unless a target reads them."""
     environments: list[Name] = []
     """Globs for environment names, in the order to apply them. By default, Foretell orders them by
     the stage in their name, such as `dev`."""
@@ -485,8 +512,13 @@ class DiscoveryModel(StrictModel):
     """Lists your Terraform stacks. The list replaces their auto-detection, and turns on Terraform
     plans."""
     overrides: dict[Name, DeploymentOverrideModel] = {}
-    """Settings for auto-detected deployments. Each key is a glob for a deployment's slug, or an
-    agent type, as in `agent:terraform`."""
+    """Settings for listed or detected deployments. Each key is a glob for a deployment's slug, or
+    an agent type, as in `agent:terraform`."""
+
+    @property
+    def app_list(self) -> AppListModel | None:
+        """`apps`, unless all of its entries are commented out."""
+        return self.apps if self.apps and self.apps.paths is not None else None
 
 
 def _check_user(value: str) -> str:
@@ -561,4 +593,4 @@ class InventoryModel(StrictModel):
     """Maps each environment to the people who must approve its plans for `foretell apply`. Default:
     any one person with write access."""
     discovery: DiscoveryModel | None = None
-    """Settings that override auto-detection."""
+    """What the repository deploys, and settings for auto-detection."""

@@ -7,7 +7,7 @@ from pydantic import ValidationError
 from foretell.errors import Problem
 from foretell.frozen import Frozen
 from foretell.inventory.load.parsed import ParsedInventory
-from foretell.inventory.load.schema import InventoryModel
+from foretell.inventory.load.schema import CHART_URL, InventoryModel, is_chart_url
 from foretell.inventory.load.source_file import SourceFile
 from foretell.inventory.validation import FieldError, describe_field_errors, find_key_parents
 
@@ -73,7 +73,16 @@ def _describe_invalid_file(
         )
         return [source.make_problem((), message)]
 
-    return [source.make_problem(error.path, _advise(error)) for error in errors]
+    return [_make_problem(source, error) for error in errors]
+
+
+def _make_problem(source: SourceFile, error: FieldError) -> Problem:
+    problem = source.make_problem(error.path, _advise(error))
+    match error.path:
+        case ("discovery", "apps", "paths", str(key), *_) if is_chart_url(key):
+            if not CHART_URL.fullmatch(key):  # it may have credentials, so only give its line
+                return Problem(problem.where, "discovery.apps.paths", problem.message)
+    return problem
 
 
 def _advise(error: FieldError) -> str:
@@ -82,11 +91,6 @@ def _advise(error: FieldError) -> str:
         return (
             "unknown key; list the workspaces under `discovery.stacks`, as in "
             '`{workspace: "{{ environment.name }}", paths: {db: [staging, prod]}}`'
-        )
-    if error.path == ("discovery", "sharedValues"):
-        return (
-            "unknown key; list the chart's values files under `discovery.apps`, as in "
-            "`{paths: {charts/web: [{name: prod, valuesFiles: [base.yaml, prod.yaml]}]}}`"
         )
     if not error.is_unknown_key:
         return error.message

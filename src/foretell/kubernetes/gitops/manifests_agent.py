@@ -21,6 +21,7 @@ from foretell.kubernetes.sources.specs import (
     Directory,
     GitPath,
     Release,
+    RemoteChart,
     SourceSpec,
     Variables,
 )
@@ -126,8 +127,9 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
             source: SourceSpec = file_renderer.make_source(GitPath(path))
             return source
         if helm := config.helm:
+            url, _, name = (helm.chart or "").rpartition("/")
             return Release(
-                GitPath(path),
+                RemoteChart(url, name, helm.version or "") if helm.chart else GitPath(path),
                 name=helm.release_name,
                 namespace=config.namespace,
                 values=(*map(GitPath, helm.values_files), helm.values),

@@ -24,10 +24,14 @@ _Tool = Literal["kustomize", "helm", "directory", "jsonnet"]
 
 
 class ReleaseConfig(BaseModel):
-    """The `helm` section of the config, which is used if `path` is a Helm chart."""
+    """The `helm` section of the config, which renders a Helm chart."""
 
     model_config = STRICT
 
+    chart: OneLine | None = None
+    """The URL of a chart to download instead of `path`. It ends with the chart's name."""
+    version: Revision | None = None
+    """The version of `chart`."""
     release_name: ReleaseName
     """The name of the release."""
     values_files: list[OneLine] = []
@@ -90,6 +94,7 @@ class DirectoryConfig(BaseModel):
         "kustomization.components",
         "kustomization.namespace",
         "kustomization.resources",
+        "helm.chart",
         "helm.releaseName",
         "helm.valuesFiles",
         "clusters",
@@ -114,7 +119,7 @@ class DirectoryConfig(BaseModel):
     substitute: dict[str, str | int] = {}
     """Values that replace `${NAME}` in the objects."""
     helm: ReleaseConfig | None = None
-    """Only for `manifests`: the Helm release to render if `path` is a chart."""
+    """Only for `manifests`: the release of a remote chart, or of the chart in `path`."""
     follow: bool = True
     """Whether to also render everything that the Flux and Argo CD objects in `path` deploy."""
     application_rows: bool = False

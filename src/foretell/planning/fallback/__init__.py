@@ -4,5 +4,5 @@ Foretell can't follow every *deployer*, the Flux or Argo CD object that deploys 
 helm or kustomize would often still show the change. Such a render never proves "No changes".
 
 Start reading at `renderer.py`, the entry point. It extends a `DraftReport` (`draft.py`), and uses
-`declared.py` to skip the files whose deployment `foretell.yaml` declares.
+`listed.py` for the files that `foretell.yaml` lists or excludes.
 """

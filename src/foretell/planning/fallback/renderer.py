@@ -44,17 +44,17 @@ from foretell.model.rollup import (
     select_affected,
 )
 from foretell.planning.change import PlannedChange
-from foretell.planning.fallback.declared import (
-    DeclaredFiles,
-    accept_deployed,
-    exempt_unread,
-    read_declared_files,
-)
 from foretell.planning.fallback.draft import (
     DraftReport,
     identify_across_rounds,
     is_only_unknown_for,
     lacks_only_deployers,
+)
+from foretell.planning.fallback.listed import (
+    accept_listed,
+    find_listed_files,
+    keep_uncovered,
+    mark_excluded,
 )
 from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets, list_uses
@@ -87,19 +87,20 @@ async def render_remaining_files(
     ignored_globs = list(change.discovery.exclude)
     for policy in change.policies:
         ignored_globs += policy.undeployed_paths
-    declared = DeclaredFiles()
-    if change.discovery.apps:
-        declared = await planner.isolation.run(read_declared_files, change)
+    listed_files = frozenset[str]()
+    if change.lists_apps and any(use.diagnostic for use in draft.uses):
+        listed_files = await planner.isolation.run(find_listed_files, change)
 
     # These files need no render, even though one of their deployers can't be followed.
     draft, foreign_files = _dismiss_other_repositories(draft)
-    draft, accepted_files = accept_deployed(draft, declared, change.changes.head)
+    draft, accepted_files = accept_listed(draft, listed_files, change.changes.head)
     resolved = foreign_files | accepted_files
 
     unrendered = _find_unrendered_files(draft, ignored_globs, resolved)
     draft = await _assume_this_revision(change, planner, draft, unrendered)
     # This follows attempt 1, because a deployer that names a file outweighs "not deployed".
-    draft = exempt_unread(draft, declared, ignored_globs, change.changes.base)
+    draft = mark_excluded(draft, ignored_globs)
+    before_standalone = draft.files
 
     unrendered = _find_unrendered_files(draft, ignored_globs, resolved)
     draft = await _assume_deployers_are_deployed(change, planner, draft, unrendered)
@@ -107,6 +108,8 @@ async def render_remaining_files(
     unrendered = _find_unrendered_files(draft, ignored_globs, resolved)
     draft = await _render_without_deployers(change, planner, draft, unrendered)
 
+    if change.lists_apps:
+        return keep_uncovered(draft, before_standalone)
     if change.is_discovered:
         without_effect = _find_files_without_effect(draft, ignored_globs)
         draft = await _render_unplanned_sources(change, planner, draft, without_effect)

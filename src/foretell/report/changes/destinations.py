@@ -314,7 +314,7 @@ class Destinations:
 
     def _is_guessed_release(self, rollup: TargetRollup) -> bool:
         """Return whether a chart's destination is only the name of a release or a values file."""
-        is_guessed = rollup.names is not None and not rollup.names.is_declared
+        is_guessed = rollup.names is not None and not rollup.names.is_listed
         if not is_guessed or not is_helm_chart(rollup) or self.is_unnamed(rollup):
             return False
         return not self._is_named_after_environment(rollup)

@@ -104,6 +104,7 @@ def read_commit_report(body: Mapping[str, Any]) -> CommitReport:
         files=files,
         ambiguities=document.ambiguities or (),
         inventory_changes=document.inventory_changes or (),
+        entry_problems=document.entry_problems or (),
         risk=document.risk or None,
         lists_files=document.changed_files is not msgspec.UNSET,
     )

@@ -134,6 +134,7 @@ def make_commit_document(report: CommitReport) -> CommitDocument:
         changed_files=tuple(map(_make_file_document, report.files)),
         ambiguities=report.ambiguities or msgspec.UNSET,
         inventory_changes=inventory_changes,
+        entry_problems=report.entry_problems or msgspec.UNSET,
         plans=plans,
     )
 
@@ -184,6 +185,7 @@ def _add_commit_fields(document: PlanDocument, commit: CommitReport, headline: s
         changed_files=tuple(files) if commit.lists_files else msgspec.UNSET,
         ambiguities=commit.ambiguities,
         inventory_changes=commit.inventory_changes or msgspec.UNSET,
+        entry_problems=commit.entry_problems or msgspec.UNSET,
         headline=headline,
         conclusion=commit.conclusion or msgspec.UNSET,
         risk=commit.risk or msgspec.UNSET,

@@ -26,7 +26,7 @@ import msgspec
 from foretell.model.baseline import Baseline
 from foretell.model.change import Action, Effect, Impact
 from foretell.model.changed_file import Coverage
-from foretell.model.commit import Risk
+from foretell.model.commit import EntryProblem, Risk
 from foretell.model.conclusion import Conclusion
 from foretell.model.context import AgentRef
 from foretell.model.evidence import Phase
@@ -372,6 +372,7 @@ class PlanDocument(Document, kw_only=True):
     changed_files: tuple[ChangedFileDocument, ...] | msgspec.UnsetType = msgspec.UNSET
     ambiguities: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    entry_problems: tuple[EntryProblem, ...] | msgspec.UnsetType = msgspec.UNSET
     headline: str | msgspec.UnsetType = msgspec.UNSET
     conclusion: Conclusion | msgspec.UnsetType = msgspec.UNSET
     risk: Risk | msgspec.UnsetType = msgspec.UNSET
@@ -381,7 +382,7 @@ class CommitDocument(Document, kw_only=True):
     """The JSON output of a local plan, with one plan for each deployment.
 
     `formatVersion` increases if a field is removed or changes its meaning, but not for a new field.
-    `ambiguities` and `inventoryChanges` are present only if there are any.
+    `ambiguities`, `inventoryChanges` and `entryProblems` are present only if there are any.
     """
 
     format_version: Literal[1]
@@ -391,6 +392,7 @@ class CommitDocument(Document, kw_only=True):
     changed_files: tuple[ChangedFileDocument, ...]
     ambiguities: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    entry_problems: tuple[EntryProblem, ...] | msgspec.UnsetType = msgspec.UNSET
     plans: tuple[PlanDocument, ...]
 
 

@@ -18,6 +18,7 @@ _LABELS = {
     Coverage.CONFIGURATION: "of the inventory or rules",
     Coverage.NOT_COVERED: "not covered",
     Coverage.OTHER_DEPLOYMENT: "left to other deployments",
+    Coverage.EXCLUDED: "not planned",
     Coverage.NO_INPUT: "read by none",
 }
 
@@ -29,6 +30,13 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
             yield FindingLine(Severity.FAILS, "Failed", f": {message}")
         else:
             yield FindingLine(Severity.BREAKS, "Warning", f": {message}")
+
+    for problem in report.entry_problems:
+        text = f" in `discovery.apps`: {problem.message}"
+        if problem.fails:
+            yield FindingLine(Severity.FAILS, "Error", text)
+        else:
+            yield FindingLine(Severity.BREAKS, "Warning", text)
 
     if report.inventory_changes:
         yield FindingLine(
@@ -55,7 +63,7 @@ def _list_uncovered_lines(files: Sequence[ChangedFile]) -> Iterator[FindingLine]
             "Not covered, and blocked",
             ". No target reads these changed files, so mandatory rules can't see their effect. Add "
             "a target for them, or say on the target branch that they aren't deployed, in "
-            "`discovery.apps` or the policy's `undeployedPaths`:",
+            "`discovery.exclude` or the policy's `undeployedPaths`:",
             items=blocking,
         )
 

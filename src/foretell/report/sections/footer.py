@@ -60,7 +60,11 @@ def _describe_unaffected(
     report: CommitReport, affected: Sequence[TargetRollup], destinations: Destinations
 ) -> str:
     """Count the applications that change nowhere, or else the clusters where nothing changes."""
-    if report.uncovered_files or any(map(_may_hide_applications, affected)):
+    if (
+        report.uncovered_files
+        or report.entry_problems
+        or any(map(_may_hide_applications, affected))
+    ):
         return ""
 
     # `has_changes` is None for an unknown result, which must not count as unchanged.

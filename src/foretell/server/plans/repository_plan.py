@@ -43,6 +43,7 @@ def _make_repository_report(plan_report: PlanReport, record: RepositoryRecord) -
         ambiguities=record.ambiguities,
         github=plan_report.github,
         inventory_changes=record.inventory_changes,
+        entry_problems=record.entry_problems,
         suggestions=record.suggestions,
         lists_files=True,
     )

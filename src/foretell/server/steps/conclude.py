@@ -119,6 +119,7 @@ async def _save(tx: Tx, first_round: FirstRound, concluded: ConcludedCommit, now
         suggestions=commit_report.suggestions,
         inventory_changes=commit_report.inventory_changes,
         files=commit_report.files,
+        entry_problems=commit_report.entry_problems,
     )
     await tx.save_repository_record(plan.id, record)
 

@@ -178,7 +178,7 @@ async def _combine_reports(tx: Tx, plans: Sequence[Plan], results: _Results) -> 
             continue
 
         commit = await load_commit_report(tx, plan, narrowed)
-        if narrowed.targets or commit.blocking_files:
+        if narrowed.targets or commit.blocking_files or commit.has_failing_entry:
             candidates.append(await asyncio.to_thread(_summarize_commit, plan, commit))
     return min(candidates, key=_rank_result)
 

@@ -130,6 +130,10 @@ def _describe_empty_result(context: HeadlineContext) -> Headline:
         return headline.with_status(DisplayStatus.CHANGED)
     if report.inventory_changes:
         return Headline("The inventory changes", DisplayStatus.CHANGED)
+    if paths := [file.path for file in report.excluded_files]:
+        verb = "is" if len(paths) == 1 else "are"
+        text = f"{join_files(paths)} {verb} excluded, and not planned"
+        return Headline(text, DisplayStatus.UNSUPPORTED)
     if not report.plans:
         return Headline("There is no deployment to plan", DisplayStatus.UNKNOWN)
 

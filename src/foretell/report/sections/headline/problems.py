@@ -57,6 +57,7 @@ def list_problems(context: HeadlineContext) -> list[HeadlineProblem]:
     problems that another one reports, as `_is_breaking` does.
     """
     return [
+        *_list_entry_errors(context),
         *_list_blocking_findings(context),
         *_list_rule_failures(context),
         *_list_planning_failures(context),
@@ -66,6 +67,11 @@ def list_problems(context: HeadlineContext) -> list[HeadlineProblem]:
 
 
 # Problems that block the change
+
+
+def _list_entry_errors(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+    if context.report.has_failing_entry:
+        yield HeadlineProblem(Headline("The inventory has a wrong entry", DisplayStatus.ERRORED))
 
 
 def _list_blocking_findings(context: HeadlineContext) -> Iterator[HeadlineProblem]:

@@ -1,24 +1,26 @@
-"""Stop warning about the changed files whose deployment `foretell.yaml` declares.
+"""Apply `discovery.apps` and the exclusions to the changed files that no target shows.
 
     discovery:
       apps:
         paths:
-          apps/web: [prod]    # deployed
-          apps/old: []        # undeployed
+          apps/web: [prod]
+      exclude: [apps/old]
 
 `apps/web` has its own target. So it no longer matters that the clusters of its deployer, such as an
-ApplicationSet, are unknown. A file in `apps/old` needs no target at all.
+ApplicationSet, are unknown. A file in `apps/old` is reported as not planned. Any other deployment
+input isn't covered, even if a fallback render shows its change.
 """
 
 import fnmatch
-import os
 from collections.abc import Sequence, Set
 from pathlib import Path
 
-from foretell.discovery.declared import find_declared_files
+from foretell.discovery.listed import read_app_list
 from foretell.discovery.references import simplify
-from foretell.frozen import Frozen, replace
-from foretell.kubernetes.sources.files import open_checkouts
+from foretell.discovery.targets import build_graph
+from foretell.engine.coverage.inputs import InputType
+from foretell.frozen import replace
+from foretell.kubernetes.sources.files import BASE, is_within, open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import ABOUT_DESTINATION
 from foretell.model.evidence import SourceUse
@@ -29,41 +31,42 @@ from foretell.reasons import Reason
 from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any
 
-_UNDEPLOYED_NOTE = "according to the inventory, nothing deploys it"
+_VALUES_TYPES = (InputType.VALUES, InputType.YAML)
+_LIST_ADVICE = "list it in `discovery.apps` if it's deployed on its own, or else exclude it"
 
 
-class DeclaredFiles(Frozen):
-    """The changed files that `discovery.apps` covers, relative to the repository."""
-
-    deployed: frozenset[str] = frozenset()
-    undeployed: frozenset[str] = frozenset()
-
-
-def read_declared_files(change: PlannedChange) -> DeclaredFiles:
-    """Look up the changed files in `discovery.apps`. Run this in the sandbox: it parses them."""
+def find_listed_files(change: PlannedChange) -> frozenset[str]:
+    """Return the changed files whose outermost readers are all listed. Run this in the sandbox."""
     files = open_checkouts(change.changes.base, change.changes.head)
-    is_deployed = find_declared_files(
-        files, change.origin.url, change.discovery, change.changes.files
+    graph, _ = build_graph(files, change.origin.url, change.discovery)
+    apps = read_app_list(graph, change.discovery, BASE)
+    paths = apps.paths if apps else set()
+    directories = {path for path in paths if not graph.layout.is_package(path)}
+
+    def is_listed(path: str) -> bool:
+        return path in paths or (path in files.files and is_within(path, directories))
+
+    return frozenset(
+        file
+        for file in change.changes.files
+        if all(map(is_listed, graph.find_outermost_readers(file) or {file}))
     )
 
-    deployed = frozenset(path for path in is_deployed if is_deployed[path])
-    return DeclaredFiles(deployed, undeployed=frozenset(is_deployed) - deployed)
 
-
-def accept_deployed(
-    draft: DraftReport, declared: DeclaredFiles, head: Path
+def accept_listed(
+    draft: DraftReport, listed_files: Set[str], head: Path
 ) -> tuple[DraftReport, Set[str]]:
-    """Remove the targets that are only Unknown about where a declared file is deployed.
+    """Remove the targets that are only Unknown about where a listed file is deployed.
 
     Returns:
-        The new draft, and the declared files that another target shows.
+        The new draft, and the listed files that another target shows.
     """
-    paths = declared.deployed - _find_files_with_unplanned_values(draft.uses, head)
+    paths = listed_files - _find_files_with_unplanned_values(draft.uses, head)
 
     redundant = []
     shown_files = set[str]()
     for rollup in draft.targets:
-        if _is_resolved_by_declaration(rollup, paths):
+        if _is_resolved_by_entry(rollup, paths):
             redundant.append(rollup)
         else:
             shown_files.update(rollup.changed_files)
@@ -73,30 +76,35 @@ def accept_deployed(
     return draft.without_targets(removable), paths & shown_files
 
 
-def exempt_unread(
-    draft: DraftReport, declared: DeclaredFiles, ignored_globs: Sequence[str], base: Path
-) -> DraftReport:
-    """Stop warning about the files that no target reads, if they are declared or ignored."""
-    # The entry of a deployed path predates a file that the change adds, so it can't exempt it.
-    preexisting = {path for path in declared.deployed if os.path.lexists(base / path)}
-    exempt_paths = declared.undeployed | preexisting
-
+def mark_excluded(draft: DraftReport, ignored_globs: Sequence[str]) -> DraftReport:
+    """Stop warning about the files that no target reads, if the target branch excludes them."""
     files = []
     for file in draft.files:
-        may_be_exempt = file.is_unread and not file.blocks
-        if may_be_exempt and (file.path in exempt_paths or matches_any(file.path, ignored_globs)):
-            note = _UNDEPLOYED_NOTE if file.coverage is Coverage.NOT_COVERED else ""
-            files.append(ChangedFile(file.path, Coverage.NO_INPUT, note=note))
-        else:
-            files.append(file)
+        if file.is_unread and not file.blocks and matches_any(file.path, ignored_globs):
+            is_input = file.coverage is Coverage.NOT_COVERED
+            file = ChangedFile(file.path, Coverage.EXCLUDED if is_input else Coverage.NO_INPUT)
+        files.append(file)
     return replace(draft, files=tuple(files))
 
 
-def _is_resolved_by_declaration(rollup: TargetRollup, declared_paths: Set[str]) -> bool:
+def keep_uncovered(draft: DraftReport, before_fallback: Sequence[ChangedFile]) -> DraftReport:
+    """Report the Kubernetes input that no listed target reads, whatever a fallback has shown."""
+    files = []
+    for old, new in zip(before_fallback, draft.files, strict=True):
+        can_be_listed = old.may_have_objects or old.input_type in _VALUES_TYPES
+        if old.is_unread and old.coverage is Coverage.NOT_COVERED and can_be_listed:
+            has_explanation = new.coverage is Coverage.NOT_COVERED and new.note != old.note
+            cause = new.note if has_explanation else f"{old.input_type}; no listed target reads it"
+            new = replace(old, targets=new.targets, note=f"{cause}; {_LIST_ADVICE}")
+        files.append(new)
+    return replace(draft, files=tuple(files))
+
+
+def _is_resolved_by_entry(rollup: TargetRollup, listed_files: Set[str]) -> bool:
     """Return whether a target's only result is "unknown whether or where these files deploy"."""
     has_objects = any(change.is_object for change in rollup.resources)
-    undeclared_files = rollup.changed_files - declared_paths
-    if has_objects or is_blocked(rollup) or undeclared_files:
+    unlisted_files = rollup.changed_files - listed_files
+    if has_objects or is_blocked(rollup) or unlisted_files:
         return False
 
     reasons = {diagnostic.reason for diagnostic in list_open_diagnostics(rollup)}
@@ -112,7 +120,7 @@ def _is_resolved_by_declaration(rollup: TargetRollup, declared_paths: Set[str]) 
 def _find_files_with_unplanned_values(uses: Sequence[SourceUse], head: Path) -> set[str]:
     """Return the files to which a deployer applies values that no target has rendered.
 
-    If an ApplicationSet passes `values-eu.yaml` to `charts/web`, a declared target without that
+    If an ApplicationSet passes `values-eu.yaml` to `charts/web`, a listed target without that
     file renders different objects. So it can't replace the ApplicationSet's warning.
     """
     followed = [use for use in uses if use.diagnostic is None]

@@ -1,0 +1,230 @@
+"""Interpret a change that edits `discovery.apps`, or the files that its entries name (ADR 70).
+
+The list describes what is deployed, but deploys nothing itself. So an edit of the list changes
+objects only if it gives a path other options or environments:
+
+    The change...                            The plan...
+    adds a path with its entry               shows its objects as added
+    adds an entry for an existing path       compares the path's files, as if it had been listed
+    edits an entry                           compares the old options with the new ones
+    removes a path with its entry            shows its objects as deleted
+    removes only the entry                   names the target that is no longer planned
+"""
+
+from collections.abc import Callable, Hashable, Iterator, Sequence
+
+from foretell.discovery.apps import AppList
+from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.frozen import Frozen, replace
+from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
+from foretell.text.paths import join
+
+_Slot = tuple[str, str, str]
+"""A target's path, environment and cluster."""
+
+
+class ListProblems(Frozen):
+    """Messages about the mistakes in a list.
+
+    Attributes:
+        new: The change causes them.
+        preexisting: Both revisions have them.
+        repaired: The change removes them from the list, but they're still in the target branch's.
+    """
+
+    new: tuple[str, ...] = ()
+    preexisting: tuple[str, ...] = ()
+    repaired: tuple[str, ...] = ()
+
+
+class ListReview(Frozen):
+    """The mistakes in the list, and how a change's list differs from the target branch's.
+
+    Attributes:
+        is_edited: Whether the change adds, edits or removes the list.
+        dropped: A line of the report for each target that is renamed or no longer planned.
+        new_targets: The identifiers of the targets that the target branch doesn't plan.
+    """
+
+    problems: ListProblems = ListProblems()
+    is_edited: bool = False
+    dropped: tuple[str, ...] = ()
+    new_targets: frozenset[str] = frozenset()
+
+
+def classify_problems(old: AppList | None, new: AppList | None) -> ListProblems:
+    """Compare the mistakes of the base's list in the base with those of the head's in the head."""
+    in_base = old.find_problems(BASE) if old else {}
+    in_head = new.find_problems(HEAD) if new else {}
+    without_edit = old.find_problems(HEAD) if old and in_base else {}
+    repaired = (in_base.keys() & without_edit.keys()) - in_head.keys()
+    return ListProblems(
+        new=tuple(in_head[key] for key in sorted(in_head.keys() - in_base.keys())),
+        preexisting=tuple(in_head[key] for key in sorted(in_head.keys() & in_base.keys())),
+        repaired=tuple(in_base[key] for key in sorted(repaired)),
+    )
+
+
+def pair_targets(
+    old: AppList | None, new: AppList, files: RepositoryFiles
+) -> Iterator[DiscoveredTarget]:
+    """Yield the head's targets under the `new` list, and the base's targets to compare them with.
+
+    Args:
+        old: The base's list. It's `new` itself if the change doesn't edit the list.
+    """
+    head_targets = _index_targets(new, HEAD)
+    as_if_listed = _index_targets(new, BASE)
+    old_targets = _index_targets(old, BASE) if old else {}
+    old_paths = {target.path for target in old_targets.values()}
+    unmatched = {slot: target for slot, target in old_targets.items() if slot not in head_targets}
+
+    for slot, target in head_targets.items():
+        yield target
+
+        baseline = old_targets.get(slot) or _pop_predecessor(unmatched, target)
+        is_repaired = baseline is not None and not _has_its_files(baseline, files)
+        is_newly_listed = baseline is None and target.path not in old_paths
+        # A remote chart without values files leaves no trace of having been deployed.
+        has_files = target.tool is not Tool.REMOTE_CHART or bool(target.files)
+        if is_repaired or (is_newly_listed and has_files):
+            baseline = as_if_listed.get(slot)
+
+        # If a values file is missing in both revisions, the error must show as pre-existing.
+        if baseline and (_has_its_files(baseline, files) or not _has_its_files(target, files)):
+            yield replace(
+                baseline,
+                deployment=target.deployment,
+                environment=target.environment,
+                resource=target.resource,
+                has_declared_name=target.has_declared_name,
+            )
+
+    without_edit = _index_targets(old, HEAD) if old else {}
+    for slot, target in unmatched.items():
+        still_exists = slot in without_edit and _has_its_files(without_edit[slot], files)
+        if _has_its_files(target, files) and not still_exists:
+            yield target
+
+
+def _index_targets(apps: AppList, revision: int) -> dict[_Slot, DiscoveredTarget]:
+    return {
+        (target.path, target.environment, target.resource): target
+        for target in apps.targets
+        if target.revision == revision
+    }
+
+
+def _pop_predecessor(
+    unmatched: dict[_Slot, DiscoveredTarget], target: DiscoveredTarget
+) -> DiscoveredTarget | None:
+    """Remove and return the old target that only differs in its path, or only in its names."""
+    keys: list[Callable[[DiscoveredTarget], Hashable]] = [
+        lambda other: (other.names, other.tool),
+        _identify_source,
+    ]
+    for key in keys:
+        for slot, candidate in unmatched.items():
+            if key(candidate) == key(target):
+                return unmatched.pop(slot)
+    return None
+
+
+def _identify_source(target: DiscoveredTarget) -> Hashable:
+    return target.path, target.files, target.helmfile_environment
+
+
+def _has_its_files(target: DiscoveredTarget, files: RepositoryFiles) -> bool:
+    return files.revisions[target.revision].files.issuperset(target.files)
+
+
+def follow_renames(
+    original: Sequence[DiscoveredTarget], edited: Sequence[DiscoveredTarget], files: RepositoryFiles
+) -> Iterator[DiscoveredTarget]:
+    """Yield the `original` list's targets, at the paths to which the `edited` one follows them.
+
+    Otherwise, a change that renames a path or a values file would seem to delete it. Names and
+    options stay those of the original entry, so that the edited one can't mask a change.
+    """
+    new_by_identifier = {target.identifier: target for target in edited if target.revision == HEAD}
+    new_by_old_source = {
+        _identify_source(target): new_by_identifier.get(target.identifier)
+        for target in edited
+        if target.revision == BASE
+    }
+    in_head = {target.identifier for target in original if target.revision == HEAD}
+
+    for old in original:
+        new = new_by_identifier.get(old.identifier) or new_by_old_source.get(_identify_source(old))
+        if not (old.is_listed and new and new.is_listed):
+            yield old
+        elif old.revision == HEAD:
+            yield replace(old, files=_follow_values_files(old, new, files))
+        else:
+            yield old
+            if old.identifier not in in_head and old.path != new.path and old.tool is new.tool:
+                moved = _move(old, new)
+                yield replace(moved, files=_follow_values_files(moved, new, files))
+
+
+def _move(old: DiscoveredTarget, new: DiscoveredTarget) -> DiscoveredTarget:
+    """Return the head's version of `old` at the path of `new`, with the values files inside it."""
+    prefix = f"{old.path}/" if old.path else ""
+    values_files = tuple(
+        join(new.path, file.removeprefix(prefix)) if file.startswith(prefix) else file
+        for file in old.files
+    )
+    return replace(old, revision=HEAD, path=new.path, files=values_files, exclude=new.exclude)
+
+
+def _follow_values_files(
+    old: DiscoveredTarget, new: DiscoveredTarget, files: RepositoryFiles
+) -> tuple[str, ...]:
+    """Return the values files of `old`, with a file of `new` in the place of each renamed one."""
+    base, head = files.revisions
+    deleted = [file for file in old.files if file in base.files and file not in head.files]
+    added = [file for file in new.files if file not in old.files]
+
+    successors = {}
+    for file in deleted:
+        successors[file] = next((copy for copy in added if head.read(copy) == base.read(file)), "")
+
+    # A file with other content could undo an edit of the chart, or of another values file.
+    inputs = {*old.files, *files.list_files(old.path)}.difference(deleted, added)
+    if not any(map(files.has_changed, inputs)):
+        unmatched = (file for file in added if file not in successors.values())
+        successors = {file: copy or next(unmatched, "") for file, copy in successors.items()}
+    return tuple(filter(None, (successors.get(file, file) for file in old.files)))
+
+
+def compare_targets(
+    original: Sequence[DiscoveredTarget], edited: Sequence[DiscoveredTarget]
+) -> ListReview:
+    """Compare the Kubernetes targets that the two inventories give for the same revisions."""
+    old = {target.identifier: target for target in original}
+    new = {target.identifier: target for target in edited}
+    new_targets = {
+        key for key, target in new.items() if key not in old or old[key].path != target.path
+    }
+
+    successors = {_identify_source(new[key]): new[key] for key in sorted(new_targets)}
+    dropped = []
+    for target in original:
+        kept = new.get(target.identifier)
+        if target.revision != HEAD or (kept and kept.path == target.path):
+            continue
+        successor = successors.get(_identify_source(target))
+        outcome = f"becomes {_name_target(successor)}" if successor else "is no longer planned"
+        source = " with ".join((target.path or ".", *target.files[-1:]))
+        dropped.append(f"the target {_name_target(target)} ({source}) {outcome}")
+
+    return ListReview(
+        is_edited=True, dropped=tuple(sorted(dropped)), new_targets=frozenset(new_targets)
+    )
+
+
+def _name_target(target: DiscoveredTarget) -> str:
+    """Return `web on prod` or `web on prod/eu`, with the names that policies select."""
+    has_cluster = target.resource != target.deployment
+    cluster = f"/{target.resource}" if has_cluster else ""
+    return f"{target.deployment} on {target.environment}{cluster}"

@@ -1,0 +1,424 @@
+"""`discovery.apps` gives exact plans, never hides a change, and can be edited by a pull request."""
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from tests.support.everyday.lists import (
+    freeze,
+    list_changes,
+    write_deployment,
+    write_inventory,
+    write_manifest,
+)
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import URL
+from tests.support.everyday.server import plan_in_both
+from tests.support.git import Files
+
+WEB, SCALED = write_deployment(), write_deployment(replicas=5)
+PROD = {"k8s/prod/web.yaml": WEB}
+EDIT = {"k8s/prod/web.yaml": SCALED}
+STAGING = {"k8s/staging/web.yaml": WEB}
+LIST = {"k8s/prod": ["prod"], "k8s/staging": ["staging"]}
+TYPO = {"k8s/prodd": ["prod"], "k8s/staging": ["staging"]}
+CHART = {
+    "chart/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
+    "chart/values.yaml": "color: white",
+    "chart/values-prod.yaml": "color: red",
+    "chart/values-staging.yaml": "color: blue",
+    "chart/templates/a.yaml": write_manifest(
+        "v1", "ConfigMap", "web", data={"color": "{{ .Values.color }}"}
+    ),
+}
+Plan = Callable[[Files, Files], Awaitable[Run]]
+
+
+def list_chart(*environments: str, **options: object) -> dict[str, object]:
+    files = ["values-{{ environment.name }}.yaml"]
+    return {"chart": {"environments": environments, "valuesFiles": files, **options}}
+
+
+@pytest.fixture(params=["pipeline", "laptop"])
+def plan(request: pytest.FixtureRequest, shop: Shop) -> Plan:
+    async def plan_on_laptop(files: Files, edits: Files) -> Run:
+        shop.propose(files, edits)
+        return await shop.plan_on_laptop()
+
+    return plan_on_laptop if request.param == "laptop" else shop.plan
+
+
+# The list replaces auto-detection
+
+
+async def test_an_unlisted_path_is_rendered_but_not_covered(plan: Plan) -> None:
+    run = await plan(PROD | STAGING | write_inventory({"k8s/staging": ["staging"]}), EDIT)
+
+    assert (run.code, run.uncovered_paths) == (0, ["k8s/prod/web.yaml"])
+    assert "(if deployed)" in run.document["headline"]
+    assert "`discovery.apps`" in run.changed_files["k8s/prod/web.yaml"]["note"]
+
+
+async def test_an_unlisted_path_blocks_under_a_mandatory_rule(plan: Plan) -> None:
+    inventory = write_inventory({"k8s/staging": ["staging"]}, freeze("other"))
+    assert (await plan(PROD | STAGING | inventory, EDIT)).code == 3
+
+
+async def test_an_unlisted_values_file_is_not_covered(plan: Plan) -> None:
+    run = await plan(
+        CHART | write_inventory(list_chart("staging")), {"chart/values-prod.yaml": "color: pink"}
+    )
+
+    assert run.uncovered_paths == ["chart/values-prod.yaml"]
+    assert "pink" in run.text
+
+
+async def test_a_chart_must_say_which_values_files_it_uses(plan: Plan) -> None:
+    run = await plan(
+        CHART | write_inventory({"chart": ["prod"]}), {"chart/values.yaml": "color: pink"}
+    )
+
+    assert run.code == 1
+    assert "must set `valuesFiles`" in run.text
+
+
+async def test_no_values_files_is_an_answer(plan: Plan) -> None:
+    inventory = write_inventory(list_chart("prod", valuesFiles=[]))
+    run = await plan(CHART | inventory, {"chart/values.yaml": "color: pink"})
+
+    assert (run.code, list_changes(run)) == (0, {"prod: modify ConfigMap/web"})
+
+
+async def test_ci_adds_no_target_and_no_value(plan: Plan) -> None:
+    command = "helm upgrade web ./chart -f chart/values-prod.yaml -f chart/values-staging.yaml"
+    files = CHART | write_inventory(list_chart("prod")) | {"Makefile": f"deploy:\n\t{command}\n"}
+    run = await plan(files, {"chart/values-prod.yaml": "color: pink"})
+
+    assert list_changes(run) == {"prod: modify ConfigMap/web"}
+    assert len(run.targets) == 1
+
+
+def write_application(name: str, path: str, url: str = URL) -> str:
+    destination = {"server": "https://kubernetes.default.svc", "namespace": "default"}
+    spec = {"source": {"repoURL": url, "path": path}, "destination": destination}
+    return write_manifest("argoproj.io/v1alpha1", "Application", name, "argocd", spec=spec)
+
+
+async def test_a_new_application_below_a_root_needs_no_entry(plan: Plan) -> None:
+    files = {"argocd/web.yaml": write_application("web", "k8s/prod")}
+    edits = {
+        "argocd/api.yaml": write_application("api", "api"),
+        "api/api.yaml": write_deployment("api"),
+    }
+    run = await plan(PROD | files | write_inventory({"argocd": ["prod"]}), edits)
+
+    assert list_changes(run) == {"prod: add Application/api", "prod: add Deployment/api"}
+    assert not run.uncovered_paths
+
+
+async def test_another_repository_is_not_taken_for_this_one(plan: Plan) -> None:
+    other_url = f"{URL.rpartition('/')[0]}/secrets.git"
+    files = {
+        "argocd/secrets.yaml": write_application("secrets", "sites/west", other_url),
+        "argocd/tram.yaml": write_application("tram", "sites/west/tram"),
+        "sites/west/tram/web.yaml": WEB,
+    }
+    edits = {"sites/west/tram/web.yaml": WEB.replace('{"app": "web"}', '{"app": "tram"}')}
+    run = await plan(files | write_inventory({"argocd": ["prod"]}), edits)
+
+    assert run.code == 3
+    assert "if deployed" not in run.text
+
+
+async def test_a_flux_object_beside_a_listed_kustomization_must_be_listed(plan: Plan) -> None:
+    def write_sync(size: str) -> str:
+        spec = {
+            "path": "./roots/core",
+            "sourceRef": {"kind": "GitRepository", "name": "flux-system"},
+            "postBuild": {"substitute": {"size": size}},
+        }
+        return write_manifest("kustomize.toolkit.fluxcd.io/v1", "Kustomization", "core", spec=spec)
+
+    claim = {"resources": {"requests": {"storage": "${size}"}}}
+    files = {
+        "roots/core/kustomization.yaml": "resources: [claim.yaml]",
+        "roots/core/claim.yaml": write_manifest("v1", "PersistentVolumeClaim", "data", spec=claim),
+        "roots/core/sync.yaml": write_sync("9Gi"),
+    }
+    inventory = write_inventory({"roots/core": ["prod"]})
+    run = await plan(files | inventory, {"roots/core/sync.yaml": write_sync("1Gi")})
+
+    assert run.risk == "unknown"
+    assert "list it in `discovery.apps`" in run.changed_files["roots/core/sync.yaml"]["note"]
+
+
+# An entry that matches nothing
+
+
+async def test_a_typo_fails_a_change_that_the_list_does_not_cover(
+    shop: Shop, database: str
+) -> None:
+    branches = shop.propose(PROD | STAGING | write_inventory(TYPO, exclude=["k8s"]), EDIT)
+
+    for run in (await shop.plan_on_laptop(), await plan_in_both(shop, database, branches)):
+        assert (run.code, run.document["conclusion"]) == (1, "failure")
+        (problem,) = run.document["entryProblems"]
+        assert "`k8s/prodd`" in problem["message"]
+        assert problem["message"].endswith("The closest path is `k8s/prod`")
+
+
+async def test_a_typo_only_warns_other_changes(plan: Plan) -> None:
+    run = await plan(PROD | STAGING | write_inventory(TYPO), {"k8s/staging/web.yaml": SCALED})
+
+    assert run.code == 0
+    assert [problem["fails"] for problem in run.document["entryProblems"]] == [False]
+
+
+@pytest.mark.parametrize(
+    "edits",
+    [write_inventory(TYPO), {"k8s/prod/web.yaml": None}],
+    ids=["mistyped entry", "deleted path"],
+)
+async def test_the_change_that_breaks_an_entry_fails(plan: Plan, edits: Files) -> None:
+    assert (await plan(PROD | STAGING | write_inventory(LIST), edits)).code == 1
+
+
+async def test_a_repair_passes(plan: Plan) -> None:
+    broken = TYPO | {"chart": ["prod"]}
+    files = PROD | STAGING | CHART | write_inventory(broken, freeze())
+    run = await plan(files, write_inventory(LIST | list_chart("prod"), freeze()))
+
+    assert (run.code, list_changes(run)) == (0, set())
+    assert "entryProblems" not in run.document
+
+
+async def test_a_repair_does_not_lift_the_failure_from_other_edits(plan: Plan) -> None:
+    edits = EDIT | write_inventory(LIST | {"k8s/prod": ["dev"]})
+    assert (await plan(PROD | STAGING | write_inventory(TYPO), edits)).code == 1
+
+
+async def test_a_missing_values_file_names_the_closest_one(plan: Plan) -> None:
+    edits = write_inventory(list_chart("prod", valuesFiles=["values-prd.yaml"]))
+    run = await plan(CHART | write_inventory(list_chart("prod")), edits)
+
+    assert run.code == 1
+    assert "The closest path is `chart/values-prod.yaml`" in run.text
+
+
+# A pull request edits the list
+
+
+async def test_a_new_path_is_planned_with_its_entry(shop: Shop, database: str) -> None:
+    files = PROD | write_inventory({"k8s/prod": ["prod"]}, freeze("north"), exclude=["k8s"])
+    paths = {"k8s/prod": ["prod"], "k8s/north": ["north"]}
+    edits = {"k8s/north/web.yaml": WEB} | write_inventory(paths, freeze("north"), exclude=["k8s"])
+    branches = shop.propose(files, edits)
+
+    in_both = await plan_in_both(shop, database, branches, [freeze("north")])
+    for run in (await shop.plan_on_laptop(), in_both):
+        assert (run.code, list_changes(run)) == (3, {"north: add Deployment/web"})
+
+
+async def test_an_edited_entry_shows_its_effect(plan: Plan) -> None:
+    edits = write_inventory(list_chart("prod", values={"color": "pink"}))
+    run = await plan(CHART | write_inventory(list_chart("prod")), edits)
+
+    assert list_changes(run) == {"prod: modify ConfigMap/web"}
+
+
+async def test_a_new_environment_is_added(plan: Plan) -> None:
+    edits = write_inventory(list_chart("prod", "staging"))
+    run = await plan(CHART | write_inventory(list_chart("prod")), edits)
+
+    assert list_changes(run) == {"staging: add ConfigMap/web"}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "line"),
+    [
+        (LIST, {"k8s/staging": ["staging"]}, "on prod (k8s/prod) is no longer planned"),
+        (LIST, LIST | {"k8s/prod": ["live"]}, "on prod (k8s/prod) becomes shop on live"),
+        (None, {"k8s/staging": ["staging"]}, "on prod (k8s/prod) is no longer planned"),
+    ],
+    ids=["dropped", "renamed", "first list"],
+)
+async def test_an_edit_of_only_the_list_passes_and_names_what_it_drops(
+    plan: Plan, old: dict[str, object] | None, new: dict[str, object], line: str
+) -> None:
+    run = await plan(
+        PROD | STAGING | write_inventory(old, freeze()), write_inventory(new, freeze())
+    )
+
+    assert (run.code, list_changes(run)) == (0, set())
+    assert any(line in change for change in run.document["inventoryChanges"])
+
+
+async def test_a_path_is_removed_with_its_entry(plan: Plan) -> None:
+    edits: Files = {"k8s/prod/web.yaml": None, **write_inventory({"k8s/staging": ["staging"]})}
+    run = await plan(PROD | STAGING | write_inventory(LIST), edits)
+
+    assert (run.code, list_changes(run)) == (0, {"prod: delete Deployment/web"})
+
+
+@pytest.mark.parametrize("old", [LIST, None], ids=["listed", "guessed"])
+@pytest.mark.parametrize("entry", [{}, {"k8s/prod": ["dev"]}], ids=["dropped", "renamed"])
+async def test_the_targets_of_the_target_branch_are_still_evaluated(
+    plan: Plan, old: dict[str, object] | None, entry: dict[str, object]
+) -> None:
+    edited = write_inventory({"k8s/staging": ["staging"]} | entry, exclude=["k8s/prod"])
+    run = await plan(PROD | STAGING | write_inventory(old, freeze("prod")), EDIT | edited)
+
+    assert run.code == 3
+    assert "prod: modify Deployment/web" in list_changes(run)
+
+
+@pytest.mark.parametrize(
+    ("paths", "edits"),
+    [
+        (list_chart("staging") | {"k8s/prod": ["dev"]}, EDIT),
+        (
+            list_chart("staging", valuesFiles=["values-prod.yaml"]),
+            {"chart/values-prod.yaml": "color: pink"},
+        ),
+    ],
+    ids=["new entry", "new values file"],
+)
+async def test_an_entry_of_the_pull_request_lifts_no_block(
+    plan: Plan, paths: dict[str, object], edits: dict[str, str]
+) -> None:
+    files = PROD | CHART | write_inventory(list_chart("staging"), freeze("prod"))
+    run = await plan(files, edits | write_inventory(paths, freeze("prod")))
+
+    assert (run.code, run.uncovered_paths) == (3, list(edits))
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"k8s/prod/api/kustomization.yaml": "resources: []"},
+        {"k8s/staging/api.yaml": write_application("api", "k8s/prod/api")},
+    ],
+    ids=["kustomization", "Application"],
+)
+async def test_new_files_cannot_take_a_part_out_of_a_listed_directory(
+    shop: Shop, files: dict[str, str]
+) -> None:
+    api = {"k8s/prod/api/api.yaml": write_deployment("api")}
+    inventory = write_inventory(LIST, freeze("prod"), exclude=["k8s"])
+    edits = files | {"k8s/prod/api/api.yaml": write_deployment("api", replicas=0)}
+
+    assert (await shop.plan(PROD | STAGING | api | inventory, edits)).code == 3
+
+
+PROD_CHART = {path: text for path, text in CHART.items() if "staging" not in path}
+
+
+def move_chart(files: dict[str, str]) -> dict[str, str | None]:
+    moved = {path.replace("chart/", "moved/"): text for path, text in files.items()}
+    return dict.fromkeys(files) | moved
+
+
+async def test_a_moved_chart_shows_its_new_release_name(plan: Plan) -> None:
+    files = PROD_CHART | {"chart/templates/b.yaml": write_deployment("{{ .Release.Name }}")}
+    old = write_inventory(list_chart("prod", releaseName="old"))
+    new = write_inventory({"moved": list_chart("prod", releaseName="new")["chart"]})
+
+    run = await plan(files | old, {**move_chart(files), **new})
+
+    assert list_changes(run) == {"prod: delete Deployment/old", "prod: add Deployment/new"}
+
+
+async def test_a_chart_is_moved_and_edited(plan: Plan) -> None:
+    entry = list_chart("prod", name="web")
+    edits = {
+        **move_chart(PROD_CHART),
+        **write_inventory({"moved": entry["chart"]}),
+        "moved/values-prod.yaml": "color: pink",
+    }
+    run = await plan(PROD_CHART | write_inventory(entry), edits)
+
+    assert len(run.targets) == 1
+    assert list_changes(run) == {"prod: modify ConfigMap/web"}
+
+
+@pytest.mark.parametrize(("color", "code"), [("red", 0), ("pink", 3)])
+async def test_a_moved_chart_keeps_the_policies_of_its_old_name(
+    shop: Shop, color: str, code: int
+) -> None:
+    values_files = ["values-prod.yaml", "/prod.yaml"]
+    entry = {"environments": ["prod"], "releaseName": "web", "valuesFiles": values_files}
+    policy = freeze() | {"selector": 'deployment.slug == "old"'}
+    old = write_inventory({"chart": entry | {"name": "old"}}, policy) | {"prod.yaml": "color: red"}
+    new = write_inventory({"moved": entry | {"name": "new"}}, policy)
+    edits = move_chart(PROD_CHART) | new | {"prod.yaml": f"color: {color}"}
+
+    run = await shop.plan(PROD_CHART | old, edits)
+
+    assert run.code == code
+
+
+def list_values(*names: str) -> dict[str, str]:
+    files = [f"/{name}.yaml" for name in names]
+    return write_inventory(list_chart("prod", valuesFiles=files), freeze())
+
+
+async def test_renamed_values_files_keep_their_order(plan: Plan) -> None:
+    files = {"a.yaml": "color: red", "b.yaml": "color: blue", "c.yaml": "color: pink"}
+    renames = {"a.yaml": None, "a2.yaml": "color: red", "c.yaml": None, "c2.yaml": "color: pink"}
+
+    run = await plan(
+        CHART | files | list_values("a", "b", "c"), {**renames, **list_values("a2", "b", "c2")}
+    )
+
+    assert (run.code, list_changes(run)) == (0, set())
+
+
+async def test_a_new_values_file_does_not_mask_the_edit_of_another(plan: Plan) -> None:
+    files = {"a.yaml": "color: red", "b.yaml": "size: 1"}
+    edits = {"a.yaml": "color: pink", "b.yaml": None, "mask.yaml": "color: red"}
+
+    run = await plan(CHART | files | list_values("a", "b"), {**edits, **list_values("a", "mask")})
+
+    assert run.code == 3
+
+
+# Exclusions
+
+
+@pytest.mark.parametrize("paths", [{"k8s/staging": ["staging"]}, None], ids=["listed", "guessed"])
+async def test_an_excluded_change_passes_as_not_planned(
+    plan: Plan, paths: dict[str, object] | None
+) -> None:
+    run = await plan(PROD | STAGING | write_inventory(paths, freeze(), exclude=["k8s/prod"]), EDIT)
+
+    assert (run.code, run.document["conclusion"]) == (0, "success")
+    assert run.document["headline"].endswith("not planned")
+    assert "No changes" not in run.comment + run.log
+
+
+@pytest.mark.parametrize("path", ["k8s/prod", "examples/prod", ".hidden/prod", "tests/prod"])
+async def test_an_entry_outranks_exclusions_and_skipped_directories(plan: Plan, path: str) -> None:
+    inventory = write_inventory({path: ["prod"]}, exclude=["k8s", path])
+    run = await plan({f"{path}/web.yaml": WEB} | inventory, {f"{path}/web.yaml": SCALED})
+
+    assert list_changes(run) == {"prod: modify Deployment/web"}
+
+
+async def test_a_helmfile_is_listed_in_a_skipped_directory(plan: Plan) -> None:
+    helmfile = {"examples/helmfile.yaml": "releases: [{name: web, chart: ../chart}]"}
+    inventory = write_inventory({"examples": ["prod"]})
+    run = await plan(CHART | helmfile | inventory, {"chart/values.yaml": "color: pink"})
+
+    assert list_changes(run) == {"prod: modify ConfigMap/web"}
+
+
+async def test_an_exclusion_does_not_hide_the_base_of_an_overlay(plan: Plan) -> None:
+    files = {
+        "base/web.yaml": WEB,
+        "base/kustomization.yaml": "resources: [web.yaml]",
+        "prod/kustomization.yaml": "resources: [../base]",
+    }
+    inventory = write_inventory({"prod": ["prod"]}, exclude=["base"])
+    run = await plan(files | inventory, {"base/web.yaml": SCALED})
+
+    assert list_changes(run) == {"prod: modify Deployment/web"}
