@@ -203,6 +203,7 @@ class AppList:
             resource=cluster,
             namespace=options.namespace,
             is_listed=True,
+            cluster=None if label == UNNAMED_ENVIRONMENT else label,
             has_declared_name=bool(declared_name),
         )
         if not source.is_chart:

@@ -20,8 +20,12 @@ from collections.abc import Sequence
 from foretell.discovery.overrides import merge_overrides
 from foretell.discovery.stack_ambiguities import explain_missing_state, list_stack_ambiguities
 from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.frozen import replace
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.inventory.template import render_in_process
+from foretell.kubernetes.sources.files import BASE, HEAD
+from foretell.model.context import ClusterPeer
 from foretell.model.inventory import NO_GUESSES, Guesses
 
 DEPLOYMENT_KEY = "deployment"
@@ -99,6 +103,44 @@ def describe_targets(
         target.identifier: _collect_guesses(target, settings, assumed_aliases) for target in targets
     }
     return DiscoveredItems(content, guesses)
+
+
+def describe_peers(
+    targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
+) -> dict[str, tuple[ClusterPeer, ...]]:
+    """Return for each listed target, by identifier, the other paths of its cluster."""
+    clusters: dict[str, dict[str, list[DiscoveredTarget]]] = {}
+    for target in targets:
+        if target.cluster is not None:
+            members = clusters.setdefault(target.cluster, {})
+            members.setdefault(target.identifier, []).append(target)
+
+    peers_by_identifier = {}
+    for members in clusters.values():
+        if len(members) > 1:
+            peers = {key: _describe_peer(versions, settings) for key, versions in members.items()}
+            for identifier, own in peers.items():
+                others = (peer for peer in peers.values() if peer is not own)
+                peers_by_identifier[identifier] = tuple(others)
+    return peers_by_identifier
+
+
+def _describe_peer(versions: Sequence[DiscoveredTarget], settings: DiscoveryModel) -> ClusterPeer:
+    """Describe a target, given its version in each revision that has it."""
+    target = max(versions, key=lambda version: version.revision)
+    if target.tool is Tool.HELM:  # so that every peer has the settings for Flux and Argo CD
+        target = replace(target, tool=Tool.APP_OF_APPS)
+
+    agent = _describe_agent(target.tool, [target], settings)
+    config = render_in_process(agent["config"], {"resource": _describe_resource(target)})
+    revisions = {version.revision for version in versions}
+    return ClusterPeer(
+        target.path or ".",
+        str(agent["type"]),
+        config,
+        is_in_base=BASE in revisions,
+        is_in_head=HEAD in revisions,
+    )
 
 
 def _collect_guesses(

@@ -11,7 +11,7 @@ from functools import cache
 from msgspec import field
 
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.inventory import DEPLOYMENT_KEY
+from foretell.discovery.inventory import DEPLOYMENT_KEY, describe_peers
 from foretell.discovery.list_edits import ListReview, compare_targets
 from foretell.discovery.listed import differ_in_apps, find_list_problems
 from foretell.discovery.overrides import has_only_defaults, is_denied_credentials
@@ -22,7 +22,7 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.load import LoadedInventory, matches_any_target, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
-from foretell.model.context import Checkout
+from foretell.model.context import Checkout, ClusterPeer
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource
 from foretell.system.reads import Changes
@@ -41,6 +41,7 @@ class RevisionInventories(Frozen):
         is_discovered: Neither inventory lists `deployments`.
         guessed_defaults: For each target that is guessed to use a chart's defaults, the chart's
             targets that have values files.
+        cluster_peers: For each listed target, the other paths of its cluster.
         original: In a local plan of a change that edits `discovery.apps`, the inventories with the
             base's list. Their targets are planned too (ADR 30).
     """
@@ -53,6 +54,7 @@ class RevisionInventories(Frozen):
     newcomers: frozenset[str] = frozenset()
     is_discovered: bool = False
     guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    cluster_peers: Mapping[str, tuple[ClusterPeer, ...]] = field(default_factory=dict)
     list_review: ListReview = ListReview()
     original: "RevisionInventories | None" = None
 
@@ -65,6 +67,17 @@ class RevisionInventories(Frozen):
             new_rules = (rule for rule in head_policy.rules if rule.name not in names)
             policies[policy.name] = replace(policy, rules=(*policy.rules, *new_rules))
         return list(policies.values())
+
+    def with_peers_of(self, original: "RevisionInventories") -> "RevisionInventories":
+        """Give the targets that the target branch has too the peers that they have there.
+
+        Otherwise, a pull request could pass a check by taking the path with the cluster's policies
+        out of the list, or by listing a copy of an object that it deletes.
+        """
+        known = {resource.identifier for resource in original.base.inventory.resources}
+        peers = {key: paths for key, paths in self.cluster_peers.items() if key not in known}
+        peers |= {key: paths for key, paths in original.cluster_peers.items() if key in known}
+        return replace(self, cluster_peers=peers)
 
     def make_plan_inputs(
         self,
@@ -98,6 +111,7 @@ class RevisionInventories(Frozen):
                 base_checkout=base_checkout,
                 changes=changes,
                 assumptions=self.assumptions,
+                cluster_peers=self.cluster_peers,
                 authority=authority,
             )
             for slug, deployment in sorted(deployments.items())
@@ -176,6 +190,7 @@ def add_discovered(
         newcomers=frozenset(newcomers),
         is_discovered=True,
         guessed_defaults=_map_guessed_defaults(repository.targets),
+        cluster_peers=describe_peers(repository.targets, repository.settings),
     )
 
 

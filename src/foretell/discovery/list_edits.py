@@ -97,6 +97,7 @@ def pair_targets(
                 deployment=target.deployment,
                 environment=target.environment,
                 resource=target.resource,
+                cluster=target.cluster,
                 has_declared_name=target.has_declared_name,
             )
 
@@ -225,6 +226,5 @@ def compare_targets(
 
 def _name_target(target: DiscoveredTarget) -> str:
     """Return `web on prod` or `web on prod/eu`, with the names that policies select."""
-    has_cluster = target.resource != target.deployment
-    cluster = f"/{target.resource}" if has_cluster else ""
+    cluster = f"/{target.resource}" if target.resource != target.deployment else ""
     return f"{target.deployment} on {target.environment}{cluster}"

@@ -94,7 +94,7 @@ def read_inventories(
     if original is edited:
         return inventories
     with_base_list = add_discovered(loaded, files, original.with_renames_of(edited))
-    return replace(inventories, original=with_base_list)
+    return replace(inventories.with_peers_of(with_base_list), original=with_base_list)
 
 
 def _list_notes(

@@ -52,6 +52,8 @@ class DiscoveredTarget:
         values: Inline Helm values.
         chart_version: The version of a remote chart.
         is_listed: It comes from an entry of `discovery.apps`, and so isn't a guess.
+        cluster: That entry's name for its cluster, such as `prod` or `prod/eu`. It's None for
+            `default`, which may stand for any cluster.
         has_declared_name: That entry sets `name`.
         is_beside_values_files: It renders the defaults of a chart whose values files have their
             own targets.
@@ -78,6 +80,7 @@ class DiscoveredTarget:
     values: Mapping[str, Any] = field(default_factory=dict, hash=False, repr=False)
     chart_version: str = ""
     is_listed: bool = False
+    cluster: str | None = None
     has_declared_name: bool = False
     is_beside_values_files: bool = False
     is_installed_by_ci: bool = False

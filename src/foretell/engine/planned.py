@@ -11,6 +11,7 @@ from foretell.model.context import (
     AgentRef,
     ApplicationResource,
     Checkout,
+    ClusterPeer,
     Deployed,
     DispatchContext,
     TargetBranch,
@@ -70,6 +71,7 @@ class PlanInputs:
         assumptions: The guess under which a resource is rendered, such as a chart's default values,
             by resource identifier.
         amendments: Corrections of findings from the target branch's history, by `Target.key`.
+        cluster_peers: The other listed paths in the cluster of each resource, by its identifier.
         searches_policies: Only search for admission policies: see `planning/peer_policies.py`.
         policy_peers: The deployments in which that search has found some, by `Target.key`.
     """
@@ -87,6 +89,7 @@ class PlanInputs:
     target_branch: TargetBranch | None = None
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     amendments: Mapping[tuple[str, str], tuple[Amendment, ...]] = field(default_factory=dict)
+    cluster_peers: Mapping[str, tuple[ClusterPeer, ...]] = field(default_factory=dict)
     searches_policies: bool = False
     policy_peers: Mapping[tuple[str, str], tuple[str, ...]] = field(default_factory=dict)
 

@@ -252,6 +252,21 @@ class ApplicationResource:
 
 
 @dataclass(frozen=True, slots=True)
+class ClusterPeer:
+    """Another path that `discovery.apps` lists for a target's cluster.
+
+    Attributes:
+        config: The config of its agent, with the values of its resource filled in.
+    """
+
+    path: str
+    agent_type: str
+    config: JsonObject
+    is_in_base: bool
+    is_in_head: bool
+
+
+@dataclass(frozen=True, slots=True)
 class DispatchContext:
     """The input of one invocation: one agent planning one target.
 
@@ -283,6 +298,8 @@ class DispatchContext:
     """Reasons why `current` may differ from the deployment. The engine adds them to the result."""
     amendments: tuple[Amendment, ...] = ()
     """Replacements that the engine applies to the agent's findings."""
+    cluster_peers: tuple[ClusterPeer, ...] = ()
+    """The paths whose objects the checks look up too. Just the built-in agents get any."""
     searches_policies: bool = False
     """Only `Evidence.enforces_policies` is needed. Just the built-in agents get such a context."""
     policy_peers: tuple[str, ...] = ()

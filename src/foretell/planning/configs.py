@@ -117,7 +117,7 @@ def _discover_configs(
 
     with_edits = discover_both_revisions(head.discovery)
     original = make_config(in_both.with_renames_of(with_edits))
-    edited = make_config(with_edits)
+    edited = make_config(with_edits).with_peers_of(original)
 
     listed = None
     if differ_in_apps(base.discovery, head.discovery):

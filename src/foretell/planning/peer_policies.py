@@ -14,6 +14,7 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
+from foretell.discovery.names import UNNAMED_ENVIRONMENT
 from foretell.frozen import replace
 from foretell.kubernetes.file_search import read_input
 from foretell.model.plan_report import PlanReport
@@ -76,12 +77,18 @@ def _match_clusters(
     matches = {}
     for rollup in report.targets:
         target = rollup.target
-        if target.id not in cluster_ids:
+        if target.id not in cluster_ids or _is_in_listed_cluster(rollup):
             continue
         sharing = (peer for peer in others if _may_share_cluster(rollup, peer.targets))
         if slugs := tuple(sorted(peer.deployment_slug for peer in sharing)):
             matches[target.environment_name, target.resource_identifier] = slugs
     return matches
+
+
+def _is_in_listed_cluster(rollup: TargetRollup) -> bool:
+    """Return whether `discovery.apps` names its cluster, whose paths are then checked together."""
+    names = rollup.names
+    return bool(names and names.is_listed and names.destination not in ("", UNNAMED_ENVIRONMENT))
 
 
 def _may_share_cluster(cluster: TargetRollup, others: Sequence[TargetRollup]) -> bool:

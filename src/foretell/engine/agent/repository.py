@@ -12,10 +12,12 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import asdict, replace
 from foretell.model.context import Checkout, DispatchContext, Revisions, Side
 from foretell.model.inventory import Deployment, RepositorySettings
+from foretell.model.plan import JsonObject
 from foretell.model.secret_reference import reject_secret_references
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.text.wording import join_names
 
+_URL_KEYS = ("allowedSources", "repoAliases")
 _HINT = "To plan it on this server, add the deployment to the workspace's inventory"
 
 
@@ -80,7 +82,13 @@ def restrict_context(
         checks=(*context.compare.checks, *trusted.checks),  # the last entry for a check wins
         mask_names=(*trusted.mask_names, *context.compare.mask_names),
     )
-    return replace(context, current=current, proposed=proposed, compare=compare)
+    peers = tuple(
+        replace(peer, config=_with_workspace_urls(peer.config, _URL_KEYS, settings))
+        for peer in context.cluster_peers
+    )
+    return replace(
+        context, current=current, proposed=proposed, compare=compare, cluster_peers=peers
+    )
 
 
 def _restrict_side(side: Side, allowed_keys: Collection[str], settings: RepositorySettings) -> Side:
@@ -93,7 +101,14 @@ def _restrict_side(side: Side, allowed_keys: Collection[str], settings: Reposito
     except InvalidRequest:
         raise InvalidRequest(f"a repository's own inventory can't use secrets. {_HINT}") from None
 
-    config = dict(side.agent_config)
+    config = _with_workspace_urls(side.agent_config, allowed_keys, settings)
+    return replace(side, agent_config=config)
+
+
+def _with_workspace_urls(
+    agent_config: JsonObject, allowed_keys: Collection[str], settings: RepositorySettings
+) -> JsonObject:
+    config = dict(agent_config)
     if "allowedSources" in allowed_keys:
         config["allowedSources"] = list(settings.allowed_sources)
     if "repoAliases" in allowed_keys:
@@ -102,4 +117,4 @@ def _restrict_side(side: Side, allowed_keys: Collection[str], settings: Reposito
         config["repoAliases"] = [settings.url]
         if isinstance(aliases, list):
             config["repoAliases"] += aliases
-    return replace(side, agent_config=config)
+    return config

@@ -139,6 +139,7 @@ class InvocationBuilder:
             assumption=inputs.assumptions.get(pair.target.resource.identifier),
             record_diagnostics=record_diagnostics,
             amendments=inputs.amendments.get(pair.target.key, ()),
+            cluster_peers=inputs.cluster_peers.get(pair.target.resource.identifier, ()),
             searches_policies=inputs.searches_policies,
             policy_peers=inputs.policy_peers.get(pair.target.key, ()),
             target_branch=inputs.target_branch,

@@ -19,7 +19,7 @@ from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.identity import KubeObject, ObjectKey, format_title
 from foretell.kubernetes.diff.ignored_fields import respects_ignored_fields
 from foretell.kubernetes.diff.object_rules import ObjectRules, read_object_rules
-from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
+from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.model.change import Effect
 
 _HOOK_REASON = "it becomes a hook"
@@ -157,6 +157,11 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
     deployer = claim.deployer
     new_deployers = [new_claim.deployer for new_claim in case.new_claims]
     if deployer in new_deployers and not (deployer.is_deleted or deployer.is_reinstalled):
+        return Prediction(Effect.NONE)
+
+    # Two listed directories of one cluster, which no controller deploys, count as one directory.
+    tools = {other.rules.tool for other in (deployer, *new_deployers)}
+    if new_deployers and tools == {DeployTool.APPLY}:
         return Prediction(Effect.NONE)
 
     base = deployer.old

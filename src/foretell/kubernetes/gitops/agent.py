@@ -8,19 +8,24 @@ both sides of a plan. `ComparisonMode` defines where the sides come from:
 """
 
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property, partial
 from typing import TypeVar
 
 from pydantic import BaseModel
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
+from foretell.engine.agent.registry import Registry
+from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
 from foretell.kubernetes.gitops.checkout import diagnose_revision, find_checkout, is_in_pull_request
 from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
+from foretell.kubernetes.gitops.compare.shared_secrets import list_secret_manifests
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
 from foretell.kubernetes.gitops.diagnostics.find import find_diagnostics
@@ -33,18 +38,21 @@ from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePairs
+from foretell.kubernetes.gitops.peers import OpenPeer, walk_with_peers
 from foretell.kubernetes.gitops.walk.loop import walk_sources
-from foretell.kubernetes.inputs import InputFinder
+from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.shared_state import SharedRenderState
 from foretell.model.baseline import ComparedRevisions
-from foretell.model.context import Checkout, ComparisonMode, DispatchContext, Revisions
+from foretell.model.context import Checkout, ClusterPeer, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.digest import digest
 from foretell.model.result import Done
 from foretell.model.sides import Sides
+from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.tree import is_empty_directory
@@ -52,6 +60,11 @@ from foretell.system.tree import is_empty_directory
 C = TypeVar("C", bound=BaseModel)
 _MAX_FINDERS = 4
 """A worker plans only a few commits at a time."""
+_MAX_CACHED_PEERS = 2_000
+_PEERS_NOT_CHECKED = Diagnostic(
+    Reason.NOT_CHECKED,
+    "the cluster's paths are too large to check together, so the checks saw only this one",
+)
 
 
 class OpenSide(Frozen):
@@ -77,6 +90,11 @@ class SourceAgent(KubernetesAgent[C]):
         super().__init__(tools)
         self.shared = SharedRenderState(list_renderers())
         self._finders = MemoryCache(_MAX_FINDERS)
+        self._peers = MemoryCache(_MAX_CACHED_PEERS)
+
+    @cached_property
+    def _peer_agents(self) -> Registry:
+        return Registry(self.tools)
 
     @abstractmethod
     def reads_other_repository(self, config: C) -> bool:
@@ -102,8 +120,19 @@ class SourceAgent(KubernetesAgent[C]):
         """Hook for a plan without a current side: return the pairs with the live state added."""
         return pairs
 
-    async def add_results(self, diff: Done, pairs: SourcePairs, sides: ConfiguredSides[C]) -> Done:
-        """Hook to add results to the diff of the objects, such as a diff of Helm values."""
+    async def add_results(
+        self,
+        diff: Done,
+        pairs: SourcePairs,
+        sides: ConfiguredSides[C],
+        secret_manifests: Sequence[Mapping[str, object]],
+    ) -> Done:
+        """Hook to add results to the diff of the objects, such as a diff of Helm values.
+
+        Args:
+            pairs: The target's own sources, without any object of a peer.
+            secret_manifests: If it has peers, the Secrets whose values the results must mask too.
+        """
         return diff
 
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
@@ -128,6 +157,18 @@ class SourceAgent(KubernetesAgent[C]):
         if sides.base is None:
             pairs = await self.add_deployed(pairs, sides, context)
 
+        # Add the cluster's other paths. The checks need them, and a deployer may read one's object.
+        own_pairs = pairs
+        peer_diagnostics = []
+        may_change = pairs.affected or any(pair.source.has_manifest for pair in pairs.pairs)
+        if finder and may_change and (peers := await self._open_peers(dispatch, finder)):
+            try:
+                pairs, context = await walk_with_peers(
+                    sources, peers, contexts=contexts, finder=finder, dispatch=dispatch
+                )
+            except AgentRejected:  # together, they exceed a limit
+                peer_diagnostics.append(_PEERS_NOT_CHECKED)
+
         # Find the indirect effects, such as the pruning of a removed Application's objects.
         cascade = await follow_cascade(pairs, self.tools.isolation)
         if installs := list_installs(pairs, cascade, dispatch):
@@ -140,6 +181,7 @@ class SourceAgent(KubernetesAgent[C]):
         sides.phases.begin("compare")
         diagnostics = _diagnose_sources(pairs, context, dispatch)
         diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
+        diagnostics += peer_diagnostics
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
@@ -155,7 +197,41 @@ class SourceAgent(KubernetesAgent[C]):
         )
         diff = await self._compare_without_left_out(target, pairs, cascade, diagnostics)
         diff = replace(diff, compared=_list_commits(opened))
-        return await self.add_results(diff, pairs, sides) if diff.is_affected else diff
+        if not diff.is_affected:
+            return diff
+        secret_manifests = list_secret_manifests(pairs) if pairs.peers else []
+        return await self.add_results(diff, own_pairs, sides, secret_manifests)
+
+    async def _open_peers(self, dispatch: DispatchContext, finder: InputFinder) -> list[OpenPeer]:
+        """Return the other listed paths of the cluster. A broken one reports its own error."""
+        peers = []
+        for peer in dispatch.cluster_peers:
+            key = digest("peer", dispatch.plan_id, encode(peer), dispatch.has_mandatory_rules)
+            agent = self._peer_agents.find(peer.agent_type)
+            assert isinstance(agent, SourceAgent), "discovery only uses the built-in agents"
+            with suppress(AgentRejected):
+                open_peer = partial(agent.open_as_peer, peer, dispatch, finder)
+                peers.append(await self._peers.get_or_create(key, open_peer))
+        return peers
+
+    async def open_as_peer(
+        self, peer: ClusterPeer, dispatch: DispatchContext, finder: InputFinder
+    ) -> OpenPeer:
+        """List the sources of a path of this agent's type, for the plan of another target."""
+        revisions = dispatch.revisions
+        assert revisions is not None, "there is a finder"
+        side = replace(dispatch.side, agent_config=peer.config, request_config={})
+        dispatch = replace(
+            dispatch,
+            current=replace(side, checkout=revisions.base) if peer.is_in_base else None,
+            proposed=replace(side, checkout=revisions.head) if peer.is_in_head else None,
+            plans_all=True,  # or an untouched helmfile would list no sources
+        )
+        sides = await self._configure_sides(dispatch)
+        opened = await self._open_sides(sides)
+        sources = await self.list_sources(sides, opened, finder)
+        assert sources is not None, "nothing is skipped with `plans_all`"
+        return OpenPeer(peer.path, opened.latest.context.config, sources)
 
     async def _compare_without_left_out(
         self,

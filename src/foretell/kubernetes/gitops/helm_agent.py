@@ -8,7 +8,7 @@ The chart never gets a secret from the inventory, only a *placeholder* string in
 """
 
 import posixpath
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
 
@@ -204,7 +204,11 @@ class HelmAgent(SourceAgent[HelmConfig]):
         return replace(pairs, pairs=[live_pair], has_base=True)
 
     async def add_results(
-        self, diff: Done, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig]
+        self,
+        diff: Done,
+        pairs: SourcePairs,
+        sides: ConfiguredSides[HelmConfig],
+        secret_manifests: Sequence[Mapping[str, object]],
     ) -> Done:
         """Flag Flux and Argo CD objects, and add the diff of the values if there is a chart."""
         (pair,) = pairs.pairs
@@ -213,10 +217,14 @@ class HelmAgent(SourceAgent[HelmConfig]):
         is_live = pair.base is not None and sides.base is None
         if is_live or not pair.latest.charts:
             return diff
-        return replace(diff, results=(*diff.results, await self._compare_values(pair, sides)))
+        values = await self._compare_values(pair, sides, secret_manifests)
+        return replace(diff, results=(*diff.results, values))
 
     async def _compare_values(
-        self, pair: SourcePair, sides: ConfiguredSides[HelmConfig]
+        self,
+        pair: SourcePair,
+        sides: ConfiguredSides[HelmConfig],
+        secret_manifests: Sequence[Mapping[str, object]],
     ) -> KindResult:
         names = get_name_patterns(sides.context.compare)
         hmac_key = derive_key_with_id(self.tools.secret_key, "content")
@@ -227,7 +235,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
             current=pair.base.merged_values if pair.base else None,
             proposed=pair.head.merged_values if pair.head else None,
             manifests=[join_documents(render.objects) for render in pair],
-            related=[layer for render in pair for layer in render.other_values],
+            related=[*secret_manifests, *(layer for side in pair for layer in side.other_values)],
             secrets=sorted(transformed.union(sides.placeholders)),
             outside_git=sides.outside_git,
             has_failed=has_failed(pair),

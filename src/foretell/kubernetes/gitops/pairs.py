@@ -27,6 +27,8 @@ from foretell.model.sides import Sides
 
 DeployerKey = tuple[str, ObjectKey | None]
 """The cluster of a deployer's objects, and the deployer, which is None for the root."""
+PEER_KIND = "Path"
+"""The kind of the deployer that stands for another listed path of the cluster: see `peers.py`."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -82,6 +84,11 @@ class ObjectSource:
     def has_manifest(self) -> bool:
         """Whether its deployer is a Kubernetes object, which a helmfile release isn't."""
         return bool(self.deployer and self.deployer.text)
+
+    @property
+    def is_of_peer(self) -> bool:
+        """Whether another listed path of the cluster deploys it."""
+        return any(deployer and deployer.kind == PEER_KIND for deployer in self.deployers)
 
     @property
     def helm_release(self) -> Release | None:
@@ -221,6 +228,7 @@ class SourcePairs:
             used, but that exceeded the limit.
         assumed_repositories: The GitRepositories that no file defines, and that the walk has
             guessed to be this repository.
+        peers: The sources of the cluster's other listed paths. Only the checks get their objects.
     """
 
     pairs: Sequence[SourcePair]
@@ -232,6 +240,7 @@ class SourcePairs:
     unrendered_policies: Mapping[str, UnrenderedPolicies] = field(default_factory=dict)
     skipped_related_sources: Mapping[str, int] = field(default_factory=dict)
     assumed_repositories: frozenset[str] = frozenset()
+    peers: Sequence[SourcePair] = ()
 
     @property
     def root(self) -> SourcePair:

@@ -339,6 +339,9 @@ async def _add_findings(
     for application in unaffected:
         for obj in application.latest.objects:
             unaffected_by_cluster[obj.cluster].append(obj)
+    for obj in list_objects(peer.head for peer in pairs.peers if peer.head):
+        unaffected_by_cluster[obj.cluster].append(obj)
+    pairs = replace(pairs, pairs=[*pairs.pairs, *pairs.peers])
 
     # Only affected sources count, so that `--all`, which renders the others too, finds the same.
     lacks_objects = any(pair.head and pair.head.lacks_objects for pair in pairs.affected)

@@ -31,11 +31,12 @@ async def find_shared_secrets(
     isolation: Isolation,
 ) -> Mapping[str, Sequence[str]]:
     """Map the name of each application that contains a shared secret to all shared secrets."""
-    # `NO_APPLICATION` already masks the secrets of all others, which are nested in it.
+    # `NO_APPLICATION` already masks the secrets of all others, which are nested in it, but not
+    # those of the peers.
     application_objects = {
         application.name: _list_application_objects(application)
         for application in applications
-        if application.name != NO_APPLICATION
+        if application.name != NO_APPLICATION or pairs.peers
     }
     if not application_objects:
         return {}
@@ -45,7 +46,7 @@ async def find_shared_secrets(
     for application in applications:
         parent_titles |= application.deployers - application.titles
 
-    renders = pairs.renders
+    renders = _list_renders_with_peers(pairs)
     shared_objects = _list_unique(
         obj for obj in list_objects(renders) if obj.kind == "Secret" or obj.title in parent_titles
     )
@@ -68,6 +69,18 @@ async def find_shared_secrets(
         secret_inputs=secret_inputs,
         outside_git=target.outside_git,
     )
+
+
+def list_secret_manifests(pairs: SourcePairs) -> list[Mapping[str, object]]:
+    """Return the Secrets of all sources and peers. A skipped source has them in its `values`."""
+    renders = _list_renders_with_peers(pairs)
+    rendered = _list_unique(obj for obj in list_objects(renders) if obj.kind == "Secret")
+    skipped = (values for render in renders for values in render.values)
+    return [*rendered, *filter(is_secret_manifest, skipped)]
+
+
+def _list_renders_with_peers(pairs: SourcePairs) -> list[Render]:
+    return [*pairs.renders, *(render for peer in pairs.peers for render in peer)]
 
 
 async def guess_transformed_secrets(

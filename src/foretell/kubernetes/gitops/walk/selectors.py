@@ -23,7 +23,7 @@ from foretell.kubernetes.flux.references import (
 )
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.compare.application_names import APPLICATION_KINDS
-from foretell.kubernetes.gitops.pairs import list_objects
+from foretell.kubernetes.gitops.pairs import PEER_KIND, list_objects
 from foretell.kubernetes.gitops.walk.cluster_facts import reads_cluster_apis
 from foretell.kubernetes.gitops.walk.deploying_charts import (
     list_repository_names,
@@ -283,12 +283,12 @@ def _make_lookup_key(scope: DeletedScope) -> LookupKey:
 
 
 def _find_application(tree: Tree, node: Node) -> ObjectKey | None:
-    """Return the Application or Kustomization under which the report lists a node's objects.
+    """Return the Application, Kustomization or peer under which the report lists a node's objects.
 
     None stands for the target itself, which has all objects outside of any application.
     """
-    if tree.context.config.application_rows:
-        for deployer in reversed(node.source.deployers):
-            if deployer and deployer.kind in APPLICATION_KINDS:
-                return deployer
+    kinds = {PEER_KIND, *APPLICATION_KINDS} if tree.context.config.application_rows else {PEER_KIND}
+    for deployer in reversed(node.source.deployers):
+        if deployer and deployer.kind in kinds:
+            return deployer
     return None

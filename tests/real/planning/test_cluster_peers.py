@@ -1,0 +1,244 @@
+"""The listed paths of one cluster are checked together, and stay separate targets."""
+
+import json
+import os
+from typing import Any
+
+import pytest
+
+from tests.support.everyday.lists import (
+    freeze,
+    list_changes,
+    write_deployment,
+    write_inventory,
+    write_manifest,
+)
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.server import plan_in_both
+from tests.support.git import Files
+from tests.support.kubernetes.policies import policy, web
+
+READER = write_deployment(envFrom=[{"configMapRef": {"name": "settings"}}])
+SETTINGS = write_manifest("v1", "ConfigMap", "settings", data={"color": "red"})
+OTHER = write_manifest("v1", "ConfigMap", "other")
+CLAIM = write_manifest("v1", "PersistentVolumeClaim", "data", "shop", spec={})
+CHART = "{apiVersion: v2, name: a, version: 1.0.0}"
+TOGETHER = {"k8s/a": ["prod/west"], "k8s/b": ["prod/west"]}
+FILES = {"k8s/a/web.yaml": READER, "k8s/b/settings.yaml": SETTINGS, "k8s/b/other.yaml": OTHER}
+DELETION: Files = {"k8s/b/settings.yaml": None}
+
+
+def lay_out(tool: str, directory: str, objects: dict[str, str]) -> dict[str, str]:
+    """Return the files with which a tool deploys some objects, which are given by file name."""
+    if tool in ("helm", "helmfile"):
+        chart = directory if tool == "helm" else f"{directory}/chart"
+        files = {f"{chart}/templates/{name}": text for name, text in objects.items()}
+        files[f"{chart}/Chart.yaml"] = CHART
+        if tool == "helmfile":
+            files[f"{directory}/helmfile.yaml"] = "releases: [{name: a, chart: ./chart}]"
+        return files
+
+    files = {f"{directory}/{name}": text for name, text in objects.items()}
+    if tool == "kustomize":
+        files[f"{directory}/kustomization.yaml"] = json.dumps({"resources": list(objects)})
+    return files
+
+
+def list_breakages(run: Run) -> list[Any]:
+    return [finding for finding in run.findings if finding["severity"] in ("breaks", "fails")]
+
+
+@pytest.mark.parametrize("reader", ["manifests", "kustomize", "helm", "helmfile"])
+@pytest.mark.parametrize("owner", ["manifests", "helm", "helmfile"])
+async def test_a_deletion_breaks_a_reader_in_another_path(
+    shop: Shop, reader: str, owner: str
+) -> None:
+    files = lay_out(reader, "k8s/a", {"web.yaml": READER})
+    files |= lay_out(owner, "k8s/b", {"settings.yaml": SETTINGS, "other.yaml": OTHER})
+    (path,) = (path for path in files if path.endswith("settings.yaml"))
+
+    run = await shop.plan(files | write_inventory(TOGETHER), {path: None})
+
+    (finding,) = list_breakages(run)
+    assert "settings" in finding["message"]
+    assert list_changes(run) == {"prod: delete ConfigMap/settings"}
+    assert len(run.targets) == 1
+
+
+async def test_a_server_and_a_selected_deployment_find_the_same(shop: Shop, database: str) -> None:
+    branches = shop.propose(FILES | write_inventory(TOGETHER), DELETION)
+
+    assert list_breakages(await plan_in_both(shop, database, branches))
+    assert list_breakages(await shop.plan_on_laptop("-d", "b"))
+    assert not (await shop.plan_on_laptop("-d", "a")).targets
+
+
+@pytest.mark.parametrize("paths", [TOGETHER | {"k8s/a": ["prod/east"]}, {"k8s/*": ["default"]}])
+async def test_other_and_unnamed_clusters_are_not_looked_up(shop: Shop, paths: Any) -> None:
+    run = await shop.plan(FILES | write_inventory(paths), DELETION)
+    assert not list_breakages(run)
+
+
+async def test_a_pull_request_cannot_take_a_path_out_of_the_checks(shop: Shop) -> None:
+    edits = {**DELETION, **write_inventory({"k8s/b": ["prod/west"]})}
+    assert list_breakages(await shop.plan(FILES | write_inventory(TOGETHER), edits))
+
+
+async def test_a_removed_path_breaks_its_readers(shop: Shop) -> None:
+    edits = {**DELETION, "k8s/b/other.yaml": None}
+    assert list_breakages(await shop.plan(FILES | write_inventory({"k8s/*": ["prod"]}), edits))
+
+
+@pytest.mark.parametrize("removes_path", [False, True])
+async def test_a_moved_object_is_not_deleted(shop: Shop, removes_path: bool) -> None:
+    files = {"k8s/a/web.yaml": write_deployment(), "k8s/b/claim.yaml": CLAIM}
+    if not removes_path:
+        files["k8s/b/other.yaml"] = OTHER
+    edits = {"k8s/b/claim.yaml": None, "k8s/a/claim.yaml": CLAIM}
+
+    run = await shop.plan(files | write_inventory({"k8s/*": ["prod"]}), edits)
+
+    assert (list_changes(run), run.findings) == (set(), [])
+
+
+async def test_a_moved_object_shows_its_edit(shop: Shop) -> None:
+    edits = {**DELETION, "k8s/a/settings.yaml": SETTINGS.replace("red", "blue")}
+    run = await shop.plan(FILES | write_inventory(TOGETHER), edits)
+
+    assert list_changes(run) == {"prod: modify ConfigMap/settings"}
+
+
+@pytest.mark.parametrize("destination", ["a", "new"])
+async def test_the_old_path_evaluates_an_object_that_moves(shop: Shop, destination: str) -> None:
+    guard = freeze() | {"selector": 'deployment.slug == "b"'}
+    files = {"k8s/a/web.yaml": READER, "k8s/b/settings.yaml": SETTINGS}
+    edits = {**DELETION, f"k8s/{destination}/settings.yaml": SETTINGS.replace("red", "blue")}
+
+    run = await shop.plan(files | write_inventory({"k8s/*": ["prod"]}, guard), edits)
+
+    assert (run.code, list_changes(run)) == (3, {"prod: modify ConfigMap/settings"})
+
+
+async def test_a_path_is_renamed_with_its_entry(shop: Shop) -> None:
+    files = {"k8s/a/web.yaml": write_deployment(), "k8s/b/claim.yaml": CLAIM}
+    edits: Files = {
+        "k8s/b/claim.yaml": None,
+        "k8s/c/claim.yaml": CLAIM,
+        **write_inventory({"k8s/a": ["prod/west"], "k8s/c": ["prod/west"]}),
+    }
+    run = await shop.plan(files | write_inventory(TOGETHER), edits)
+
+    assert (run.code, list_changes(run)) == (0, set())
+
+
+async def test_a_renamed_path_stays_in_the_checks(shop: Shop) -> None:
+    edits: Files = {
+        "k8s/a/web.yaml": None,
+        "k8s/c/web.yaml": READER,
+        **write_inventory({"k8s/c": ["prod/west"], "k8s/b": ["prod/west"]}),
+        **DELETION,
+    }
+    assert list_breakages(await shop.plan(FILES | write_inventory(TOGETHER), edits))
+
+
+@pytest.mark.parametrize("tool", ["manifests", "kustomize", "helm"])
+async def test_helm_values_mask_the_secret_of_another_path(shop: Shop, tool: str) -> None:
+    canary = "q8Zt1VnR4kLwx"
+    secret = write_manifest("v1", "Secret", "db", stringData={"a": canary})
+    files = lay_out("helm", "k8s/a", {"a.yaml": SETTINGS.replace("red", "{{ .Values.color }}")})
+    files |= lay_out(tool, "k8s/b", {"secret.yaml": secret}) | {"k8s/a/values.yaml": "color: red"}
+    edits = {"k8s/a/values.yaml": f"color: {canary}"}
+    run = await shop.plan(files | write_inventory(TOGETHER), edits)
+
+    assert run.changes
+    assert canary not in run.text
+
+
+async def test_the_secret_of_another_path_is_masked(shop: Shop) -> None:
+    canary = "q8Zt1VnR4kLwx"
+    files = {
+        "k8s/a/web.yaml": write_deployment(args=[canary, "old"]),
+        "k8s/b/secret.yaml": write_manifest("v1", "Secret", "db", "data", stringData={"a": canary}),
+    }
+    edits = {"k8s/a/web.yaml": write_deployment(args=[canary, "new"])}
+    run = await shop.plan(files | write_inventory(TOGETHER), edits)
+
+    assert run.changes
+    assert canary not in run.text
+
+
+async def test_an_object_that_two_paths_define_keeps_its_change(shop: Shop) -> None:
+    files = FILES | {"k8s/a/settings.yaml": SETTINGS} | write_inventory(TOGETHER, freeze())
+    run = await shop.plan(files, {"k8s/a/settings.yaml": SETTINGS.replace("red", "blue")})
+
+    assert (run.code, list_changes(run)) == (3, {"prod: modify ConfigMap/settings"})
+
+
+async def test_a_deleted_namespace_takes_the_objects_of_other_paths(shop: Shop) -> None:
+    files = {
+        "k8s/a/claim.yaml": CLAIM,
+        "k8s/b/namespace.yaml": write_manifest("v1", "Namespace", "shop"),
+        "k8s/b/other.yaml": OTHER,
+    }
+    run = await shop.plan(files | write_inventory(TOGETHER), {"k8s/b/namespace.yaml": None})
+
+    assert "prod: delete PersistentVolumeClaim/data" in list_changes(run)
+
+
+async def test_a_flux_variable_of_another_path_changes_its_readers(shop: Shop) -> None:
+    spec = {
+        "path": "./web",
+        "sourceRef": {"kind": "GitRepository", "name": "flux-system"},
+        "postBuild": {"substituteFrom": [{"kind": "ConfigMap", "name": "settings"}]},
+    }
+    api = "kustomize.toolkit.fluxcd.io/v1"
+    files = FILES | {
+        "k8s/a/web.yaml": write_manifest(api, "Kustomization", "web", "default", spec=spec),
+        "web/theme.yaml": write_manifest(
+            "v1", "ConfigMap", "theme", "shop", data={"a": "${color}"}
+        ),
+    }
+    guard = freeze() | {"selector": 'deployment.slug == "a"'}
+    inventory = write_inventory(TOGETHER, guard, repoAliases=["GitRepository/flux-system"])
+    run = await shop.plan(
+        files | inventory, {"k8s/b/settings.yaml": SETTINGS.replace("red", "blue")}
+    )
+
+    assert list_changes(run) == {"prod: modify ConfigMap/settings", "prod: modify ConfigMap/theme"}
+    assert run.code == 3
+
+
+async def test_the_error_of_one_path_does_not_fail_another(shop: Shop) -> None:
+    edits = {"k8s/a/web.yaml": "kind: [", "k8s/b/settings.yaml": SETTINGS.replace("red", "blue")}
+    run = await shop.plan(FILES | write_inventory(TOGETHER), edits)
+
+    statuses = {plan["deployment"]["slug"]: plan["targets"][0]["status"] for plan in run.plans}
+    assert statuses == {"a": "errored", "b": "completed"}
+
+
+async def test_an_unrelated_path_is_not_rendered(shop: Shop, monkeypatch) -> None:
+    monkeypatch.setenv("FORETELL_KUSTOMIZE", "/bin/false")
+    unrelated = write_manifest("v1", "ConfigMap", "jobs", "batch")
+    files = FILES | lay_out("kustomize", "k8s/c", {"jobs.yaml": unrelated})
+    inventory = write_inventory({"k8s/*": ["prod"]}, freeze("other"))
+
+    run = await shop.plan(files | inventory, DELETION)
+
+    assert list_breakages(run)
+    assert (run.code, run.reasons) == (0, set())
+
+
+async def test_a_kyverno_policy_of_another_path_refuses_an_update(
+    shop: Shop, real_tool, monkeypatch
+) -> None:
+    for tool in ("kyverno", "kube-apiserver", "etcd"):
+        monkeypatch.setenv("PATH", str(real_tool(tool).parent), prepend=os.pathsep)
+    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
+    files = {"k8s/a/web.yaml": json.dumps(web()), "k8s/b/policy.yaml": json.dumps(policy())}
+
+    run = await shop.plan(
+        files | write_inventory(TOGETHER), {"k8s/a/web.yaml": json.dumps(web("1.0.1"))}
+    )
+
+    assert run.code == 3
+    assert "Bad tag" in run.comment
