@@ -152,6 +152,16 @@ async def test_a_flux_object_beside_a_listed_kustomization_must_be_listed(plan: 
     assert "list it in `discovery.apps`" in run.changed_files["roots/core/sync.yaml"]["note"]
 
 
+async def test_a_headline_counts_only_the_releases_whose_objects_change(plan: Plan) -> None:
+    names = ("a", "b", "c", "d")
+    files = {f"chart/values-{name}.yaml": "color: red" for name in names}
+    edits = {f"chart/values-{name}.yaml": "color: red\nunused: 1" for name in names}
+    edits |= {"chart/values-a.yaml": "color: pink", "chart/values-b.yaml": "color: green"}
+    run = await plan(CHART | files | write_inventory(list_chart(*names)), edits)
+
+    assert run.document["headline"] == "web changes on a and b"
+
+
 # An entry that matches nothing
 
 

@@ -34,10 +34,12 @@ def list_applications(
     """Return the applications that change, those with the most dangerous change first."""
     targets_by_name = defaultdict[str, list[TargetRollup]](list)
     entries_by_name = defaultdict[str, dict[SharedChange, _Entry]](dict)
-    for group in groups:
-        if group.category is not TargetCategory.CHANGED:
-            continue
+    changed = [group for group in groups if group.category is TargetCategory.CHANGED]
+    # Beside changed objects, a release doesn't count as changed if only its Helm values differ.
+    if any(shared.change.is_object for group in changed for shared in group.changes):
+        changed = [group for group in changed if not _has_only_other_diffs(group)]
 
+    for group in changed:
         entries = _make_entries(group)
         for rollup in group.targets:
             names = []
@@ -61,6 +63,10 @@ def list_applications(
         )
         for name, targets in targets_by_name.items()
     ]
+
+
+def _has_only_other_diffs(group: ChangeGroup) -> bool:
+    return bool(group.changes) and not any(shared.change.is_object for shared in group.changes)
 
 
 class _Entry(NamedTuple):
