@@ -124,6 +124,8 @@ def make_target_states(
             children[child_id] = replace(
                 parent,
                 id=child_id,
+                environment_id=(application.environment or environment).id,
+                environment_name=(application.environment or environment).name,
                 resource_id=application.resource.id,
                 resource_name=application.resource.name,
                 resource_identifier=application.resource.identifier,

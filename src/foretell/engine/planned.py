@@ -20,7 +20,7 @@ from foretell.model.context import (
 from foretell.model.diagnostic import Assumption
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Amendment
-from foretell.model.inventory import Deployment, Inventory
+from foretell.model.inventory import Deployment, Environment, Inventory
 from foretell.model.invocation import Status
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
@@ -154,12 +154,14 @@ class PlannedApplication(Frozen):
 
     Attributes:
         cluster: The cluster's resource identifier, or "" if the inventory lists the application.
+        environment: Set if an Argo CD hub deploys it to another environment than its own.
     """
 
     resource: ApplicationResource
     done: Done
     cluster: str = ""
     verdicts: tuple[Verdict, ...] = ()
+    environment: Environment | None = None
 
     def make_target_id(self, parent_id: TargetId) -> TargetId:
         """Return the id of the application's target. All agents of the parent get the same one."""

@@ -232,6 +232,14 @@ class TargetIdentity:
     resource: JsonObject
     agent: AgentRef
 
+    def in_environment(self, environment: JsonObject) -> "TargetIdentity":
+        """Return the identity of an application that the target deploys to another environment."""
+        metadata = dict(self.resource.get("metadata", {}))
+        if metadata.get("environment") == self.environment["name"]:  # discovery repeats it there
+            metadata["environment"] = environment["name"]
+        resource = {**self.resource, "metadata": metadata}
+        return replace(self, environment=environment, resource=resource)
+
     def to_dict(self) -> dict[str, Any]:
         """Return the values that a policy's selector can use."""
         return {

@@ -13,6 +13,8 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.names import TargetNames
 from foretell.reasons import Reason
 
+TARGET_ENVIRONMENT = ""
+
 
 @dataclass(frozen=True, slots=True)
 class Phase:
@@ -130,6 +132,9 @@ class Evidence:
     phases: tuple[Phase, ...] = ()
     names: TargetNames | None = None
     """Added by the engine for an auto-discovered target and its applications."""
+    environments: tuple[str, ...] = ()
+    """The environments whose policies apply, if an Argo CD hub deploys to others than its own.
+    Reports use the first. `TARGET_ENVIRONMENT` stands for the target's own."""
     apply_command: str = ""
     """The command that applies the target without a pull request, if there is one."""
     run_url: str = ""

@@ -115,7 +115,7 @@ def _discover_configs(
         review = review_list(in_both, in_both, own_settings)
         return PullRequestConfigs(make_config(in_both), lost=lost, list_review=review)
 
-    with_edits = discover_both_revisions(head.discovery)
+    with_edits = discover_both_revisions(_pin_cluster_environments(base.discovery, head.discovery))
     original = make_config(in_both.with_renames_of(with_edits))
     edited = make_config(with_edits).with_peers_of(original)
 
@@ -128,6 +128,17 @@ def _discover_configs(
 
     review = review_list(in_both, with_edits, own_settings)
     return PullRequestConfigs(original, edited, lost, listed, list_review=review)
+
+
+def _pin_cluster_environments(base: DiscoveryModel, head: DiscoveryModel) -> DiscoveryModel:
+    """Keep the base's environments of Argo CD clusters, also for a hub that only the head lists."""
+    changed = [
+        cluster
+        for cluster in base.clusters
+        if cluster.get("environment") and cluster not in head.clusters
+    ]
+    # A cluster gets the environments of all its entries, but the labels of the last one.
+    return head.model_copy(update={"clusters": [*changed, *head.clusters]})
 
 
 def add_base_targets(

@@ -10,10 +10,12 @@ Local plans and the server both use this module, so they reach the same verdicts
 from collections.abc import Sequence
 
 from foretell.engine.outcomes.assumptions import apply_assumption
+from foretell.engine.outcomes.rule_selection import find_environment
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.frozen import Frozen, replace
 from foretell.model.context import ApplicationResource, DispatchContext
+from foretell.model.evidence import TARGET_ENVIRONMENT
 from foretell.model.finding import Amendment, sort_findings
 from foretell.model.inventory import Policy
 from foretell.model.names import TargetNames
@@ -93,7 +95,13 @@ def _list_applications(context: DispatchContext, done: Done) -> list[PlannedAppl
             identifier=f"{cluster_identifier}/{name}",
             name=name,
         )
-        applications.append(PlannedApplication(resource, outcome, cluster=cluster_identifier))
+        shown_environment = outcome.environments[0] if outcome.environments else TARGET_ENVIRONMENT
+        environment = find_environment(context, shown_environment)
+        if environment and outcome.names:
+            outcome = replace(outcome, names=replace(outcome.names, destination=environment.name))
+        applications.append(
+            PlannedApplication(resource, outcome, cluster_identifier, environment=environment)
+        )
     return applications
 
 

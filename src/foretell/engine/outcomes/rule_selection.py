@@ -12,9 +12,10 @@ from collections.abc import Sequence
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
 from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors, make_matcher
-from foretell.model.context import ComparisonMode, TargetIdentity
-from foretell.model.inventory import Policy
-from foretell.model.plan import JsonObject
+from foretell.model.context import ComparisonMode, DispatchContext, TargetIdentity
+from foretell.model.evidence import TARGET_ENVIRONMENT
+from foretell.model.inventory import Environment, Policy
+from foretell.model.plan import EnvironmentId, JsonObject
 from foretell.model.target import SelectorMatcher
 from foretell.model.verdict import (
     Rule,
@@ -23,9 +24,31 @@ from foretell.model.verdict import (
     make_skipped_verdict,
     merge_verdicts,
 )
+from foretell.system.ids import derive_id
 
 _READS_ALL_OBJECTS = re.compile(r"\b(?:current|proposed)\b")
 """Matches Rego that may read `current` or `proposed`, which include the unchanged objects."""
+
+
+def find_environment(context: DispatchContext, name: str) -> Environment | None:
+    """Return an entry of `Evidence.environments`, or None if it's the target's own."""
+    if name in (TARGET_ENVIRONMENT, context.identity.environment.get("name")):
+        return None
+    return Environment(EnvironmentId(derive_id(context.workspace_id, name)), name)
+
+
+def list_identities(
+    context: DispatchContext, environment_names: Sequence[str] = ()
+) -> list[TargetIdentity]:
+    """Return the identities of a target in both revisions, in each of `Evidence.environments`."""
+    own = (context.identity, *context.base_identities)
+    identities: list[TargetIdentity] = []
+    for name in environment_names or [TARGET_ENVIRONMENT]:
+        if environment := find_environment(context, name):
+            identities += (identity.in_environment(environment.to_dict()) for identity in own)
+        else:
+            identities += own
+    return identities
 
 
 async def select_rules(

@@ -10,7 +10,11 @@ in the same process, and their messages are masked here.
 import asyncio
 from collections.abc import Sequence
 
-from foretell.engine.outcomes.rule_selection import make_skipped_verdicts, select_rules
+from foretell.engine.outcomes.rule_selection import (
+    list_identities,
+    make_skipped_verdicts,
+    select_rules,
+)
 from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen, replace
@@ -87,9 +91,10 @@ class PolicyGate(Frozen):
         """Return a masked verdict for each rule that applies to the target.
 
         If a pull request edits the target's names or metadata, its *identity*, the rules run under
-        both the old and the new one, and the worse verdict counts (ADR 30).
+        both the old and the new one, and the worse verdict counts (ADR 30). The same goes for an
+        Argo CD Application that moves to another environment.
         """
-        identities = _list_identities(context)
+        identities = list_identities(context, done.environments)
         rules_per_identity = await select_rules(self.selectors, policies, identities)
 
         verdicts = []
@@ -113,7 +118,7 @@ class PolicyGate(Frozen):
         if context.mode is ComparisonMode.VERSIONS:
             return ()  # only a comparison of two git revisions shows that the target is affected
 
-        rules_per_identity = await select_rules(self.selectors, policies, _list_identities(context))
+        rules_per_identity = await select_rules(self.selectors, policies, list_identities(context))
         return make_skipped_verdicts(rules_per_identity)
 
     async def _evaluate_with_retries(
@@ -167,10 +172,6 @@ async def evaluate_rules(
 def _make_errored_verdict(rule: Rule, message: str) -> Verdict:
     (verdict,) = make_errored_verdicts([rule], message)
     return verdict
-
-
-def _list_identities(context: DispatchContext) -> tuple[TargetIdentity, ...]:
-    return (context.identity, *context.base_identities)
 
 
 def _with_identity(context: DispatchContext, identity: TargetIdentity) -> DispatchContext:

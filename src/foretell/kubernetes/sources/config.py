@@ -49,6 +49,8 @@ class ClusterConfig(BaseModel):
     """The cluster's name in Argo CD."""
     server: OneLine
     """The URL of the cluster's API server."""
+    environment: OneLine | None = None
+    """The environment of the Applications that go there. Default: that of the target."""
     project: str = ""
     """The AppProject that the cluster is limited to."""
     labels: dict[str, str] = {}

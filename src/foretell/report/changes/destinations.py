@@ -11,7 +11,8 @@ uses only two names: the application, and the *destination*, which is a cluster 
 
 A discovered cluster may have no name. If there are several, each is named after its root directory.
 A chart or directory whose path names no destination has none, and isn't counted as one.
-If a hub deploys an application to another cluster, that remote cluster is the destination.
+If a hub deploys an application to another cluster, the destination is that cluster, or its
+environment if the inventory names one.
 
 Terraform stacks have destinations too, which are counted separately. So "8 of 9 clusters" and
 "production" describe the Kubernetes targets in the same way with and without stacks in the report.
@@ -91,10 +92,13 @@ class Destinations:
         locations = []
         for rollup in targets:
             root = self._find_root(rollup)
-            if name := self._get_substitute_name(rollup):
+            environment = rollup.target.environment_name
+            if environment != root.target.environment_name:  # the inventory states the destination
+                locations.append((environment, environment))
+            elif name := self._get_substitute_name(rollup):
                 locations.append((name, name))
             else:
-                locations.append((rollup.target.environment_name, _name_cluster(root, deployment)))
+                locations.append((environment, _name_cluster(root, deployment)))
 
         environments_per_cluster = Counter(cluster for _, cluster in set(locations))
         clusters_per_environment = Counter(environment for environment, _ in set(locations))

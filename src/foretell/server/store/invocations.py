@@ -198,6 +198,7 @@ class Invocations(Session):
         if not applications:
             return
 
+        environments = [application.environment for application in applications]
         new_invocation_ids = [InvocationId(new_id()) for _ in applications]
         await self.execute(
             "insert_applications",
@@ -212,6 +213,10 @@ class Invocations(Session):
                 "names": [application.resource.name for application in applications],
                 "identifiers": [application.resource.identifier for application in applications],
                 "clusters": [application.cluster for application in applications],
+                "environment_ids": [environment and environment.id for environment in environments],
+                "environment_names": [
+                    environment and environment.name for environment in environments
+                ],
             },
         )
 

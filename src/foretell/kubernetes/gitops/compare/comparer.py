@@ -13,6 +13,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import UNAFFECTED
+from foretell.kubernetes.argocd.clusters import may_define_cluster, read_clusters
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.deleted_scopes import find_scope
 from foretell.kubernetes.findings.cluster import (
@@ -34,6 +35,7 @@ from foretell.kubernetes.gitops.compare.cluster_diff import (
     ClusterDiff,
     list_clusters,
 )
+from foretell.kubernetes.gitops.compare.environments import index_environments, list_environments
 from foretell.kubernetes.gitops.compare.failed_sources import UNKNOWN_RESULT, FailedSources
 from foretell.kubernetes.gitops.compare.shared_secrets import (
     find_shared_secrets,
@@ -133,6 +135,14 @@ class ApplicationComparer(Frozen):
         outcomes = await _add_findings(
             outcomes, all_diffs, unaffected=unaffected, target=target, pairs=pairs, tools=self.tools
         )
+
+        if any(cluster.environment for cluster in target.config.clusters):
+            cluster_secrets = list(filter(may_define_cluster, list_objects(pairs.renders)))
+            registered = await self.tools.isolation.run(read_clusters, cluster_secrets)
+            environments = index_environments(target.config.clusters, registered)
+            for application in applications:
+                own = list_environments(application, environments)
+                outcomes[application.name] = replace(outcomes[application.name], environments=own)
 
         # The target is either the one application that a request selects, or the objects outside of
         # any application. Only the former is also listed in `applications`.

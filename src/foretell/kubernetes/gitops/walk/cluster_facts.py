@@ -205,7 +205,8 @@ def _list_objects_by_revision(pairs: SourcePairs) -> Sides[list[RenderedObject]]
 
 
 def _list_configured_clusters(context: RenderContext) -> list[ArgoCluster]:
-    return [ArgoCluster(**cluster.model_dump()) for cluster in context.config.clusters]
+    clusters = context.config.clusters
+    return [ArgoCluster(**cluster.model_dump(exclude={"environment"})) for cluster in clusters]
 
 
 async def _find_clusters(

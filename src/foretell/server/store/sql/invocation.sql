@@ -161,17 +161,21 @@ FROM anchor
 WITH part AS (
     SELECT * FROM unnest(
         %(invocation_ids)s::uuid[], %(target_ids)s::uuid[], %(resource_ids)s::uuid[],
-        %(names)s::text[], %(identifiers)s::text[], %(clusters)s::text[]
-    ) AS part (invocation_id, target_id, resource_id, name, identifier, cluster)
+        %(names)s::text[], %(identifiers)s::text[], %(clusters)s::text[],
+        %(environment_ids)s::uuid[], %(environment_names)s::text[]
+    ) AS part (
+        invocation_id, target_id, resource_id, name, identifier, cluster, environment_id,
+        environment_name
+    )
 ),
 targets AS (
     INSERT INTO deployment_plan_target (
         id, plan_id, environment_id, resource_id, environment_name, resource_name,
         resource_identifier, change, parent_id, cluster, deployment, is_base_config
     )
-    SELECT part.target_id, parent.plan_id, parent.environment_id, part.resource_id,
-        parent.environment_name, part.name, part.identifier, parent.change, parent.id, part.cluster,
-        parent.deployment, parent.is_base_config
+    SELECT part.target_id, parent.plan_id, COALESCE(part.environment_id, parent.environment_id),
+        part.resource_id, COALESCE(part.environment_name, parent.environment_name), part.name,
+        part.identifier, parent.change, parent.id, part.cluster, parent.deployment, parent.is_base_config
     FROM part, deployment_plan_target AS parent
     WHERE parent.id = %(target_id)s
     ORDER BY part.target_id
