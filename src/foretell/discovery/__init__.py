@@ -15,5 +15,5 @@ The other entry points:
 
 - `revisions.py` loads the inventories of a base and a head, and runs discovery if they need it.
 - `standalone.py` and `unplanned.py` find further ways to render a file that no target shows.
-- `starter.py` writes the file for `foretell init`.
+- `draft.py` and `starter.py` write the file for `foretell init`.
 """

@@ -215,16 +215,10 @@ def compare_targets(
         if target.revision != HEAD or (kept and kept.path == target.path):
             continue
         successor = successors.get(_identify_source(target))
-        outcome = f"becomes {_name_target(successor)}" if successor else "is no longer planned"
+        outcome = f"becomes {successor.title}" if successor else "is no longer planned"
         source = " with ".join((target.path or ".", *target.files[-1:]))
-        dropped.append(f"the target {_name_target(target)} ({source}) {outcome}")
+        dropped.append(f"the target {target.title} ({source}) {outcome}")
 
     return ListReview(
         is_edited=True, dropped=tuple(sorted(dropped)), new_targets=frozenset(new_targets)
     )
-
-
-def _name_target(target: DiscoveredTarget) -> str:
-    """Return `web on prod` or `web on prod/eu`, with the names that policies select."""
-    cluster = f"/{target.resource}" if target.resource != target.deployment else ""
-    return f"{target.deployment} on {target.environment}{cluster}"

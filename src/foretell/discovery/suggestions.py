@@ -1,7 +1,7 @@
 """Build, merge and format suggestions: `discovery` settings for people to paste and correct.
 
 Reports and `foretell init` show them. The types mirror the YAML of `foretell.yaml`, whose schema is
-`DiscoveryModel`. An *entry* is the value for one path in `discovery.apps.paths`.
+`DiscoveryModel`.
 """
 
 import json
@@ -14,35 +14,6 @@ from foretell.model.config_merge import merge_config
 from foretell.text.yaml import dump
 
 
-class EntryOptions(TypedDict, total=False):
-    """Options for rendering a path, in all of its environments or in one."""
-
-    namespace: str
-    releaseName: str
-    valuesFiles: list[str]
-    values: Mapping[str, object]
-
-
-class EnvironmentWithOptions(EntryOptions):
-    """For example, `{name: prod, namespace: shop}`."""
-
-    name: str
-
-
-class EntryWithOptions(EntryOptions):
-    """For example, `{environments: [staging, prod], namespace: shop}`."""
-
-    environments: list[str | EnvironmentWithOptions]
-
-
-AppEntry = list[str | EnvironmentWithOptions] | EntryWithOptions
-"""The environments of a path. `[]` means that it isn't deployed."""
-
-
-class _Apps(TypedDict):
-    paths: dict[str, AppEntry]
-
-
 class _Stacks(TypedDict, total=False):
     enabled: bool
     paths: Mapping[str, object]
@@ -51,7 +22,6 @@ class _Stacks(TypedDict, total=False):
 class Suggestion(TypedDict, total=False):
     """A part of the `discovery` settings."""
 
-    apps: _Apps
     stacks: _Stacks
     include: list[str]
     branch: str
@@ -65,7 +35,6 @@ class Suggestion(TypedDict, total=False):
 _INDENT = "  "
 _PLAIN_TEXT = re.compile(r"[\w./][\w./-]*+")
 _COMMENTS = {
-    "apps": "The environments in which each path is deployed. These are guesses.",
     "stacks": "In which environments is each stack? This turns on Terraform, which runs your code.",
     "include": "If you don't deploy these, write `exclude` instead.",
     "branch": "Only if your pull requests merge into this branch.",
@@ -76,13 +45,8 @@ _COMMENTS = {
     "overrides": "Replace the values with what `kubectl api-versions` and `kubectl version` show.",
 }
 """The comment above each key of a `Suggestion`. Only these keys are written, in this order."""
-_BLOCK_LEVELS = {"apps": 2, "stacks": 2, "overrides": 1, "plugins": 1}
-"""How many levels of maps are always in block style. The 2 for `apps` includes `apps.paths`."""
-
-
-def declare_path(path: str, entry: AppEntry) -> Suggestion:
-    """Return the suggestion to add one entry to `discovery.apps`."""
-    return {"apps": {"paths": {path or ".": entry}}}
+_BLOCK_LEVELS = {"stacks": 2, "overrides": 1, "plugins": 1}
+"""How many levels of maps are always in block style. The 2 for `stacks` includes its `paths`."""
 
 
 def merge_suggestions(suggestions: Iterable[Suggestion]) -> Suggestion:
@@ -105,25 +69,26 @@ def format_suggestion(suggestion: Suggestion, max_width: int = sys.maxsize) -> l
 
     Lists and maps are written in flow style, unless their line would exceed `max_width`.
 
-    >>> comment, *lines = format_suggestion(declare_path("charts/web", ["staging", "prod"]))
+    >>> comment, *lines = format_suggestion({"stacks": {"paths": {"db": ["staging", "prod"]}}})
     >>> lines
-    ['apps:', '  paths:', '    charts/web: [staging, prod]']
+    ['stacks:', '  paths:', '    db: [staging, prod]']
     """
     lines = []
     for key, comment in _COMMENTS.items():
         if key in suggestion:
             lines.append(f"# {comment}")
-            lines += _format_pair(key, suggestion.get(key), max_width, _BLOCK_LEVELS.get(key, 0))
+            lines += format_pair(key, suggestion.get(key), max_width, _BLOCK_LEVELS.get(key, 0))
     return lines
 
 
-def _format_pair(key: str, value: object, width: int, block_levels: int = 0) -> list[str]:
+def format_pair(key: str, value: object, width: int, block_levels: int = 0) -> list[str]:
+    """Return the lines of a key and its value, which is in block style if it exceeds `width`."""
     name = format_flow(key)
     inner_width = width - len(_INDENT)
     if block_levels and isinstance(value, Mapping):
         lines = []
         for child in sorted(value):
-            lines += _format_pair(child, value[child], inner_width, block_levels - 1)
+            lines += format_pair(child, value[child], inner_width, block_levels - 1)
         return [f"{name}:", *_indent(lines)]
 
     line = f"{name}: {format_flow(value)}"
@@ -137,7 +102,7 @@ def _format_block(value: object, width: int) -> list[str]:
     lines = []
     if isinstance(value, dict):
         for key, child in value.items():
-            lines += _format_pair(key, child, width)
+            lines += format_pair(key, child, width)
     elif isinstance(value, list):
         inner_width = width - len("- ")
         for element in value:

@@ -102,6 +102,12 @@ class DiscoveredTarget:
         return "/".join(self.names)
 
     @property
+    def title(self) -> str:
+        """`web on prod` or `web on prod/eu`, with the names that policies select."""
+        cluster = f"/{self.resource}" if self.resource != self.deployment else ""
+        return f"{self.deployment} on {self.environment}{cluster}"
+
+    @property
     def names(self) -> tuple[str, str, str]:
         """The key that pairs a target of the base with its counterpart in the head."""
         return self.deployment, self.environment, self.resource

@@ -75,7 +75,7 @@ def list_releases_of(
             files=tuple(filter(None, paths)),
             release_name=_get_literal(command.release) or chart.release_name,
             namespace=namespace or "default",
-            values=_read_boolean_values(command),
+            values=read_boolean_values(command),
         )
 
     environments = {name for option in options for name in option.by_environment}
@@ -171,7 +171,7 @@ def _read_last_variable(pattern: str, path: str) -> str:
     return path.split("/")[position].removeprefix(prefix).removesuffix(suffix)
 
 
-def _read_boolean_values(command: HelmCommand) -> dict[str, object]:
+def read_boolean_values(command: HelmCommand) -> dict[str, object]:
     """Return the values that `--set` makes true or false. Any other value may be a secret."""
     values: dict[str, object] = {}
     for assignment in command.options.get("--set", ()):

@@ -27,13 +27,13 @@ def plan(capsys, *options: str) -> str:
     return capsys.readouterr().out
 
 
-def test_init_writes_ambiguities_that_can_be_resolved_by_removing_comment_signs(capsys) -> None:
+def test_a_corrected_draft_resolves_the_ambiguities(capsys) -> None:
     files = {f"charts/web/values-{name}.yaml": "a: b" for name in ("base", "harbor", "summit")}
     commit_files(Path(), CHART | files | {"infra/main.tf": 'provider "aws" {}'}, tag="first")
     assert run(["init", "--no-plan"]) == run(["inventory", "validate"]) == 0
     output = capsys.readouterr().out
     assert "web    helm             base, defaults, harbor, summit" in output
-    assert "foretell.yaml has guesses for you to confirm" in output
+    assert "uncomment the draft in foretell.yaml" in output
     write_files(Path(), {"charts/web/values-base.yaml": "a: c"})
     report = plan(capsys)
     assert "3 other environments are unaffected" in report
@@ -42,10 +42,9 @@ def test_init_writes_ambiguities_that_can_be_resolved_by_removing_comment_signs(
     modeline, _, schema = inventory.read_text().splitlines()[0].partition("=")
     assert modeline == "# yaml-language-server: $schema"
     assert '"title":"Foretell inventory"' in Path(schema).read_text()
-    line = "charts/web: {environments: [harbor, summit], valuesFiles: [values-base.yaml, '%s']}"
-    answered = re.sub(
-        "# charts/web: .*", line % "values-{{ environment.name }}.yaml", inventory.read_text()
-    )
+    layers = "[values-base.yaml, 'values-{{ environment.name }}.yaml']"
+    entry = f"charts/web: {{environments: [harbor, summit], valuesFiles: {layers}}}"
+    answered = inventory.read_text().replace("# apps:", f"apps: {{paths: {{{entry}}}}}")
     inventory.write_text(answered.replace(": false", ": true"))
     assert run(["inventory", "discover"]) == 0
     listing = capsys.readouterr().out

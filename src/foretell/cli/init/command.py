@@ -20,7 +20,6 @@ from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.starter import format_starter_inventory
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
-from foretell.inventory.load.read import load_inventory
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport
@@ -52,8 +51,8 @@ def init(
     Finds Helm charts with their values files, Kustomize overlays, plain manifests, Flux and
     Argo CD objects, and Terraform configurations. It needs no cluster, and doesn't run Terraform.
 
-    The new file lists your Terraform stacks, the values files that your CI passes to helm, and any
-    guesses that you should confirm.
+    The new file has drafts of your Kubernetes targets and your Terraform stacks. They have no
+    effect until you confirm them.
 
     Examples:
 
@@ -76,9 +75,6 @@ def init(
     schema_file = file.with_name(SCHEMA_FILE)
     _replace_file(file, format_starter_inventory(repository, SCHEMA_FILE))
     _replace_file(schema_file, format_schema() + "\n")
-    if repository.proposals.from_workflows:
-        # The entries from CI's helm commands aren't commented out, so they change the targets.
-        repository = asyncio.run(discover_work_tree(root, load_inventory([file]).discovery))
     typer.echo(f"Wrote {file}, and {schema_file} for your editor.")
     _print_discovered(repository, file)
 
@@ -111,8 +107,10 @@ def _print_discovered(repository: DiscoveredRepository, file: Path) -> None:
     typer.echo("Foretell has found these deployments:\n")
     print_deployments(repository)
 
-    if repository.app_ambiguities:
-        typer.echo(f"\n{file} has guesses for you to confirm.")
+    if repository.app_targets:
+        typer.echo(
+            f"\nThese are guesses. For exact plans, check and uncomment the draft in {file}."
+        )
     if any(target.tool is Tool.TERRAFORM for target in repository.targets):
         typer.echo(
             f"\nTo plan Terraform, correct the list of stacks in {file}, and set `enabled: true`."

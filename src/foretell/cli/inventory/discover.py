@@ -13,6 +13,7 @@ import typer
 
 from foretell.cli.repository import discover_work_tree, warn_about_old_name
 from foretell.cli.target_tables import print_targets
+from foretell.discovery.commands import format_render_command
 from foretell.discovery.overrides import is_enabled
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.stack_ambiguities import list_stack_ambiguities
@@ -54,7 +55,7 @@ def discover(
 ) -> None:
     """Show the targets that are discovered in this repository.
 
-    Also shows the guesses that you should confirm.
+    Also shows the command that renders each Kubernetes target, and the guesses to confirm.
 
     Examples:
 
@@ -81,9 +82,20 @@ def discover(
     for problem in repository.list_entry_problems():
         _warn(problem)
     print_targets(repository)
+    _print_commands(repository)
     _print_ambiguities(repository)
     if not settings.stacks:
         _print_guessed_stacks(repository)
+
+
+def _print_commands(repository: DiscoveredRepository) -> None:
+    targets = sorted(repository.app_targets, key=lambda target: target.names)
+    if targets:
+        typer.echo("\nCompare these commands with your pipeline:\n")
+    for target in targets:
+        command = format_render_command(target, repository.settings)
+        typer.echo(escape_invisible(f"# {target.title}"))
+        typer.echo(escape_invisible(command))
 
 
 def _print_ambiguities(repository: DiscoveredRepository) -> None:

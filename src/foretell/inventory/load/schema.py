@@ -42,7 +42,7 @@ from foretell.text.globs import compile_path_pattern
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 DEFAULT_FILE = "foretell.yaml"
 
-_CHART_URL = re.compile(r"\w++://[\w.:\[\]-]++(?>/[\w.~+-]++)++")
+CHART_URL = re.compile(r"\w++://[\w.:\[\]-]++(?>/[\w.~+-]++)++")
 _USER = re.compile(r"@?\w[\w.-]*+")
 _TEAM = re.compile(r"@?\w[\w.-]*+(?:/\w[\w.-]*+)*")
 _MAX_NAME_LENGTH = 253  # a DNS name, the longest name that Kubernetes allows
@@ -467,7 +467,7 @@ def is_chart_url(key: str) -> bool:
 def _check_app_key(key: str) -> str:
     if not is_chart_url(key):
         return _check_path_pattern(key)
-    if not _CHART_URL.fullmatch(key):
+    if not CHART_URL.fullmatch(key):
         raise ValueError(
             "expected a URL that ends with the chart's name, without credentials or a version, "
             "such as https://charts.example.com/web or oci://registry.example.com/charts/web"

@@ -167,7 +167,7 @@ def _read_commands(
         if command.is_preview and _WORKFLOW.fullmatch(path):
             continue  # a lint step
         command = _resolve_directory(command, files)
-        command = replace(command, is_in_task_file=bool(_TASK_FILE.fullmatch(path)))
+        command = replace(command, file=path, is_in_task_file=bool(_TASK_FILE.fullmatch(path)))
         patterns = command.options.get("--values", ())
         has_test_values = any(_is_test_values(join(file), command, files) for file in patterns)
         yield replace(command, may_be_test=command.may_be_test or has_test_values)

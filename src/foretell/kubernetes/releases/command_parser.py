@@ -98,6 +98,7 @@ class HelmCommand(Frozen):
         is_preview: It's a `helm template` that deploys nothing, but layers several values files.
         has_unknown_options: A variable may hold further options.
         directory: Its probable working directory, after the `cd` commands before it.
+        file: The workflow, script or Makefile that has it.
     """
 
     release: str
@@ -108,6 +109,7 @@ class HelmCommand(Frozen):
     is_preview: bool = False
     has_unknown_options: bool = False
     directory: str = ""
+    file: str = ""
 
     @property
     def namespace(self) -> str:
