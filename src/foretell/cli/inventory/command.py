@@ -88,6 +88,13 @@ def _check_discovery_paths(settings: DiscoveryModel, file: Path) -> None:
 
 def _print_summary(loaded: LoadedInventory) -> None:
     inventory = loaded.inventory
+    if not loaded.lists_deployments:
+        source = "`discovery.apps`" if loaded.discovery.app_list else "auto-detection"
+        policies = pluralize(len(inventory.policies), "policy", "policies")
+        typer.echo(f"workspace {loaded.workspace}: {policies}, and targets from {source}")
+        typer.echo("To see the targets, run `foretell inventory discover`")
+        return
+
     counts = (
         pluralize(len(inventory.deployments), "deployment"),
         pluralize(len(inventory.environments), "environment"),
@@ -96,10 +103,6 @@ def _print_summary(loaded: LoadedInventory) -> None:
         pluralize(len(inventory.policies), "policy", "policies"),
     )
     typer.echo(f"workspace {loaded.workspace}: {', '.join(counts)}")
-    if not loaded.lists_deployments:
-        typer.echo(
-            "Plans discover the deployments. To list them, run `foretell inventory discover`"
-        )
 
     for slug in sorted(loaded.targets)[:_MAX_LISTED_DEPLOYMENTS]:
         typer.echo(f"{slug}: {_describe_targets(loaded.targets[slug])}")
