@@ -92,6 +92,7 @@ class Terminal:
         self.directory = Path(last_line.removeprefix("cd ").strip('"'))
 
         output = process.stdout.replace(str(self._home), "~")
+        output = re.sub(r"(?m)^\[\d+:\d\d\] .*\n", "", output)  # progress, on a slow machine
         return re.sub(r"(?m) +$", "", output).lstrip("\n")
 
 
