@@ -59,7 +59,7 @@ def test_one_report_has_the_clusters_and_the_stack(env: dict[str, str]) -> None:
     output = read_output("demo", env | {"TF_WORKSPACE": "of-another-project"})
     assert re.search(r"restarts with the image 1.8.2 → 1.9.0 +8 of 9 clusters", output)
     assert "`terraform_data.database` changes `input` from `small` to `large`" in output
-    assert "Denied in Storefront on production by `two-replicas`" in output
+    assert "Denied in storefront on production by `two-replicas`" in output
     assert re.search(r"manifest +\+\d+ -\d+\n +values +\+\d+ -\d+", output)
 
 

@@ -5,12 +5,10 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
-from foretell.cli.demo.server import add_repository_fields
+from foretell.cli.demo.server import write_server_inventory
 from foretell.cli.demo.tools import find_demo_helm
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import load_inventory
-from foretell.system.git import Checkouts
-from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import Settings
 from foretell.system.toolchain import read_pins
 from tests.support.git import run_git
@@ -23,31 +21,34 @@ async def test_the_example_has_the_same_commits_everywhere(tmp_path: Path) -> No
     assert first.base != first.head
 
 
-async def test_both_releases_have_the_same_nine_resources(tmp_path: Path) -> None:
+async def test_the_list_and_the_server_have_the_same_nine_clusters(tmp_path: Path) -> None:
     repository = await make_repository(tmp_path / "shop")
-    checkouts = Checkouts(tmp_path / "cache", roots=None, network=UNRESTRICTED)
-    inventories = []
-    for tag, commit in ((BASE_TAG, repository.base), (HEAD_TAG, repository.head)):
-        assert await checkouts.resolve(repository.path, tag) == commit
-        directory = await checkouts.check_out(repository.path, commit)
-        inventories.append(load_inventory([directory / "foretell.yaml"]).inventory)
-    assert inventories[0] == inventories[1]
-    assert (len(inventories[0].environments), len(inventories[0].resources)) == (3, 9)
+
+    apps = load_inventory([repository.path / "foretell.yaml"]).discovery.app_list
+    assert apps
+    (entry,) = (apps.paths or {}).values()
+    resources = load_inventory([write_server_inventory(repository.path)]).inventory.resources
+
+    assert len(resources) == 9
+    assert {environment.name for environment in entry.environments} == {
+        f"{resource.metadata['stage']}/{resource.identifier}" for resource in resources
+    }
 
 
 async def test_terraform_adds_a_stack_that_the_second_release_changes(tmp_path: Path) -> None:
     repository = await make_repository(tmp_path / "shop", with_terraform=True)
 
-    inventory = load_inventory([repository.path / "foretell.yaml"]).inventory
-    assert {deployment.slug for deployment in inventory.deployments} == {"database", "storefront"}
+    discovery = load_inventory([repository.path / "foretell.yaml"]).discovery
+    assert discovery.app_list
+    assert discovery.stacks
+    assert list(discovery.stacks.paths or ()) == ["database"]
     changed_files = run_git(repository.path, "diff", "--name-only", BASE_TAG, HEAD_TAG)
     assert "database/production.tfvars" in changed_files
 
 
 async def test_the_servers_inventory_names_the_repository(tmp_path: Path) -> None:
     repository = await make_repository(tmp_path / "shop")
-    file = repository.path / "foretell.yaml"
-    file.write_text(add_repository_fields(file.read_text(), repository.path))
+    file = write_server_inventory(repository.path)
     (agent,) = load_inventory([file]).inventory.agents
     assert agent.config["repoURL"] == str(repository.path)
     assert agent.config["revision"] == "{{ version.tag }}"

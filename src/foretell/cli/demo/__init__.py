@@ -2,5 +2,5 @@
 
 The example itself is in `files/`, and `repository.py` turns it into a git repository with two
 revisions. Start reading at `command.py`, which plans it. `server.py` sets it up on a server
-instead.
+instead, with `files/server-inventory.yaml`.
 """

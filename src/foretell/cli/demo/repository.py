@@ -73,16 +73,11 @@ def _copy_files(source: Path, destination: Path) -> None:
 
 
 def _extend_inventory(inventory: Path, additions: Path) -> None:
-    """Add the entries of each top-level list in `additions` to the same list of the inventory.
+    """Add the `discovery` settings in `additions` to those of the inventory.
 
-    Edits the text, to keep the comments for readers of `foretell demo --keep`. In `additions`,
-    a blank line separates the lists.
+    Edits the text, to keep the comments for readers of `foretell demo --keep`.
     """
-    text = inventory.read_text()
-    for section in additions.read_text().strip().split("\n\n"):
-        key_line = section.partition("\n")[0]
-        text = text.replace(f"\n{key_line}\n", f"\n{section}\n")
-    inventory.write_text(text)
+    inventory.write_text(inventory.read_text().replace("discovery:\n", additions.read_text()))
 
 
 async def _commit_release(directory: Path, tag: str) -> str:

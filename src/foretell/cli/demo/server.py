@@ -3,9 +3,11 @@
 `foretell serve --demo` opens its backend with `prepare_demo_settings`, and then calls `start_demo`.
 """
 
+import json
 import shutil
+from importlib.resources import files
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.tools import find_demo_helm
@@ -24,10 +26,6 @@ from foretell.system.settings import Settings
 
 if TYPE_CHECKING:
     from foretell.server.setup import Backend
-
-# Lines of `files/before/foretell.yaml`, after which `add_repository_fields` inserts fields.
-_SLUG_LINE: Final = "    slug: storefront\n"
-_CHART_LINE: Final = "      chart: charts/storefront\n"
 
 
 class _DemoAccess(Frozen):
@@ -71,9 +69,7 @@ async def create_example(backend: "Backend") -> Path:
     shutil.rmtree(directory, ignore_errors=True)
     await make_repository(directory)
 
-    file = directory / "foretell.yaml"
-    file.write_text(add_repository_fields(file.read_text(), directory))
-
+    file = write_server_inventory(directory)
     loaded = load_inventory([file])
     await _save_inventory(backend, loaded)
     await _record_base_version_as_deployed(backend, loaded)
@@ -108,12 +104,13 @@ def _get_repository_directory(settings: Settings) -> Path:
     return settings.cache_dir / "demo" / "storefront"
 
 
-def add_repository_fields(inventory: str, repository: Path) -> str:
-    """Add the chart's `repoURL` and `revision`, and GitHub metadata, to the demo inventory."""
-    source = f"      repoURL: {repository}\n      revision: '{{{{ version.tag }}}}'\n"
-    metadata = "    metadata: {github/owner: acme, github/repo: shop}\n"
-    with_source = inventory.replace(_CHART_LINE, _CHART_LINE + source)
-    return with_source.replace(_SLUG_LINE, _SLUG_LINE + metadata)
+def write_server_inventory(repository: Path) -> Path:
+    """Write the server's inventory into the demo repository, which has its rule, and return it."""
+    name = "server-inventory.yaml"
+    template = (files("foretell.cli.demo") / "files" / name).read_text()
+    file = repository / name
+    file.write_text(template.replace("REPOSITORY", json.dumps(str(repository), ensure_ascii=False)))
+    return file
 
 
 async def _save_inventory(backend: "Backend", loaded: LoadedInventory) -> None:

@@ -1,52 +1,27 @@
-# The demo's inventory: one chart, three environments, nine clusters. See docs/reference/inventory.md.
-workspace: demo
-
-jobAgents:
-  - name: helm
-    type: helm
-    config:
-      chart: charts/storefront
-      namespace: storefront
-      kubeVersion: "1.34"
-
-environments:
-  - name: development
-    resourceSelector: resource.metadata.stage == "development"
-  - name: staging
-    resourceSelector: resource.metadata.stage == "staging"
-  - name: production
-    resourceSelector: resource.metadata.stage == "production"
-
-resources:
-  - {identifier: dev-1, kind: Cluster, metadata: {stage: development, region: eu}}
-  - {identifier: dev-2, kind: Cluster, metadata: {stage: development, region: us}}
-  # Stays on an old image until its hardware is replaced.
-  - {identifier: dev-pinned, kind: Cluster, metadata: {stage: development, region: eu}, variables: {imageTag: 1.7.4}}
-  - {identifier: staging-eu, kind: Cluster, metadata: {stage: staging, region: eu}}
-  - {identifier: staging-us, kind: Cluster, metadata: {stage: staging, region: us}}
-  - {identifier: prod-ap, kind: Cluster, metadata: {stage: production, region: ap}}
-  - {identifier: prod-eu-1, kind: Cluster, metadata: {stage: production, region: eu}}
-  - {identifier: prod-eu-2, kind: Cluster, metadata: {stage: production, region: eu}}
-  - {identifier: prod-us, kind: Cluster, metadata: {stage: production, region: us}}
-
-deployments:
-  - name: Storefront
-    slug: storefront
-    resourceSelector: resource.kind == "Cluster"
-    jobAgentSelector: jobAgent.name == "helm"
-    jobAgentConfig:
-      releaseName: storefront
-      valuesFiles: ["envs/{{ environment.name }}.yaml"]
-      values:
-        image: {tag: "{{ variables.imageTag or version.tag }}"}
-        service: {region: "{{ resource.metadata.region }}"}
-    variables:
-      - {key: imageTag, default: ""}
+# What this repository deploys, and its rules. See docs/guides/discovery.md.
+discovery:
+  apps:
+    paths:
+      charts/storefront:
+        namespace: storefront
+        valuesFiles: [/envs/common.yaml, "/envs/{{ environment.name }}.yaml"]
+        environments:
+          - development/dev-1
+          - development/dev-2
+          # Stays on an old image until its hardware is replaced.
+          - name: development/dev-pinned
+            values:
+              image: {tag: 1.7.4}
+          - staging/staging-eu
+          - staging/staging-us
+          - production/prod-ap
+          - production/prod-eu-1
+          - production/prod-eu-2
+          - production/prod-us
 
 policies:
   - name: guard-rails
     selector: environment.name == "production"
-    overrides: {role: admin}
     rules:
       - planValidationOpa:
           name: two-replicas
