@@ -52,8 +52,8 @@ class Reason(StrEnum):
 
     `Flux reads ./overlays/prod from an OCI artifact`
 
-    To see the change, [list the path under
-    `discovery.apps`](../guides/discovery.md#override-auto-detection)."""
+    To see the change, add the path to [your list of targets](../guides/discovery.md). The list
+    replaces auto-detection, so if you have none, start with `foretell init`."""
     UNSUPPORTED = "unsupported"
     """Your files use a field, an option or a tool that Foretell doesn't support.
 
@@ -260,8 +260,8 @@ class Reason(StrEnum):
 
     `apps/web/prod was rendered on its own, because Foretell found nothing that deploys it`
 
-    [List the path under `discovery.apps`](../guides/discovery.md#override-auto-detection), with the
-    environments that you deploy it to."""
+    Add the path to [your list of targets](../guides/discovery.md). The list replaces
+    auto-detection, so if you have none, start with `foretell init`."""
     ASSUMED_INVENTORY = "assumed-inventory"
     """A server rendered the deployed version with today's inventory, or a part of it, so the diff
     can lack changes of variables and config. Either the record is older than snapshots, or a
@@ -296,8 +296,8 @@ class Reason(StrEnum):
     `the diff merges several definitions of ConfigMap/shop/flags`
 
     If the applications run in one cluster, check that pruning won't delete the object. Otherwise,
-    [list each cluster's root under
-    `discovery.apps`](../guides/discovery.md#override-auto-detection)."""
+    give each cluster's root its own entry in [your list of targets](../guides/discovery.md). The
+    list replaces auto-detection, so if you have none, start with `foretell init`."""
     UNPINNED = "unpinned"
     """Your change starts to use a version range, a tag or a branch. It can resolve to other content
     after the plan.
@@ -318,8 +318,8 @@ class Reason(StrEnum):
 
     `the plan uses only the default values of charts/web`
 
-    [List the chart and its values files under
-    `discovery.apps`](../guides/discovery.md#override-auto-detection)."""
+    Add the chart and its values files to [your list of targets](../guides/discovery.md). The list
+    replaces auto-detection, so if you have none, start with `foretell init`."""
     ASKS_CLUSTER = "asks-cluster"
     """A chart queries the cluster to decide which objects to render. In a plan, `lookup` returns
     nothing, and the only available APIs are those of Kubernetes and of the CRDs in git.

@@ -126,8 +126,8 @@ class Check(StrEnum):
     This check applies when Foretell can't find the Flux or Argo CD object that deploys the files.
     It only reports errors that no values or variables could repair.
 
-    Correct the error in the message. If nothing deploys these files, list their path under
-    `discovery.apps` with no environments."""
+    Correct the error in the message. If nothing deploys these files, add their path to
+    `discovery.exclude`."""
     REFUSED = "refused"
     """The Kubernetes API server or a [Kyverno policy](#kyverno-policies) rejects the object or its
     deletion, so the deployment fails. If your cluster may still accept it, for example because of a

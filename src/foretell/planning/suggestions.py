@@ -1,4 +1,4 @@
-"""Collect the settings that would resolve a report's warnings, as one block of YAML (ADR 54).
+"""Collect the settings that would resolve a report's warnings, as one block of YAML (ADR 70).
 
 The report offers the block for `foretell.yaml`, for example:
 

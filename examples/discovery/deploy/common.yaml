@@ -1,0 +1,1 @@
+memoryLimit: 512Mi
