@@ -59,6 +59,14 @@ async def test_an_unlisted_path_is_rendered_but_not_covered(plan: Plan) -> None:
     assert "`discovery.apps`" in run.changed_files["k8s/prod/web.yaml"]["note"]
 
 
+async def test_the_error_of_a_listed_path_is_no_assumption(plan: Plan) -> None:
+    files = PROD | STAGING | write_inventory({"k8s/staging": ["staging"]})
+    run = await plan(files, EDIT | {"k8s/staging/web.yaml": WEB + "a: ["})
+
+    assert "can't be rendered" in run.document["headline"]
+    assert "if deployed" not in run.document["headline"]
+
+
 async def test_an_unlisted_path_blocks_under_a_mandatory_rule(plan: Plan) -> None:
     inventory = write_inventory({"k8s/staging": ["staging"]}, freeze("other"))
     assert (await plan(PROD | STAGING | inventory, EDIT)).code == 3

@@ -86,7 +86,7 @@ def _list_conditions(context: HeadlineContext) -> Iterator[str]:
     reasons_by_target = [
         {diagnostic.reason for diagnostic in rollup.diagnostics}
         for rollup in context.targets
-        if rollup.resources or rollup.findings
+        if rollup.resources or rollup.findings or classify_target(rollup) is TargetCategory.ERRORED
     ]
     if any(Reason.OVERRIDDEN_VALUE in reasons for reasons in reasons_by_target):
         yield "CI may override a value"
