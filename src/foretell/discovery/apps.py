@@ -118,10 +118,7 @@ class AppList:
         matched = {*self._errors, *(target.path for target in targets)}
         for key, paths in self._paths_by_key.items():
             if matched.isdisjoint(paths):
-                problems["unmatched", key] = (
-                    f"the entry `{key}` matches nothing: correct or remove it"
-                    f"{_name_closest_path(key, tree)}"
-                )
+                problems["unmatched", key] = _describe_unmatched(key, tree)
 
         for target in targets:
             for file in set(target.files) - tree.files:
@@ -278,6 +275,12 @@ def _render_options(path: str, names: PathNames, layers: _OptionLayers) -> AppOp
             "into one of the `valuesFiles`"
         )
     return options
+
+
+def _describe_unmatched(key: str, tree: RevisionTree) -> str:
+    if join(key.strip("/")) in tree.paths:
+        return f"the entry `{key}` has no chart, kustomization or manifest: correct or remove it"
+    return f"the entry `{key}` matches nothing: correct or remove it{_name_closest_path(key, tree)}"
 
 
 def _name_closest_path(missing: str, tree: RevisionTree) -> str:

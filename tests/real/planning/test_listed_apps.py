@@ -201,6 +201,12 @@ async def test_the_change_that_breaks_an_entry_fails(plan: Plan, edits: Files) -
     assert (await plan(PROD | STAGING | write_inventory(LIST), edits)).code == 1
 
 
+async def test_a_chart_that_loses_its_chart_yaml_is_not_its_own_closest_path(plan: Plan) -> None:
+    run = await plan(CHART | write_inventory(list_chart("prod")), {"chart/Chart.yaml": None})
+
+    assert "the entry `chart` has no chart, kustomization or manifest" in run.text
+
+
 async def test_a_repair_passes(plan: Plan) -> None:
     broken = TYPO | {"chart": ["prod"]}
     files = PROD | STAGING | CHART | write_inventory(broken, freeze())
