@@ -14,6 +14,7 @@ from tests.support.everyday.lists import (
     write_manifest,
 )
 from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
 from tests.support.kubernetes.policies import policy, web
@@ -226,6 +227,22 @@ async def test_an_unrelated_path_is_not_rendered(shop: Shop, monkeypatch) -> Non
 
     assert list_breakages(run)
     assert (run.code, run.reasons) == (0, set())
+
+
+async def test_an_unaffected_application_does_not_open_its_peers(shop: Shop, monkeypatch) -> None:
+    monkeypatch.setenv("FORETELL_LOG_LEVEL", "debug")
+    spec = {"source": {"repoURL": URL, "path": "web"}, "destination": {"name": "in-cluster"}}
+    files = lay_out("helmfile", "k8s/b", {"other.yaml": OTHER}) | {
+        "k8s/a/web.yaml": write_manifest("argoproj.io/v1alpha1", "Application", "web", spec=spec),
+        "web/web.yaml": write_deployment(),
+        "dev/web.yaml": write_deployment(),
+    }
+    inventory = write_inventory(TOGETHER | {"dev": ["dev"]})
+
+    run = await shop.plan(files | inventory, {"dev/web.yaml": write_deployment(replicas=5)})
+
+    assert "tool.ran" in run.log
+    assert "tool='helmfile" not in run.log
 
 
 async def test_a_kyverno_policy_of_another_path_refuses_an_update(

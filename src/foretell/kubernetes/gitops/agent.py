@@ -38,7 +38,7 @@ from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePairs
-from foretell.kubernetes.gitops.peers import OpenPeer, walk_with_peers
+from foretell.kubernetes.gitops.peers import OpenPeer, needs_peers, walk_with_peers
 from foretell.kubernetes.gitops.walk.loop import walk_sources
 from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.kubernetes.renderers import list_renderers
@@ -160,8 +160,7 @@ class SourceAgent(KubernetesAgent[C]):
         # Add the cluster's other paths. The checks need them, and a deployer may read one's object.
         own_pairs = pairs
         peer_diagnostics = []
-        may_change = pairs.affected or any(pair.source.has_manifest for pair in pairs.pairs)
-        if finder and may_change and (peers := await self._open_peers(dispatch, finder)):
+        if finder and needs_peers(pairs) and (peers := await self._open_peers(dispatch, finder)):
             try:
                 pairs, context = await walk_with_peers(
                     sources, peers, contexts=contexts, finder=finder, dispatch=dispatch

@@ -24,7 +24,9 @@ from functools import partial
 from typing import NamedTuple
 
 from foretell.frozen import Frozen, replace
+from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.deleted_scopes import find_scope
+from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.pairs import (
     PEER_KIND,
@@ -59,6 +61,14 @@ class OpenPeer(Frozen):
     path: str
     config: DirectoryConfig
     sources: Sides[Sequence[ObjectSource]]
+
+
+def needs_peers(pairs: SourcePairs) -> bool:
+    """Return whether the change affects a target, or could do so through an object of a peer."""
+    deployers = filter(None, (pair.source.deployer for pair in pairs.pairs))
+    return bool(pairs.affected) or any(
+        list_references(deployer, ()) or may_use_clusters(deployer) for deployer in deployers
+    )
 
 
 async def walk_with_peers(
