@@ -1,29 +1,18 @@
 """Search and edit the `{{ … }}` actions of a Go template, without fully parsing it.
 
-The patterns accept unterminated strings, comments and actions, and leave syntax errors to helm.
+Templates are decoded as Latin-1 for the lexer, which preserves every byte and offset.
 Source: Go's text/template, "Actions" and "Pipelines".
 """
 
 import re
 from collections.abc import Collection, Iterator, Mapping
 
-_STRING = rb'"(?>[^"\\\n]|\\.)*+"?|`[^`]*+`?'
-_OPEN_COMMENT = rb"/\*(?>[^*]|\*(?!/))*+"  # from `/*` to just before `*/`
-_COMMENT = _OPEN_COMMENT + rb"(?:\*/)?"
-_LITERAL = b"|".join((_STRING, _COMMENT, rb"'[^'\n]*+'?"))
-ACTION = re.compile(rb"\{\{(?>" + _LITERAL + rb"|[^}]|\}(?!\}))*+")
+from foretell.text.go_template import COMMENT, TOKEN, compile_action, find_actions
+
+ACTION = re.compile(compile_action().pattern.encode())
 """Matches an action without its closing `}}`. Skips over braces in strings and comments."""
-_GO_COMMENT = re.compile(rb"\{\{(?:- )?" + _OPEN_COMMENT + rb"(?:\*/(?: -)?\}\})?")
-_TOKEN_PATTERNS = (
-    _STRING,
-    rb"'(?>[^'\\\n]|\\.)*+'?",  # a character
-    _COMMENT,
-    rb"[.$\w]++",  # a function, field, variable or number
-    rb"[()|]",
-    rb"(?:\s-)?\}\}",  # the end of the action
-    rb"\Z",  # an empty token, which ends an unterminated action
-)
-_TOKEN = re.compile(b"|".join(_TOKEN_PATTERNS))
+_TOKEN = re.compile(TOKEN.pattern.encode() + rb"|\Z")
+_GO_COMMENT = re.compile(rb"\{\{(?:-\s)?%b(?:(?:\s-)?\}\})?" % COMMENT.encode())
 MAP_FUNCTIONS = (b"keys", b"values")
 """These list a map in a random order."""
 
@@ -38,15 +27,15 @@ def separate_strings(template: bytes) -> bytes:
     """
     actions = []
     strings = []
-    for tokens in _list_actions(template):
+    for action in find_actions(template.decode("latin-1")):
         words = []
-        for token in tokens[:-1]:
-            if token[0].startswith((b'"', b"`")):
-                strings.append(token[0])
-            elif not token[0].startswith(b"/*"):
-                words.append(token[0])
-        actions.append(b"{{ " + b" ".join(words) + b" ")
-    return b"}}".join((*actions, *strings, b""))
+        for token in action.tokens:
+            if token.startswith(('"', "`")):
+                strings.append(token)
+            elif not token.startswith(("/*", ":=", "=", ",")):
+                words.append(token)
+        actions.append("{{ " + " ".join(words) + " ")
+    return "}}".join((*actions, *strings, "")).encode("latin-1")
 
 
 def extend_calls(
@@ -59,12 +48,9 @@ def extend_calls(
     >>> extend_calls(b"{{ first (keys .Values) }}", {b"keys": b"sortAlpha"})
     b'{{ first (keys .Values | sortAlpha ) }}'
     """
-    if not any(name in template for name in commands):
-        return template
-
     parts = []
     position = 0
-    for tokens in _list_actions(template):
+    for tokens in _list_actions(template, commands):
         words = [token[0] for token in tokens]
         for call in _find_calls(words, commands):
             if only_if_order_matters and _is_order_ignored(words, call):
@@ -81,10 +67,7 @@ def may_use_map_order(template: bytes) -> bool:
     >>> may_use_map_order(b"{{ keys . | rest | sortAlpha }}")
     True
     """
-    if not any(name in template for name in MAP_FUNCTIONS):
-        return False
-
-    for tokens in _list_actions(template):
+    for tokens in _list_actions(template, MAP_FUNCTIONS):
         words = [token[0] for token in tokens]
         if not all(_is_order_ignored(words, call) for call in _find_calls(words, MAP_FUNCTIONS)):
             return True
@@ -119,17 +102,12 @@ def _remove_yaml_comment(line: bytes, *, may_be_in_block_scalar: bool) -> bytes:
     return code.rstrip() if follows_space and not has_open_quote else line
 
 
-def _list_actions(template: bytes) -> Iterator[list[re.Match[bytes]]]:
-    """Yield the tokens of each action. The last one is its end."""
-    position = 0
-    while (start := template.find(b"{{", position)) >= 0:
-        tokens = []
-        for token in _TOKEN.finditer(template, start + 2):
-            tokens.append(token)
-            if token[0].lstrip().removeprefix(b"-") == b"}}":
-                break
-        yield tokens
-        position = tokens[-1].end()
+def _list_actions(template: bytes, names: Collection[bytes]) -> Iterator[list[re.Match[bytes]]]:
+    """Yield each action's tokens and an empty one at its end, if any of `names` occurs."""
+    if any(name in template for name in names):
+        for action in find_actions(template.decode("latin-1")):
+            start = action.start + len("{{" + action.left_trim)
+            yield list(_TOKEN.finditer(template, start, start + len(action.body)))
 
 
 def _find_calls(words: list[bytes], names: Collection[bytes]) -> Iterator[range]:
@@ -141,10 +119,10 @@ def _find_calls(words: list[bytes], names: Collection[bytes]) -> Iterator[range]
             start_by_depth[depth] = index
         elif word == b"(":
             depth += 1
-        elif word in (b"|", b")") or index == len(words) - 1:
+        elif word[:1] in (b"|", b")", b""):
             if depth in start_by_depth:
                 yield range(start_by_depth.pop(depth), index)
-            if word == b")":
+            if word.startswith(b")"):
                 depth -= 1
 
 

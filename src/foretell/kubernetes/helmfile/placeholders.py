@@ -15,6 +15,7 @@ from collections.abc import Iterator
 
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
+from foretell.text.go_template import TOKEN, compile_action
 
 SECRET = f"{PLACEHOLDER_PREFIX}secret"
 EXEC = "exec"
@@ -34,20 +35,12 @@ _UNEDITED_FUNCTIONS = (
 _FUNCTIONS = (*_READERS, *_RANDOM_TEXT_FUNCTIONS, *_FIXED_RESULTS, *_UNEDITED_FUNCTIONS)
 """The functions whose result can differ in a deployment. `tpl` can call the others."""
 
-_LITERAL = r"""
-      " (?> [^"\\\n] | \\. )*+ "?          # a string
-    | ` [^`]*+ `?                          # a raw string
-    | ' (?> [^'\\\n] | \\. )*+ '?          # a character
-    | /\* (?> [^*] | \*(?!/) )*+ (?:\*/)?  # a comment
-    | \\.                                  # an escaped quote, if the template is in a YAML string
-"""
-_ACTION = re.compile(r"\{\{ (?>" + _LITERAL + r"| [^}] | \}(?!\}) )*+", re.VERBOSE)
-"""Matches an action up to the first `}}` outside of a literal."""
+_ACTION = compile_action()
 _CALL = re.compile(
     rf"""
-      (?P<text> {_LITERAL} )                                   # so that its words aren't calls
-    | (?<![\w.$]) (?P<function> {"|".join(_FUNCTIONS)} ) \b    # env, but not .env or $env
+      (?P<function> {"|".join(_FUNCTIONS)} ) \b
       (?: [ \t]++ (?P<quote>\\?"|`) (?P<name>\w++) (?P=quote) )?  # "TAG"
+    | (?P<text> {TOKEN.pattern} )  # any other token, so that .env and "env" aren't calls
     """,
     re.VERBOSE,
 )
@@ -161,7 +154,7 @@ def _find_calls(text: str, depth: int = 0) -> Iterator[tuple[str, re.Match[str]]
     """
     for action in _ACTION.findall(text):
         for call in _CALL.finditer(action):
-            if call["text"] and depth < _MAX_NESTING:
+            if call["text"] and "{{" in call["text"] and depth < _MAX_NESTING:
                 yield from _find_calls(call["text"], depth + 1)
             elif call["function"] and not _INCLUDED_FILE.match(action, call.start()):
                 yield action, call
