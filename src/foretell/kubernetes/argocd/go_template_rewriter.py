@@ -22,6 +22,7 @@ from typing import Any
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.specs import MissingKey
+from foretell.text.go_template import COMMENT, TOKEN, TemplateAction, find_actions, split_fields
 from foretell.text.nested import get_map
 
 _END = "<end of action>"
@@ -54,37 +55,7 @@ _STRING_MAPS = (".metadata.labels", ".metadata.annotations", ".values")
 In Helm it would be nil. Sprig's `get` returns "" too, so it replaces the lookup.
 """
 
-_COMMENT = re.compile(r"(?s)\{\{(?:-\s)?/\*.*?\*/(?:\s-)?\}\}")
-_ACTION_START = re.compile(r"\{\{(?:-\s)?")
-_TOKEN = re.compile(
-    r"""\s*+(
-        (?<=\s)-\}\} | \}\}         # the end of the action
-        | := | [(|,=]               # punctuation
-        | \)[\w.]*+                 # a closing parenthesis with its fields, as in `(...).name`
-        | "(?>[^"\\\n]|\\.)*+"      # a string
-        | '(?>[^'\\\n]|\\.)*+'      # a character
-        | `[^`]*+`                  # a raw string
-        | [^\s"'`()|,=:}]++         # a name, number, variable or field access
-    )""",
-    re.VERBOSE,
-)
-_IDENTIFIER = r"[^\W\d]\w*+"
-_FIELD_ACCESS = re.compile(
-    rf"""
-    (?P<base> \$\w*+ | {_IDENTIFIER} )?  # `$cluster`, `$`, `now` or nothing
-    (?P<fields> (?>\.{_IDENTIFIER})++ )  # `.path.basename`
-    """,
-    re.VERBOSE,
-)
-
-
-class _Action(Frozen):
-    """One `{{ ... }}`. `body_start` and `end` are the offsets just after its two delimiters."""
-
-    tokens: list[str]
-    closing_delimiter: str
-    body_start: int
-    end: int
+_COMMENT = re.compile(COMMENT)
 
 
 class _Operand(Frozen):
@@ -115,7 +86,8 @@ def rewrite_template(text: str, missing_key: MissingKey) -> str:
     position = 0
     for action in _find_actions(text):
         body = _ActionRewriter(action.tokens, missing_key).rewrite()
-        pieces.append(f"{text[position : action.body_start]} {body} {action.closing_delimiter}")
+        closing = "-}}" if action.right_trim else "}}"
+        pieces += [text[position : action.start], "{{", f"{action.left_trim} {body} {closing}"]
         position = action.end
     return "".join(pieces) + text[position:]
 
@@ -133,11 +105,10 @@ def uses_missing_key(text: str, parameters: Mapping[str, Any]) -> bool:
                 if key not in get_map(parameters, *parents):
                     return True
 
-        match action.tokens:
-            case ["if" | "range" | "with" as keyword, *_]:
-                open_blocks.append(keyword)
-            case ["end", *_] if open_blocks:
-                open_blocks.pop()
+        if action.keyword in ("if", "range", "with"):
+            open_blocks.append(action.keyword)
+        elif action.keyword == "end" and open_blocks:
+            open_blocks.pop()
     return False
 
 
@@ -240,35 +211,21 @@ class _ActionRewriter:
         return opening + operand.base + "".join(f".{name})" for name in operand.fields)
 
 
-def _find_actions(text: str) -> Iterator[_Action]:
-    """Yield the actions, without comments. Raises AgentRejected if one isn't closed.
-
-    `web-{{ .env | lower }}` has one action, with the tokens `.env`, `|` and `lower`.
-    """
-    position = 0
-    while opening := _ACTION_START.search(text, position):
-        if comment := _COMMENT.match(text, opening.start()):
-            position = comment.end()
-        else:
-            action = _tokenize_action(text, opening.end())
+def _find_actions(text: str) -> Iterator[TemplateAction]:
+    """Yield the actions, without comments. Raises AgentRejected if one isn't closed."""
+    for action in find_actions(text):
+        # An unclosed string would absorb the space and the tokens that the rewrite puts after it.
+        has_bad_token = any(
+            token == ":" or token[0] in "}\\" or TOKEN.fullmatch(f"{token} ")
+            for token in action.tokens
+        )
+        if has_bad_token or not action.is_closed:
+            raise AgentRejected("failed to parse template: unclosed action")
+        if not _COMMENT.fullmatch(action.body):
             yield action
-            position = action.end
-
-
-def _tokenize_action(text: str, body_start: int) -> _Action:
-    tokens: list[str] = []
-    position = body_start
-    while match := _TOKEN.match(text, position):
-        token = match[1]
-        position = match.end()
-        if token.endswith("}}"):
-            return _Action(tokens, closing_delimiter=token, body_start=body_start, end=position)
-        tokens.append(token)
-    raise AgentRejected("failed to parse template: unclosed action")
 
 
 def _parse_operand(token: str) -> _Operand:
     """Split a field access. Any other token becomes a base without fields."""
-    if access := _FIELD_ACCESS.fullmatch(token):
-        return _Operand(access["base"] or "", access["fields"].removeprefix(".").split("."))
-    return _Operand(token)
+    base, *fields = split_fields(token)
+    return _Operand(base, fields)

@@ -31,6 +31,7 @@ from foretell.kubernetes.sources.objects import (
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, ResourceSet
 from foretell.reasons import Reason
+from foretell.text.go_template import TOKEN, find_actions, split_fields
 from foretell.text.nested import get_field, get_map
 from foretell.text.yaml import dump
 
@@ -38,25 +39,7 @@ TEMPLATE_CHART = Path(__file__).with_name("template_chart")
 _GROUP = "fluxcd.controlplane.io"
 _CLUSTER_DATA_ANNOTATIONS = ("checksumFrom", "convertKubeConfigFrom", "copyFrom")
 _MAX_RENDERS = 5000
-_STRING = r'"(?>\\.|[^"\\\n])*+"?|`[^`]*+`?'
-"""A Go string in double quotes or backticks, even if it's never closed."""
-_BRACE_OR_ACTION = re.compile(
-    rf"""
-    \{{                                       # a brace in plain text
-    | << (?P<body>(?>{_STRING}|(?!>>).)*+)    # an action, whose strings may contain >>
-      (?P<end>>>)?
-    """,
-    re.DOTALL | re.VERBOSE,
-)
-_STRING_OR_NAME = re.compile(
-    rf"""
-    (?P<string>{_STRING})
-    | (?<![\w$.)])              # not the rest of a longer expression
-      (?P<name>\$?\w*+)         # inputs, $item, or nothing for the dot
-      (?P<keys>(?>\.\w++)*+)    # .app.name
-    """,
-    re.VERBOSE,
-)
+_ESCAPED_BRACE = '{{"{"}}'  # `{{` is plain text for the operator
 _HELM_EQUIVALENTS = {
     "inputs": "$inputs",
     "slugify": 'include "slugify"',
@@ -105,41 +88,40 @@ def _read_inputs(deployer: RenderedObject, spec: Fields) -> list[Mapping[str, An
 
 def make_template_values(source: ResourceSet) -> dict[str, str]:
     """Return the values for the helper chart."""
-    templates = [
-        "{{ $inputs := .inputs }}" + _BRACE_OR_ACTION.sub(_translate_action, template)
-        for template in source.templates
-    ]
+    templates = list(map(_translate_template, source.templates))
     return {"input": json.dumps({"templates": templates, "inputs": source.inputs})}
 
 
-def _translate_action(match: re.Match[str]) -> str:
-    if match[0] == "{":  # escape it, because `{{` is plain text for the operator
-        return '{{"{"}}'
-    if not match["end"]:
-        raise AgentRejected("failed to parse template: a `<<` has no `>>`")
-    return "{{" + _STRING_OR_NAME.sub(_translate_name, match["body"]) + "}}"
+def _translate_template(template: str) -> str:
+    pieces = ["{{ $inputs := .inputs }}"]
+    position = 0
+    for action in find_actions(template, "<<", ">>"):
+        if not action.is_closed:
+            raise AgentRejected("failed to parse template: a `<<` has no `>>`")
+        text = template[position : action.start].replace("{", _ESCAPED_BRACE)
+        body = TOKEN.sub(_translate_name, action.body)
+        pieces += [text, "{{", action.left_trim, body, action.right_trim, "}}"]
+        position = action.end
+    return "".join(pieces) + template[position:].replace("{", _ESCAPED_BRACE)
 
 
-def _translate_name(match: re.Match[str]) -> str:
+def _translate_name(token: re.Match[str]) -> str:
     """Replace a name that Helm lacks, and mimic the operator's `missingkey=error`.
 
-    >>> _STRING_OR_NAME.sub(_translate_name, "inputs.a.b")
+    >>> TOKEN.sub(_translate_name, "inputs.a.b")
     '(and (include "require" (list $inputs "a" "b")) $inputs.a.b)'
     """
-    if match["string"]:
-        return match[0]
-
-    name = _HELM_EQUIVALENTS.get(match["name"], match["name"])
-    keys = match["keys"]
-    receiver = name or "."
+    name, dot, rest = token[0].partition(".")
+    access = _HELM_EQUIVALENTS.get(name, name) + dot + rest
+    base, *keys = split_fields(access)
+    receiver = base or "."
     is_variable_or_dot = receiver.startswith(("$", "."))
-    is_number = keys[1:2].isdigit()  # such as `.5`
-    if not keys or is_number or not is_variable_or_dot:
-        return name + keys
+    if not keys or not is_variable_or_dot:
+        return access
 
     # The chart's `require` fails if a key is missing. Otherwise, `and` returns its last argument.
-    path = " ".join(map(json.dumps, keys[1:].split(".")))
-    return f'(and (include "require" (list {receiver} {path})) {name}{keys})'
+    path = " ".join(map(json.dumps, keys))
+    return f'(and (include "require" (list {receiver} {path})) {access})'
 
 
 def translate_error(message: str) -> AgentRejected:
