@@ -168,11 +168,9 @@ class NotRenderable(AgentRejected):
 
     Attributes:
         diagnostic_reason: The code under which the report explains the Unknown result.
-        suggestion: The setting that would resolve the problem, as JSON, or "" if there is none.
     """
 
     diagnostic_reason = Reason.UNSUPPORTED
-    suggestion = ""
 
     def __init__(
         self,
@@ -180,10 +178,8 @@ class NotRenderable(AgentRejected):
         diagnostic_reason: Reason | None = None,
         *,
         reason: str | None = None,
-        suggestion: str = "",
     ) -> None:
         super().__init__(message, reason=reason)
-        self.suggestion = suggestion
         if diagnostic_reason is not None:
             self.diagnostic_reason = diagnostic_reason
 

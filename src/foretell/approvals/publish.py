@@ -28,7 +28,7 @@ from foretell.forges.pipeline import (
 )
 from foretell.forges.registry import open_pull_request
 from foretell.frozen import Frozen
-from foretell.model.commit import CommitReport, InventorySuggestions
+from foretell.model.commit import CommitReport
 from foretell.model.conclusion import EXIT_CHANGES, EXIT_OK
 from foretell.planning.local import describe_scope, locate_inventory
 from foretell.planning.options import LocalPlanOptions
@@ -38,7 +38,6 @@ from foretell.system.agent_settings import AgentSettings
 from foretell.system.clock import SystemClock
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.terraform.local.settings import TerraformSettings
-from foretell.text.invisible import escape_invisible
 
 ShowReport = Callable[[CommitReport], int]
 """Prints the final report, and returns the job's exit code."""
@@ -155,8 +154,6 @@ class Publisher(Frozen):
         _append_to_job_file("GITHUB_STEP_SUMMARY", f"{summary}\n")
         for step in steps:
             self.log(step)
-        if report.suggestions and not report.suggestions.is_needed:  # the comment omits these
-            self.log(_format_optional_settings(report.suggestions))
 
         try:
             is_written = await publish_report(
@@ -180,11 +177,6 @@ class Publisher(Frozen):
 
         _append_to_job_file("GITHUB_OUTPUT", f"risk={report.risk}\ncommit={job.ref.sha}\n")
         return is_written
-
-
-def _format_optional_settings(suggestions: InventorySuggestions) -> str:
-    advice = f"To confirm this plan's assumptions, check this, and add it to {suggestions.path}:"
-    return escape_invisible(f"{advice}\n{suggestions.text}")
 
 
 def _describe_update(job: CiJob, *, is_written: bool) -> str:

@@ -114,7 +114,7 @@ def _list_releases(
     Args:
         commands: The chart's commands in each revision.
     """
-    defaults = {guess.revision: guess for guess in builder.build(chart).targets if guess.is_chart}
+    defaults = {guess.revision: guess for guess in builder.build(chart) if guess.is_chart}
     by_files = defaultdict[tuple[str, ...], _Release](_Release)
     for revision, default in defaults.items():
         for command in commands[revision]:

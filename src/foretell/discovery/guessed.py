@@ -20,11 +20,18 @@ from foretell.discovery.names import read_names
 from foretell.discovery.path_targets import make_target
 from foretell.discovery.roots import Roots
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.targets import GuessedTargets, PathTargetBuilder
-from foretell.frozen import replace
+from foretell.discovery.targets import PathTargetBuilder
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
+
+
+class GuessedTargets(Frozen):
+    """Targets with the names from their paths, and the notes about them."""
+
+    targets: list[DiscoveredTarget]
+    ambiguities: list[Ambiguity]
 
 
 def build_guessed_targets(builder: PathTargetBuilder, roots: Roots) -> GuessedTargets:
@@ -51,9 +58,7 @@ def build_guessed_targets(builder: PathTargetBuilder, roots: Roots) -> GuessedTa
     targets = list(_build_manifest_targets(builder, roots, paths, clusters))
     ambiguities = list(_list_new_clusters(layout, clusters))
     for path in dict.fromkeys([*separate_paths, *helmfiles]):
-        guessed = builder.build(path)
-        targets += guessed.targets
-        ambiguities += guessed.ambiguities
+        targets += builder.build(path)
     return GuessedTargets(add_ci_releases(builder, targets), ambiguities)
 
 
@@ -108,18 +113,17 @@ def _join_flux_system(
 def _list_new_clusters(
     layout: RepositoryLayout, clusters: Mapping[ManifestCluster, list[str]]
 ) -> Iterator[Ambiguity]:
-    """Yield a question for each cluster that may only be a copied file with an unchanged name."""
+    """Yield a note for each cluster that may only be a copied file with an unchanged name."""
     for cluster, group in clusters.items():
         files = [
             file for file in group if any(obj.paths for obj in layout.gitops_objects.get(file, ()))
         ]
         if cluster.label and files and layout.files.sides.earliest.files.isdisjoint(files):
             text = (
-                f"Is {files[0]} for a cluster of its own? Foretell assumes so, because another "
-                "file has an object of the same name. In one cluster, they would overwrite each "
-                "other."
+                f"{files[0]} is planned as a cluster of its own, because another file has an "
+                "object of the same name. In one cluster, they would overwrite each other."
             )
-            yield Ambiguity(text, (files[0],), source=files[0])
+            yield Ambiguity(text, (files[0],))
 
 
 def _choose_target_paths(builder: PathTargetBuilder, manifests: Set[str]) -> dict[str, str]:

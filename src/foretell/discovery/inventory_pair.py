@@ -10,7 +10,6 @@ from functools import cache
 
 from msgspec import field
 
-from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.inventory import DEPLOYMENT_KEY, describe_peers
 from foretell.discovery.list_edits import ListReview, compare_targets
 from foretell.discovery.listed import differ_in_apps, find_list_problems
@@ -33,7 +32,7 @@ class RevisionInventories(Frozen):
     """The inventories to compare. Maps and sets use resource identifiers, such as `web/prod/eu`.
 
     Attributes:
-        ambiguities: Discovery's uncertain guesses about the paths that have changed.
+        ambiguities: Discovery's notes about the paths that have changed.
         notes: Messages about which inventory was used, and warnings about it.
         assumptions: For targets that lack values, or a Flux or Argo CD object that deploys them.
         newcomers: The Terraform stacks that don't get their environment's credentials, because
@@ -48,7 +47,7 @@ class RevisionInventories(Frozen):
 
     base: LoadedInventory
     head: LoadedInventory
-    ambiguities: tuple[Ambiguity, ...] = ()
+    ambiguities: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     newcomers: frozenset[str] = frozenset()
@@ -163,7 +162,7 @@ def add_discovered(
 
     has_changed = cache(files.has_changed)  # many stacks call the same modules
     ambiguities = tuple(
-        ambiguity
+        ambiguity.text
         for ambiguity in repository.list_ambiguities()
         if any(map(has_changed, ambiguity.paths))
     )

@@ -41,7 +41,7 @@ def build_shared_targets(
             exclude = ManifestDirectories(builder, ()).list_exclusions(
                 directory, keep=moved, within=moved
             )
-            guesses = builder.build(directory).targets
+            guesses = builder.build(directory)
             targets = [replace(guess, exclude=exclude) for guess in guesses]
             targets_by_file |= dict.fromkeys(moved, targets)
     return targets_by_file

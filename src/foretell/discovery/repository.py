@@ -1,8 +1,7 @@
 """Run discovery on one checkout, or on the base and the head of a change.
 
-The result has targets and *ambiguities*, the guesses that a person should confirm. Discovery treats
-the files of both revisions as one tree, so that a target gets the same tool and names in each
-(ADR 25).
+Discovery treats the files of both revisions as one tree, so that a target gets the same tool and
+names in each (ADR 25).
 
 A plan pairs the targets of base and head by their names: a deployment, an environment and a
 resource. So the names must be unique within a revision, and equal in both, or a target would show
@@ -11,8 +10,7 @@ as deleted and created again.
 
 import posixpath
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import filterfalse
+from collections.abc import Iterator, Sequence
 
 from foretell.discovery.aliases import parse_url
 from foretell.discovery.ambiguities import Ambiguity
@@ -29,7 +27,7 @@ from foretell.discovery.roots import find_roots
 from foretell.discovery.stack_ambiguities import list_terraform_ambiguities
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import PathTargetBuilder, build_graph
-from foretell.discovery.terraform.list_writer import format_directory_line, format_stack_list
+from foretell.discovery.terraform.list_writer import format_stack_list
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
@@ -86,7 +84,7 @@ def discover_repository(
         roots = find_roots(graph)
         guessed = build_guessed_targets(PathTargetBuilder(graph, settings, roots.deployed), roots)
         app_targets = list(guessed.targets)
-        ambiguities = [*roots.ambiguities, *guessed.ambiguities]
+        ambiguities = list(guessed.ambiguities)
 
     # Steps that compare the names in paths must precede `_assign_unique_names`, which changes them.
     unnamed = _keep_names_of_moved_targets([*app_targets, *_build_stack_targets(stacks)], graph)
@@ -94,7 +92,6 @@ def discover_repository(
     targets = _assign_unique_names(unnamed, origin.name)
     if not settings.app_list:
         targets = mark_targets_without_deployer(targets, graph)
-        ambiguities += _list_removal_ambiguities(targets, files)
 
     detected = {"repo_aliases": aliases.setting, "branch": origin.choose_branch(settings)}
     return DiscoveredRepository(
@@ -102,7 +99,7 @@ def discover_repository(
         settings=settings.model_copy(update=detected),
         assumed_aliases=aliases.assumed,
         unnamed_apps=app_targets,
-        app_ambiguities=_omit_resolved(ambiguities, targets, settings),
+        app_ambiguities=ambiguities,
         graph=graph,
         stacks=stacks,
     )
@@ -189,16 +186,12 @@ def _choose_stack_lists(
 
 def _build_stack_targets(finder: RepositoryStackFinder) -> Iterator[DiscoveredTarget]:
     for directory, stacks_by_revision in finder.stacks.items():
-        # Messages quote this line of YAML. Both revisions get the newest one, because a difference
-        # would make the stack count as changed.
-        line = format_directory_line(directory, stacks_by_revision[max(stacks_by_revision)])
         for revision, stacks in stacks_by_revision.items():
             for stack in stacks:
                 yield replace(
                     make_target(revision, Tool.TERRAFORM, directory, stack.names),
                     files=stack.variant.var_files,
                     variant=stack.variant,
-                    list_line=line,
                     is_newcomer=not finder.may_use_credentials(stack),
                 )
 
@@ -283,44 +276,3 @@ def _resolve_clashes(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarg
         return replace(target, resource=shorten(f"./{target.path}"), report_names=None)
 
     return [rename(target) if target.names in clashes else target for target in targets]
-
-
-def _list_removal_ambiguities(
-    targets: Sequence[DiscoveredTarget], files: RepositoryFiles
-) -> Iterator[Ambiguity]:
-    """Yield an ambiguity for each path that the head deletes: it may never have been deployed."""
-    if len(files.revisions) == 1:
-        return
-
-    head_names = {target.names for target in targets if target.revision == HEAD}
-    removed_paths = set()
-    for target in targets:
-        if target.tool in (Tool.TERRAFORM, Tool.HELMFILE) or target.lacks_deployer:
-            continue
-        if target.names not in head_names and HEAD not in files.list_revisions(target.path):
-            removed_paths.add(target.path)
-
-    for path in sorted(removed_paths):
-        text = (
-            f"Was {path} deployed? Foretell assumes that it was, so its objects show as deleted. "
-            "If it wasn't, removing it deletes nothing."
-        )
-        yield Ambiguity(text, (path,), source=path)
-
-
-def _omit_resolved(
-    ambiguities: Iterable[Ambiguity], targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
-) -> list[Ambiguity]:
-    """Return the ambiguities that neither a helm command, another target nor `exclude` resolves."""
-    loaded = {file for target in targets for file in target.files}
-    used_by_ci = set[str]()
-    for target in targets:
-        if target.is_installed_by_ci:
-            used_by_ci.update((target.path, *target.files))
-
-    def is_resolved(ambiguity: Ambiguity) -> bool:
-        subject = ambiguity.paths[0]
-        is_loaded = ambiguity.is_unused_file and subject in loaded
-        return is_loaded or subject in used_by_ci or matches_any(subject, settings.exclude)
-
-    return list(filterfalse(is_resolved, ambiguities))

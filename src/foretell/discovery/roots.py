@@ -15,7 +15,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from foretell.discovery.ambiguities import Ambiguity, guess_not_deployed
 from foretell.discovery.graph import Reach, SourceGraph
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import is_shared
@@ -36,13 +35,11 @@ class Roots(Frozen):
         paths: The roots, except for helmfiles, which are in `layout.helmfiles.roots`.
         deployed: The paths that Flux, Argo CD and helmfile objects point to.
         parts: The bases, patches and dependencies that are rendered as a part of another path.
-        ambiguities: A question for the user about each path that was left out on a guess.
     """
 
     paths: list[str]
     deployed: set[str]
     parts: set[str]
-    ambiguities: list[Ambiguity]
 
 
 def find_roots(graph: SourceGraph) -> Roots:
@@ -60,13 +57,12 @@ def find_roots(graph: SourceGraph) -> Roots:
             continue
         if path not in parts or not _has_deployed_reader(graph, path, deployers):
             leaves.append(path)
-    leaf_roots, leaf_ambiguities = _select_leaves(graph, leaves, deployers)
+    leaf_roots = _select_leaves(graph, leaves, deployers)
 
     return Roots(
         paths=deployers.roots + leaf_roots,
         deployed=deployers.deployed,
         parts=parts,
-        ambiguities=deployers.ambiguities + leaf_ambiguities,
     )
 
 
@@ -83,7 +79,6 @@ class _Deployers:
 
     clusters: Sequence[str]
     roots: list[str] = field(default_factory=list)
-    ambiguities: list[Ambiguity] = field(default_factory=list)
     claims: dict[str, frozenset[str]] = field(default_factory=dict)
     deployed: set[str] = field(default_factory=set)
     flux_directories: set[str] = field(default_factory=set)
@@ -129,8 +124,6 @@ def _select_deployers(
         if role.claims_paths:
             deployers.claims[path] = reach.deployed
             deployers.deployed |= reach.deployed
-        if role.unused_because:
-            deployers.ambiguities.append(guess_not_deployed(graph, path, role.unused_because))
         if not role.is_root:
             continue
 
@@ -145,7 +138,6 @@ def _select_deployers(
 class _Role(NamedTuple):
     is_root: bool = False
     claims_paths: bool = True  # the paths that it deploys don't become roots
-    unused_because: str | None = None  # shown to the user, if it's left out on a guess
 
 
 def _classify_deployer(
@@ -153,8 +145,7 @@ def _classify_deployer(
 ) -> _Role:
     """Return the role from the first matching rule.
 
-    The certain cases come before guesses, so that they raise no question. Among the guesses, only
-    the bootstrap rule must stay first, since it leaves the deployed paths free to become roots.
+    The bootstrap rule must be the first guess, since it leaves its paths free to become roots.
     """
     if path in earlier.clusters:
         return _Role(is_root=True)
@@ -164,14 +155,14 @@ def _classify_deployer(
         return _Role(is_root=False)
 
     if not reach.paths.isdisjoint(earlier.clusters) or _only_installs_app_of_apps(graph, path):
-        return _Role(claims_paths=False, unused_because="it seems to bootstrap a cluster")
+        return _Role(claims_paths=False)
     # For example `apps/draft/sync.yaml`, which no cluster lists.
     if is_within(path, earlier.flux_directories) and path not in graph.layout.helmfiles.paths:
-        return _Role(unused_because="no Flux object refers to it")
+        return _Role(is_root=False)
     if graph.is_flux_template(path):
-        return _Role(unused_because="its Kustomizations have variables in their names")
+        return _Role(is_root=False)
     if _is_chart_without_values(graph, path):
-        return _Role(unused_because="its values aren't in the repository")
+        return _Role(is_root=False)
     return _Role(is_root=True)
 
 
@@ -225,34 +216,23 @@ def _is_chart_without_values(graph: SourceGraph, path: str) -> bool:
     )
 
 
-def _select_leaves(
-    graph: SourceGraph, leaves: Sequence[str], deployers: _Deployers
-) -> tuple[list[str], list[Ambiguity]]:
-    """Split the leaves that nothing deploys into roots, and questions about the unused ones."""
+def _select_leaves(graph: SourceGraph, leaves: Sequence[str], deployers: _Deployers) -> list[str]:
+    """Return the leaves that nothing deploys, except for those that seem unused."""
     layout = graph.layout
     managed = deployers.flux_directories | _find_mostly_deployed(layout, leaves, deployers)
     overlays = {path for path in (*leaves, *deployers.roots) if path in layout.kustomizations}
     shared = set(_list_shared_directories(layout, deployers.clusters))
 
     roots = []
-    ambiguities = []
     for path in leaves:
         if path in layout.helmfiles.paths:
             continue
-        if is_base_of_other_environment(graph, path):  # overrides both guesses below
-            roots.append(path)
-        elif is_within(path, managed):
-            reason = (
-                "Flux, Argo CD or helmfile deploys the directories next to it, but not this one"
-            )
-            ambiguities.append(guess_not_deployed(graph, path, reason))
-        elif is_within(path, shared) or (
+        is_unused = is_within(path, managed | shared) or (
             path in overlays and is_unused_base(graph, path, overlays)
-        ):
-            ambiguities.append(guess_not_deployed(graph, path, "it looks like an unused base"))
-        else:
+        )
+        if not is_unused or is_base_of_other_environment(graph, path):
             roots.append(path)
-    return roots, ambiguities
+    return roots
 
 
 def _list_shared_directories(layout: RepositoryLayout, clusters: Sequence[str]) -> Iterator[str]:

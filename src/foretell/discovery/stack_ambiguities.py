@@ -1,4 +1,4 @@
-"""Explain why a Terraform stack isn't planned, and suggest the settings that would change that.
+"""Explain why a Terraform stack isn't planned, and how to change that.
 
 Planning a stack runs code with credentials. So Terraform is opt-in, and a stack with an uncertain
 configuration isn't planned.
@@ -14,7 +14,6 @@ from foretell.discovery.overrides import (
     read_agent_config,
     read_enabled,
 )
-from foretell.discovery.suggestions import Suggestion
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.inventory.load.schema import DiscoveryModel
@@ -40,25 +39,7 @@ def list_terraform_ambiguities(
                 stacks_by_text[text].append(stack)
 
     for text, affected in stacks_by_text.items():
-        paths = _list_input_paths(affected, finder)
-        if all(_lacks_variables(stack, settings) for stack in affected):
-            yield Ambiguity(text, paths)  # a generated list has no variables, so it wouldn't help
-            continue
-
-        # `discovery.stacks` turns detection off, so suggest all stacks unless it already exists.
-        entries = finder.entries
-        if settings.stacks:
-            directories = [stack.path or "." for stack in affected]
-            entries = {directory: entries[directory] for directory in directories}
-        yield Ambiguity(text, paths, {"stacks": {"paths": entries}})
-
-
-def _lacks_variables(stack: DiscoveredTarget, settings: DiscoveryModel) -> bool:
-    config = read_agent_config(stack, settings)
-    return any(
-        ambiguity.needs_variables and config.keys().isdisjoint(ambiguity.keys)
-        for ambiguity in stack.variant.ambiguities
-    )
+        yield Ambiguity(text, _list_input_paths(affected, finder))
 
 
 def _offer_to_enable(
@@ -66,14 +47,12 @@ def _offer_to_enable(
 ) -> Ambiguity:
     if settings.stacks:
         advice = "set `discovery.stacks.enabled` to true in the inventory"
-        suggestion = Suggestion(stacks={"enabled": True})
     else:
         advice = "list your stacks in the inventory. `foretell init` proposes the list"
-        suggestion = Suggestion(stacks={"paths": finder.entries})
 
     text = "Terraform planning is off, because a plan runs code with your credentials."
     paths = _list_input_paths(stacks, finder)
-    return Ambiguity(f"{text} To turn it on, {advice}.", paths, suggestion)
+    return Ambiguity(f"{text} To turn it on, {advice}.", paths)
 
 
 def _list_input_paths(
@@ -92,7 +71,7 @@ def list_stack_ambiguities(target: DiscoveredTarget, settings: DiscoveryModel) -
     for ambiguity in target.variant.ambiguities:
         # An override that sets the uncertain key, such as `varFiles`, resolves the ambiguity.
         if config.keys().isdisjoint(ambiguity.keys):
-            advice = _explain_how_to_resolve(target, settings)
+            advice = _explain_how_to_resolve(settings)
             yield f"Foretell can't tell how to plan {directory}. {ambiguity.text} {advice}"
 
     if is_denied_credentials(target, settings):
@@ -112,14 +91,11 @@ def explain_missing_state(target: DiscoveredTarget, settings: DiscoveryModel) ->
     return (
         f"Foretell auto-detected the stack {stack}, but found no state for it. If the detected "
         "workspace or backend is wrong, an apply could duplicate existing resources. "
-        f"{_explain_how_to_resolve(target, settings)}"
+        f"{_explain_how_to_resolve(settings)}"
     )
 
 
-def _explain_how_to_resolve(target: DiscoveredTarget, settings: DiscoveryModel) -> str:
+def _explain_how_to_resolve(settings: DiscoveryModel) -> str:
     if settings.stacks:
         return "To resolve this, correct its line in `discovery.stacks.paths`."
-    return (
-        "To resolve this, add the list that `foretell inventory discover` prints to the "
-        f"inventory, and check this line: `{target.list_line}`"
-    )
+    return "To resolve this, list your stacks. `foretell inventory discover` prints a draft."

@@ -249,12 +249,10 @@ def _make_source_for_deployers(
     namespaces = {use.namespace for use in uses if _LITERAL_NAMESPACE.fullmatch(use.namespace)}
     namespace = namespaces.pop() if len(namespaces) == 1 else "default"
 
-    suggestion = ""
     problems: dict[str, str] = {}  # by deployer
     for use in uses:
         assert use.diagnostic  # every unfollowed deployer has one
         problems.setdefault(use.deployer, use.diagnostic.detail)
-        suggestion = suggestion or use.diagnostic.suggestion
 
     # `revision` is set if a deployer tracks another branch or a tag. A template simplifies to `*`.
     if all(use.revision and "*" not in simplify(use.revision) for use in uses):
@@ -267,7 +265,6 @@ def _make_source_for_deployers(
         guess=replace(target, namespace=namespace),
         application=_name_application(target, file),
         assumption=f"{target.path or '.'} was rendered on its own, {reason}",
-        suggestion=suggestion,
     )
 
 

@@ -29,14 +29,12 @@ class StandaloneSource(Frozen):
         guess: The target that discovery builds for its path, with the names from that path.
         application: Its name in the report.
         assumption: The report's sentence about why it was rendered on its own.
-        suggestion: The settings that would make that unnecessary, as JSON, if there are any.
         new_path: Its path in the head, if it has moved. Both revisions are named after that.
     """
 
     guess: DiscoveredTarget
     application: str
     assumption: str
-    suggestion: str = ""
     kind: AssumptionKind = AssumptionKind.UNRENDERED_FILE
     new_path: str | None = None
 
@@ -130,6 +128,6 @@ def _list_assumptions(sources: Sequence[StandaloneSource]) -> dict[str, Assumpti
         path = source.guess.path
         is_undeployed = source.kind is AssumptionKind.UNPLANNED_SOURCE or is_skipped(f"{path}/")
         assumptions[source.target.identifier] = Assumption(
-            source.kind, source.assumption, source.suggestion, is_probably_undeployed=is_undeployed
+            source.kind, source.assumption, is_probably_undeployed=is_undeployed
         )
     return assumptions

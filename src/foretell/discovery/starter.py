@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from foretell.discovery.draft import Draft, DraftRelease, draft_list
 from foretell.discovery.repository import DiscoveredRepository
-from foretell.discovery.suggestions import format_flow, format_pair, format_suggestion
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
+from foretell.discovery.yaml_lines import format_flow, format_pair
 from foretell.model.secret_reference import find_secret_references
 from foretell.text.invisible import escape_invisible
 from foretell.text.nested import map_strings
@@ -53,7 +53,8 @@ def format_starter_inventory(repository: DiscoveredRepository, schema_file: str)
 
     lines.append("discovery:")
     if branch := repository.settings.branch:
-        lines += _indent(format_suggestion({"branch": branch}))
+        lines.append("  # Only if your pull requests merge into this branch.")
+        lines.append(f"  branch: {format_flow(branch)}")
     if stack_lines := repository.format_stack_list():
         lines += [_STACKS_HEADER, *_indent(_indent(stack_lines))]
     if draft.entries:

@@ -46,7 +46,6 @@ class DiscoveredTarget:
         variant: The workspace, variables and backend of a Terraform stack.
         cluster_secrets: Paths in other targets that register clusters with its Argo CD.
         lacks_deployer: Flux or Argo CD deploys the repository, but no object refers to this path.
-        list_line: The YAML that would list the stack in `discovery.stacks.paths`, for messages.
         is_newcomer: Only the head puts the stack's directory into its environment, so it must not
             get that environment's credentials.
         values: Inline Helm values.
@@ -74,7 +73,6 @@ class DiscoveredTarget:
     variant: StackVariant = field(default_factory=StackVariant)
     cluster_secrets: tuple[str, ...] = ()
     lacks_deployer: bool = False
-    list_line: str = ""
     is_newcomer: bool = False
     namespace: str = "default"
     values: Mapping[str, Any] = field(default_factory=dict, hash=False, repr=False)

@@ -14,14 +14,13 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass
 
 from foretell.discovery.aliases import RepositoryAliases
-from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
 from foretell.discovery.layout import RepositoryLayout, read_layout
 from foretell.discovery.path_targets import build_path_targets, make_target
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.values import EnvironmentFiles, find_values_files
-from foretell.frozen import Frozen, replace
+from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles, is_within
 from foretell.text.globs import matches_any
@@ -41,14 +40,7 @@ def build_targets_at(
     graph: SourceGraph, path: str, settings: DiscoveryModel
 ) -> Sequence[DiscoveredTarget]:
     """Return the targets that a path would have if it were deployed on its own."""
-    return PathTargetBuilder(graph, settings).build(path).targets
-
-
-class GuessedTargets(Frozen):
-    """Targets with the names from their paths, and the uncertain guesses behind them."""
-
-    targets: Sequence[DiscoveredTarget]
-    ambiguities: Sequence[Ambiguity] = ()
+    return PathTargetBuilder(graph, settings).build(path)
 
 
 @dataclass(frozen=True)
@@ -70,14 +62,14 @@ class PathTargetBuilder:
     def is_excluded(self, path: str) -> bool:
         return matches_any(path, self.settings.exclude)
 
-    def build(self, path: str) -> GuessedTargets:
+    def build(self, path: str) -> list[DiscoveredTarget]:
         """Return a path's targets in all revisions."""
         if path in self.layout.helmfiles.roots:
-            return GuessedTargets(self._build_helmfile(path))
+            return self._build_helmfile(path)
         targets = build_path_targets(self.layout, path)
         if any(target.is_chart for target in targets):
             return self._build_chart(path, defaults=targets)
-        return GuessedTargets(targets)
+        return targets
 
     def _build_helmfile(self, path: str) -> list[DiscoveredTarget]:
         names = read_helmfile_names(path)
@@ -91,7 +83,9 @@ class PathTargetBuilder:
                 targets.append(replace(target, helmfile_environment=environment))
         return targets
 
-    def _build_chart(self, chart: str, defaults: Sequence[DiscoveredTarget]) -> GuessedTargets:
+    def _build_chart(
+        self, chart: str, defaults: Sequence[DiscoveredTarget]
+    ) -> list[DiscoveredTarget]:
         """Return a target for each environment with a values file, and maybe for the defaults."""
         files = self.layout.files
         values = EnvironmentFiles(files, chart, self._list_values_files(chart))
@@ -113,7 +107,7 @@ class PathTargetBuilder:
                 targets.append(replace(target, is_beside_values_files=has_values_files))
             for environment, values_files in environments_by_revision[target.revision].items():
                 targets.append(replace(target, environment=environment, files=values_files))
-        return GuessedTargets(targets, values.ambiguities)
+        return targets
 
     def _list_values_files(self, chart: str) -> list[str]:
         values_files = []

@@ -91,7 +91,7 @@ class _SourceFinder:
         for path in readers & kustomizations:
             if is_skipped(f"{path}/") or self._needs_no_guess(path, deployed):
                 continue
-            guesses = self._builder.build(path).targets
+            guesses = self._builder.build(path)
             revisions = [guess.revision for guess in guesses]
             if revisions == [BASE]:
                 removed += guesses
@@ -140,7 +140,7 @@ class _SourceFinder:
 
     def _list_renders(self, path: str, uses: Sequence[SourceUse]) -> Iterator[StandaloneSource]:
         """Yield a path as it is, and a chart also with each values file, unless that is planned."""
-        guesses = self._builder.build(path).targets
+        guesses = self._builder.build(path)
         one_per_revision = {guess.revision: guess for guess in guesses}
 
         values_choices = [_NO_VALUES_FILES]

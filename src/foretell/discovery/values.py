@@ -11,10 +11,9 @@
 import posixpath
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
@@ -153,17 +152,11 @@ class _NamedFile(NamedTuple):
 
 
 class EnvironmentFiles:
-    """The values files of one chart, by environment.
-
-    Attributes:
-        ambiguities: Questions for the user, about the files whose role is only a guess.
-    """
+    """The values files of one chart, by environment."""
 
     def __init__(self, files: RepositoryFiles, chart: str, candidates: Sequence[str]) -> None:
-        self._chart = chart
         self._ranked = _rank_files(chart, candidates)
-        self._shared_files, sharing_ambiguities = _guess_shared_files(files, chart, self._ranked)
-        self.ambiguities = [*sharing_ambiguities, *self._list_usage_ambiguities(files, candidates)]
+        self._shared_files = _guess_shared_files(files, self._ranked)
 
     def list_files(self, revision: RevisionTree) -> dict[str, tuple[str, ...]]:
         """Return the files that each environment loads in a revision, in order."""
@@ -175,27 +168,6 @@ class EnvironmentFiles:
                 loaded_first = [other.path for other in shared if other.name != file.name]
                 files_by_environment[file.name] = (*loaded_first, file.path)
         return files_by_environment
-
-    def _list_usage_ambiguities(
-        self, files: RepositoryFiles, candidates: Sequence[str]
-    ) -> Iterator[Ambiguity]:
-        """Yield a question for each unused file, and each used file that may be unrelated."""
-        used: set[str] = set()
-        for revision in files.revisions:
-            used.update(*self.list_files(revision).values())
-
-        title = self._chart or "the chart"
-        for file in candidates:
-            if file not in used:
-                text = f"Which environment of {title} loads {file}? Foretell found none."
-                yield Ambiguity(text, (file,), source=self._chart, is_unused_file=True)
-            elif not self._is_clearly_related(file):  # such as `envs/prod.yaml`
-                text = f"Does {file} have values for {title}? Foretell assumes so."
-                yield Ambiguity(text, (file,), source=self._chart)
-
-    def _is_clearly_related(self, file: str) -> bool:
-        is_inside = file.startswith(f"{self._chart}/")
-        return is_inside or "values" in file or read_chart_name(self._chart) in file.split("/")
 
 
 def _rank_files(chart: str, candidates: Sequence[str]) -> list[_NamedFile]:
@@ -220,24 +192,13 @@ def _rank_files(chart: str, candidates: Sequence[str]) -> list[_NamedFile]:
     return [_NamedFile(file, names[file]) for file in ranked]
 
 
-def _guess_shared_files(
-    files: RepositoryFiles, chart: str, ranked: Sequence[_NamedFile]
-) -> tuple[list[_NamedFile], list[Ambiguity]]:
-    """Return the files that environments load before their own, and a question for each guess.
-
-    `values-common.yaml` is guessed to be shared. `prod-eu` might load `values-prod.yaml` too, but
-    the guess is that it doesn't.
-    """
+def _guess_shared_files(files: RepositoryFiles, ranked: Sequence[_NamedFile]) -> list[_NamedFile]:
+    """Return the files that environments load before their own, such as `values-common.yaml`."""
     names = {file.name for file in ranked}
     sample = [file for file in ranked if not is_shared(file.name)][:_SAMPLE_SIZE]
     shared = []
-    ambiguities = []
     for file in ranked:
-        if is_shared(file.name):
-            possible_users = names - {file.name}
-        else:
-            possible_users = {name for name in names if name.startswith(f"{file.name}-")}
-        if not possible_users:
+        if not is_shared(file.name) or len(names) == 1:
             continue
 
         # A file is an ordinary environment if it has its own name where the sampled files do:
@@ -246,16 +207,9 @@ def _guess_shared_files(
             continue
 
         # `base` is shared only next to a stage like `dev`. Next to `harbor`, it may name a place.
-        is_site = file.name == "base" and not any(map(is_stage, possible_users))
-        is_loaded = is_shared(file.name) and not is_site
-        if is_loaded:
+        if file.name != "base" or any(map(is_stage, names)):
             shared.append(file)
-        text = (
-            f"Do other environments of {chart or 'the chart'}, such as {min(possible_users)}, "
-            f"also load {file.path}? Foretell assumes {'so' if is_loaded else 'not'}."
-        )
-        ambiguities.append(Ambiguity(text, (file.path,), source=chart))
-    return sorted(shared, key=lambda file: file.name), ambiguities
+    return sorted(shared, key=lambda file: file.name)
 
 
 def _find_naming_keys(files: RepositoryFiles, file: _NamedFile) -> set[str]:

@@ -55,23 +55,6 @@ class Risk(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class InventorySuggestions:
-    """Settings to paste into the inventory, so that later plans don't have to guess.
-
-    A server stores this as JSON: see `server/store/codec.py` before renaming a field.
-
-    Attributes:
-        path: The inventory file, such as `foretell.yaml`.
-        text: The settings, as YAML.
-        is_needed: Whether they resolve a warning about this change. If not, reports omit them.
-    """
-
-    path: str
-    text: str
-    is_needed: bool = True
-
-
-@dataclass(frozen=True, slots=True)
 class EntryProblem:
     """A mistake in `discovery.apps`, such as an entry that matches nothing.
 
@@ -88,7 +71,7 @@ class CommitReport:
 
     Attributes:
         tag: The name of the planned version, such as a commit id.
-        ambiguities: Messages about auto-detection's guesses, for a person to confirm.
+        ambiguities: Notes from discovery, such as why a changed Terraform stack isn't planned.
         github: The commit and pull request to report on. Also used for GitLab and Gitea.
         inventory_changes: Messages about edits to Foretell's own configuration and policy rules.
         base: In CI, the id of the commit that the pull request was compared with.
@@ -113,7 +96,6 @@ class CommitReport:
     files_url: str = field(default="", compare=False)
     risk: Risk | None = None
     lists_files: bool = field(default=False, compare=False)
-    suggestions: InventorySuggestions | None = None
     is_whole: bool = field(default=False, compare=False)
     change_digest: str = field(default="", compare=False, repr=False)
     approvals: Mapping[ResultId, str] = field(default_factory=dict, compare=False, repr=False)
@@ -288,7 +270,6 @@ class RepositoryRecord:
         ambiguities: Messages about uncertain guesses of auto-detection.
         inventory_changes: Descriptions of the pull request's edits to the inventory.
         files: The changed files, and whether a target covers them.
-        suggestions: Inventory settings to propose to the user.
     """
 
     settings: RepositorySettings
@@ -297,5 +278,4 @@ class RepositoryRecord:
     ambiguities: tuple[str, ...] = ()
     inventory_changes: tuple[str, ...] = ()
     files: tuple[ChangedFile, ...] = ()
-    suggestions: InventorySuggestions | None = None
     entry_problems: tuple[EntryProblem, ...] = ()

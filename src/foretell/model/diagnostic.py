@@ -8,7 +8,6 @@ A server stores the classes here as JSON: see `server/store/codec.py` before ren
 or a value.
 """
 
-import json
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -127,7 +126,6 @@ class Diagnostic:
         subject: The affected object or release, such as `Kustomization/flux-system/apps`.
         is_preexisting: Whether the base has the same problem, and the change doesn't touch the
             affected objects.
-        suggestion: Settings that would resolve it, from `make_suggestion`, or "" if there are none.
         is_certain: For `Reason.NEW_ERROR`, whether the render would fail however it's deployed, as
             with a kustomization that lists a missing file.
     """
@@ -136,7 +134,6 @@ class Diagnostic:
     detail: str
     subject: str = ""
     is_preexisting: bool = False
-    suggestion: str = field(default="", compare=False)
     is_certain: bool = field(default=False, compare=False)
 
     @property
@@ -189,21 +186,7 @@ class Assumption:
 
     kind: AssumptionKind
     detail: str
-    suggestion: str = ""
     is_probably_undeployed: bool = False
-
-
-def make_suggestion(**settings: object) -> str:
-    """Encode suggested settings, which `planning/suggestions.py` turns into YAML for the user.
-
-    Each key belongs to the inventory's `discovery` section, or to the agent's config.
-    Returns "" if a setting has an unsubstituted `${VARIABLE}`, which isn't its real value.
-
-    >>> make_suggestion(branch="release-2")
-    '{"branch": "release-2"}'
-    """
-    encoded = json.dumps(settings)
-    return "" if "${" in encoded else encoded
 
 
 def assess_completeness(

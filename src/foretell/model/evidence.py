@@ -38,6 +38,7 @@ class SourceUse:
         missing_source: Set if it refers to a GitRepository that no file defines.
         excluded_files: The changed files that it deliberately excludes.
         may_read_mirror: It reads a repository that has this one's name, on another host.
+        has_unknown_url: No setting names the repository of its first source.
         passes_values: It has Helm values or Jsonnet variables besides the files in `paths`.
         deployer_name: Its `metadata.name`.
     """
@@ -53,6 +54,7 @@ class SourceUse:
     may_read_mirror: bool = False
     passes_values: bool = False
     deployer_name: str = ""
+    has_unknown_url: bool = False
 
     @property
     def main_path(self) -> str | None:

@@ -8,7 +8,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.list_edits import ListReview
 from foretell.discovery.repository import RepositoryOrigin
@@ -104,7 +103,7 @@ class PlannedChange(DeploymentSet):
 
     is_discovered: bool  # False if the inventory lists the deployments
     guesses: TargetGuesses
-    ambiguities: Sequence[Ambiguity]  # open questions to show in the report
+    ambiguities: Sequence[str]  # discovery's notes about the changed paths
 
     # Like the policies, these come from the base, so that a change can't exclude or ignore itself.
     # `local.py` makes exceptions for new policies, and for a new or uncommitted inventory.

@@ -24,7 +24,6 @@ from foretell.planning.fallback.renderer import render_remaining_files
 from foretell.planning.guessed_targets import (
     remove_unproven_targets,
     remove_unused_defaults,
-    select_relevant_ambiguities,
 )
 from foretell.planning.options import (
     LocalPlanOptions,
@@ -35,7 +34,6 @@ from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets
 from foretell.planning.reverts import exempt_reverts
 from foretell.planning.risk import assess_risk
-from foretell.planning.suggestions import collect_suggestions
 from foretell.policy.validator import Validator
 from foretell.system.settings import Settings
 
@@ -102,7 +100,6 @@ async def conclude_commit(
     draft = DraftReport(reports, files)
     if is_whole:
         draft = await render_remaining_files(change, planner, draft)
-    change = replace(change, ambiguities=select_relevant_ambiguities(change, draft.reports))
 
     # Only CI pipelines use these hashes, to authorize an apply. A server's lack the first round.
     approvals = {
@@ -122,26 +119,15 @@ async def conclude_commit(
         lists_files=True,
     )
 
-    suggestions = collect_suggestions(change, report)
     # A server assesses the risk again whenever it reads the report, as an override can change it.
-    return replace(report, risk=assess_risk(report), suggestions=suggestions)
+    return replace(report, risk=assess_risk(report))
 
 
 def _list_open_ambiguities(change: PlannedChange, reports: Sequence[PlanReport]) -> tuple[str, ...]:
-    """Return discovery's uncertain guesses, except those that a target's result already reports."""
-    reported_texts = set[str]()
-    assumed_paths = set[str]()
-    for rollup in list_targets(reports):
-        reported_texts.update(diagnostic.detail for diagnostic in rollup.diagnostics)
-        if rollup.assumptions:
-            assumed_paths.add(rollup.target.resource_name)
-
-    texts = []
-    for ambiguity in change.ambiguities:
-        is_assumed = len(ambiguity.paths) == 1 and ambiguity.paths[0] in assumed_paths
-        if not is_assumed and ambiguity.text not in reported_texts:
-            texts.append(ambiguity.text)
-    return tuple(texts)
+    """Return discovery's notes, except those that a target's result already reports."""
+    targets = list_targets(reports)
+    reported = {diagnostic.detail for rollup in targets for diagnostic in rollup.diagnostics}
+    return tuple(text for text in change.ambiguities if text not in reported)
 
 
 def _omit_emptied_deployments(

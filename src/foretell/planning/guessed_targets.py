@@ -1,4 +1,4 @@
-"""Remove the targets and the questions from discovery's guesses, if they would be misleading.
+"""Remove the guessed targets that would be misleading.
 
 Some wrong guesses show only in a render, so this runs after all targets are planned.
 """
@@ -6,7 +6,6 @@ Some wrong guesses show only in a render, so this runs after all targets are pla
 import os
 from collections.abc import Sequence, Set
 
-from foretell.discovery.ambiguities import Ambiguity, UnplannedPath
 from foretell.discovery.target import Tool
 from foretell.model.diagnostic import AssumptionKind, is_unknown
 from foretell.model.evidence import SourceUse
@@ -16,32 +15,6 @@ from foretell.model.rollup import TargetRollup, is_blocked
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses, remove_targets
 from foretell.reasons import Reason
-
-
-def select_relevant_ambiguities(
-    change: PlannedChange, reports: Sequence[PlanReport]
-) -> list[Ambiguity]:
-    """Omit each "Do you deploy this path?" whose answer wouldn't change the report."""
-    deployed = set[str]()
-    shown = set[str]()
-    for rollup in list_targets(reports):
-        for use in rollup.uses:
-            if use.deployer and not use.diagnostic:
-                deployed.update(use.paths, use.files)
-                if rollup.has_changes:
-                    shown.update(use.files)
-
-    def is_relevant(unplanned: UnplannedPath) -> bool:
-        changed = unplanned.inputs.intersection(change.changes.files)
-        if unplanned.is_aggregate:
-            changed -= shown
-        return bool(changed) and unplanned.path not in deployed
-
-    return [
-        ambiguity
-        for ambiguity in change.ambiguities
-        if ambiguity.unplanned is None or is_relevant(ambiguity.unplanned)
-    ]
 
 
 def remove_unproven_targets(

@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from foretell.model.commit import CommitReport, InventorySuggestions
+from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.counts import count_charts
@@ -70,8 +70,6 @@ def print_report(console: Console, report: CommitReport) -> None:
     _print_list(console, "Deleted with the application:", layout.list_deleted_with_application())
     _print_list(console, "Where exactly:", layout.list_counted_destinations())
     _print_list(console, "About this plan:", layout.list_preexisting_facts())
-    if report.suggestions and report.suggestions.is_needed:
-        _print_suggestions(console, report.suggestions)
     _print_approvals(console, list_approvals(layout.targets))
 
     _print_headline(console, layout)
@@ -86,13 +84,6 @@ def print_report(console: Console, report: CommitReport) -> None:
     for plan in report.plans:
         if plan.url:
             console.print(Text(f"In a browser: {plan.url}"))
-
-
-def _print_suggestions(console: Console, suggestions: InventorySuggestions) -> None:
-    heading = f"\nTo resolve a warning, check these settings, and add them to {suggestions.path}:\n"
-    console.print(Text(heading, style="dim"))
-    for line in suggestions.text.split("\n"):
-        console.print(Text(escape_invisible(line)), soft_wrap=True)
 
 
 def _print_headline(console: Console, layout: ReportLayout) -> None:

@@ -125,7 +125,7 @@ def test_values_files_are_environments(discover: Discover, pattern: str) -> None
         ("prod", ("dev", "prod-eu"), True, True),
     ],
 )
-def test_whether_values_are_shared_is_an_ambiguity_until_it_is_resolved(
+def test_whether_values_are_shared_is_guessed_until_it_is_listed(
     discover: Discover, name: str, others: tuple[str, str], answer: bool | None, is_shared: bool
 ) -> None:
     file, last = f"web/values-{name}.yaml", others[-1]
@@ -136,10 +136,6 @@ def test_whether_values_are_shared_is_an_ambiguity_until_it_is_resolved(
         files["foretell.yaml"] = f"discovery: {{apps: {{paths: {{web: {line}}}}}}}"
     found = discover(files, {file: "a: c"})
     assert (file in list_targets(found.head)[f"web/{last}/web"]) is is_shared
-    assert [file in ambiguity.text for ambiguity in found.ambiguities] == (
-        [True] if answer is None else []
-    )
-    assert not discover(files, {f"web/values-{last}.yaml": "a: c"}).ambiguities
 
 
 def test_a_site_that_names_itself_like_the_others_is_no_guess(discover: Discover) -> None:
@@ -173,12 +169,6 @@ def test_a_moved_target_keeps_its_names(discover: Discover) -> None:
     assert found.ambiguities == ()
 
 
-def test_a_removed_root_may_never_have_been_deployed(discover: Discover) -> None:
-    files = dict.fromkeys(("old/a.yaml", "web/a.yaml"), DEPLOYMENT)
-    (ambiguity,) = discover(files, {"old/a.yaml": None}).ambiguities
-    assert ambiguity.text.startswith("Was old deployed? Foretell assumes that it was")
-
-
 def test_a_directory_of_manifests_leaves_out_other_targets(discover: Discover) -> None:
     files = dict.fromkeys(("k8s/a.yaml", "k8s/db/a.yaml", "k8s/prod/a.yaml"), DEPLOYMENT)
     found = discover({**files, **chart("k8s/web")})
@@ -203,13 +193,10 @@ FLEET = {
 
 def test_flux_clusters_own_what_their_paths_can_become(discover: Discover) -> None:
     assert list_paths(discover(FLEET)) == ["clusters/prod/eu", "clusters/prod/us"]
-    assert not discover(FLEET, {"apps/web/prod/kustomization.yaml": "namespace: a"}).ambiguities
 
 
-def test_a_directory_that_flux_does_not_deploy_is_an_ambiguity(discover: Discover) -> None:
+def test_a_directory_that_flux_does_not_deploy_can_be_listed(discover: Discover) -> None:
     edits = {"apps/draft/kustomization.yaml": "namespace: a"}
-    (ambiguity,) = discover(FLEET, edits).ambiguities
-    assert ambiguity.text.startswith("Do you deploy apps/draft?")
     inventory = "discovery: {apps: {paths: {apps/draft: [prod]}}}"
     answered = discover({**FLEET, "foretell.yaml": inventory}, edits)
     assert ("apps/draft" in list_paths(answered), answered.ambiguities) == (True, ())
@@ -386,7 +373,7 @@ def test_terraform_workspaces(discover: Discover, name: str, expected: str | Non
     resources = found.head.inventory.resources
     workspaces = {item.metadata["environment"]: item.config["workspace"] for item in resources}
     assert workspaces == {"prod": expected, "dev": expected and "dev"}
-    is_asked = any("may share a state" in item.text for item in found.ambiguities)
+    is_asked = any("may share a state" in text for text in found.ambiguities)
     assert is_asked is (expected is None)
     files["foretell.yaml"] = files["foretell.yaml"].replace(
         "{plan:", "{jobAgentConfig: {workspace: default}, plan:"

@@ -7,7 +7,6 @@ import pytest
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.discovery.starter import format_starter_inventory
-from foretell.discovery.suggestions import format_flow
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import RepositoryFiles
 from tests.support.discovery import BACKEND, SIZE, Discover
@@ -107,13 +106,11 @@ def test_a_generated_list_declares_nothing(
     guessed = discover_repository(RepositoryFiles([tmp_path]), RepositoryOrigin(), DiscoveryModel())
 
     starter = format_starter_inventory(guessed, "schema.json").replace(": false", ": true")
-    suggestion = format_flow({"discovery": guessed.list_ambiguities()[0].suggestion})
     assert "`custom`" in starter
-    for inventory in (starter, suggestion):
-        inventories = discover(files | {"foretell.yaml": inventory})
-        assert list_undeclared(inventories) == ["prod"]
-        for resource in inventories.head.inventory.resources:
-            assert bool(resource.config["files"]) == (resource.config["path"] != "db")
+    inventories = discover(files | {"foretell.yaml": starter})
+    assert list_undeclared(inventories) == ["prod"]
+    for resource in inventories.head.inventory.resources:
+        assert bool(resource.config["files"]) == (resource.config["path"] != "db")
 
 
 @detected_or_listed
@@ -139,9 +136,3 @@ def test_an_unreadable_file_requires_a_declaration(discover: Discover, declarati
     files = FILES | {"atlantis.yaml": "projects: 3", "foretell.yaml": inventory}
     [resource] = discover(files).head.inventory.resources
     assert ("can't read atlantis.yaml" in resource.guesses.ambiguity) == (not declaration)
-
-
-@detected_or_listed
-def test_no_settings_are_suggested(discover: Discover, inventory: str) -> None:
-    [ambiguity] = discover(FILES | {"foretell.yaml": inventory}, {"db/new.tf": "# new"}).ambiguities
-    assert not ambiguity.suggestion

@@ -51,7 +51,7 @@ def read_guesses(loaded: LoadedInventory) -> dict[str, Guesses]:
 
 
 def join_ambiguities(inventories: RevisionInventories) -> str:
-    return "\n".join(ambiguity.text for ambiguity in inventories.ambiguities)
+    return "\n".join(inventories.ambiguities)
 
 
 def test_a_list_replaces_the_guesses_and_leaves_kubernetes_discovered(discover: Discover) -> None:
@@ -119,7 +119,7 @@ def test_a_root_module_that_the_list_lacks_is_reported_when_it_changes(discover:
     }
     assert not discover(files, {"components/gateway/new.tf": "# new"}).ambiguities
     text = join_ambiguities(discover(files, {"modules/a/main.tf": "# changed"}))
-    assert "`components/dns: [dev, prod]`" in text
+    assert "components/dns isn't planned" in text
     files["foretell.yaml"] += "      components/dns: []\n"
     assert not discover(files, {"modules/a/main.tf": "# changed"}).ambiguities
 
@@ -139,7 +139,7 @@ def test_only_deleting_its_files_destroys_a_listed_stack(discover: Discover) -> 
     assert "gateway/prod" not in read_configs(discover(FILES, edits).head)
     edits["archive/prod.tfvars"] = SIZE
     moved = read_guesses(discover(FILES, edits).head)["gateway/prod"]
-    assert "Do you still deploy it?" in moved.ambiguity
+    assert "no longer listed" in moved.ambiguity
 
 
 def test_a_state_keeps_the_environment_that_rules_select(discover: Discover) -> None:
@@ -182,11 +182,14 @@ def test_a_glob_of_the_base_gives_credentials_to_a_new_directory(
     assert bool(read_guesses(inventories.head)["new/prod"].ambiguity) is is_denied
 
 
-def test_an_ambiguity_shows_the_line_that_resolves_it(discover: Discover) -> None:
+def test_a_list_resolves_an_ambiguity(discover: Discover) -> None:
     code = BACKEND + 'locals { a = terraform.workspace == "prod" }'
     files = {"db/main.tf": code, "foretell.yaml": GUESSES_WITH_ROLE}
     text = join_ambiguities(discover(files, {"db/new.tf": "# new"}))
-    line = text.rpartition("check this line: ")[2].strip("`")
+    assert "list your stacks" in text
+    assert "?" not in text
+
+    line = "db: [default, {name: prod, workspace: prod}]"
     files["foretell.yaml"] = f"discovery: {{stacks: {{paths: {{{line}}}}}}}"
     answered = discover(files, {"db/new.tf": "# new"})
     assert not answered.ambiguities

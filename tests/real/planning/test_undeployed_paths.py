@@ -13,27 +13,9 @@ FLEET = {
     "argo/db.yaml": manifest("Application", "db", **make_spec(path="apps/db")),
     "apps/db/db.yaml": manifest("ConfigMap", "db"),
 }
-EDIT = {"apps/web/base/web.yaml": DEPLOYMENT.replace("1", "3")}
 
 
-@pytest.mark.parametrize(
-    ("kustomization", "edits", "is_asked"),
-    [
-        ("resources: [base]", EDIT, False),
-        ("resources: [base]\nnamespace: lab", EDIT, True),
-        ("resources: [base]\nnamespace: lab", {"apps/web/README.md": "Web"}, False),
-    ],
-    ids=["aggregate", "overlay", "unread file"],
-)
-async def test_a_question_needs_an_answer_that_could_change_the_report(
-    shop: Shop, kustomization: str, edits: dict[str, str], is_asked: bool
-) -> None:
-    result = await shop.plan(FLEET | {"apps/web/kustomization.yaml": kustomization}, edits)
-
-    assert ("Do you deploy apps/web?" in result.text) == is_asked
-
-
-async def test_a_rendered_deployer_answers_the_question(shop: Shop) -> None:
+async def test_a_render_can_reveal_a_deployer(shop: Shop) -> None:
     template = {"metadata": {"name": "mail"}, "spec": make_spec(path="{{a}}{{b}}")}
     generators = [{"list": {"elements": [{"a": "ap", "b": "ps/mail"}]}}]
     deployer = manifest("ApplicationSet", "set", generators=generators, template=template)
@@ -47,7 +29,7 @@ async def test_a_rendered_deployer_answers_the_question(shop: Shop) -> None:
     result = await shop.plan(FLEET | files, edits)
 
     assert [change["name"] for change in result.changes] == ["mail"]
-    assert "Do you deploy" not in result.text
+    assert "if deployed" not in result.text
 
 
 LAB = manifest("Namespace", "lab")

@@ -62,7 +62,7 @@ async def plan(respond: Respond, **request_config: object) -> object:
         Unsupported,
         lambda text: Pending({}, timedelta(0), text),
         lambda text: Done((), failure=text, notes=(text,)),
-        lambda text: Done((), diagnostics=(Diagnostic(Reason.NOTE, text, text, suggestion=text),)),
+        lambda text: Done((), diagnostics=(Diagnostic(Reason.NOTE, text, text),)),
         lambda text: Done((), applications={"web": Done((), failure=text)}),
     ],
 )

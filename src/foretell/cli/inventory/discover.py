@@ -1,7 +1,7 @@
 """`foretell inventory discover`: show what discovery finds in the work tree.
 
 *Discovery* detects the charts, overlays and Terraform stacks of a repository, so that the inventory
-doesn't have to list them. An *ambiguity* is a guess that the user should confirm in the inventory.
+doesn't have to list them.
 """
 
 import asyncio
@@ -55,7 +55,7 @@ def discover(
 ) -> None:
     """Show the targets that are discovered in this repository.
 
-    Also shows the command that renders each Kubernetes target, and the guesses to confirm.
+    Also shows the command that renders each Kubernetes target, and notes on unplanned stacks.
 
     Examples:
 

@@ -129,7 +129,7 @@ class AtlantisProject(Frozen):
         return self._check_reproducible(variant)
 
     def _check_reproducible(self, variant: StackVariant) -> StackVariant:
-        """Add a question for the user if the workflow has, for example, `-target` or `$REGION`."""
+        """Add an ambiguity if the workflow has, for example, `-target` or `$REGION`."""
         if self.unsupported_settings:
             settings = join_names(self.unsupported_settings)
             text = (
@@ -209,7 +209,7 @@ def flag_unknown_workflow(
     }
     causes = []
     if error:
-        causes.append(f"How does Atlantis plan it? Foretell can't read {error}.")
+        causes.append(f"Its Atlantis settings are unknown, because Foretell can't read {error}.")
     if workflows:
         names = " or ".join(sorted(workflows))
         causes.append(f"Its Atlantis workflow {names} isn't defined in {ATLANTIS_FILE}.")

@@ -3,7 +3,7 @@
 A directory has one stack for each *variant*: a Terraform workspace with its input files.
 Variants come from `atlantis.yaml` as far as it specifies them, and the rest is guessed. With
 `{dir: db, workspace: prod}`, the workspace is certain, and `db/prod.tfvars` is matched by its name.
-A doubtful variant gets an *ambiguity*, a question that the user must resolve before it's planned.
+A doubtful variant gets an *ambiguity*, which the user must resolve before it's planned.
 """
 
 import posixpath
@@ -77,7 +77,7 @@ def _confirm_guesses(variants: list[StackVariant], workspaces: list[str]) -> lis
         (variant,) = variants
         if variant.name and variant.var_files:  # `db/test.tfvars`, with a plain `{dir: db}`
             files = join_names(variant.var_files)
-            text = f"{ATLANTIS_FILE} doesn't pass {files}. Is the stack planned with it?"
+            text = f"{ATLANTIS_FILE} doesn't pass {files}, which the stack may need."
             return [variant.with_ambiguity(text, resolved_by=("varFiles",))]
     return [replace(variant, is_guess=False) for variant in variants]
 
@@ -108,7 +108,7 @@ def _flag_stage_mismatch(variant: StackVariant, environment: str) -> StackVarian
         if stages and stages[-1] != directory_stage:
             text = (
                 f"Its directory is for {environment}, but {posixpath.basename(name)} seems "
-                "to be for another stage. To which environment does it belong?"
+                "to be for another stage."
             )
             return variant.with_ambiguity(text, resolved_by=("varFiles", "workspace"))
     return variant

@@ -2,7 +2,7 @@
 
 live/db/main.tf            has a provider or a backend    likely deployed
 live/vpc/terragrunt.hcl    a Terragrunt unit              likely deployed
-.bootstrap/main.tf         hidden, but has a backend      skipped, with a question to the user
+.bootstrap/main.tf         hidden, but has a backend      skipped, with a note
 modules/db/main.tf         has no backend                 ignored
 """
 

@@ -8,7 +8,7 @@
 
 Files are first grouped into one *variant* for each environment, which then gets a workspace.
 A wrong guess would hide a change or invent a deletion. So a doubtful variant gets an *ambiguity*:
-a question for the user, which makes its result Unknown until the inventory resolves it.
+a note for the user, which makes its result Unknown until the inventory resolves it.
 """
 
 from collections.abc import Collection, Mapping, Sequence, Set
@@ -87,7 +87,7 @@ class VariantGuesser:
                 unclear_paths += [file.path for file in files if file.environment == name]
         if not unclear_paths:
             return variants
-        text = f"In which environments is it planned with {join_names(unclear_paths)}?"
+        text = f"The environments that use {join_names(unclear_paths)} are unknown."
         return [variant.with_ambiguity(text, resolved_by=("varFiles",)) for variant in variants]
 
     def _is_complete_environment(
@@ -183,7 +183,7 @@ def _assign_workspaces(variants: list[StackVariant], names_in_code: Set[str]) ->
 
 def _flag_unknown_workspaces(variants: list[StackVariant], known: Set[str]) -> list[StackVariant]:
     besides = f", besides {join_names(sorted(known))}" if known else ""
-    text = f"It uses `terraform.workspace`. Which workspaces does it have{besides}?"
+    text = f"It uses `terraform.workspace`, and its workspaces are unknown{besides}."
     return [variant.with_ambiguity(text, resolved_by=("workspace",)) for variant in variants]
 
 
@@ -216,7 +216,7 @@ def _group_by_workspace(
         matches = [name for name in environments if f"-{workspace}".endswith(f"-{name}")]
         variant = _make_variant(max(matches, key=len, default=_NO_ENVIRONMENT), files)
         if not matches and has_unmatched_files:
-            text = f"Which variables files does its workspace {workspace} get?"
+            text = f"The variables files of its workspace {workspace} are unknown."
             variant = variant.with_ambiguity(text, resolved_by=("varFiles",))
         name = _NO_ENVIRONMENT if workspace == DEFAULT_WORKSPACE else workspace
         variants.append(replace(variant, name=name, workspace=workspace))

@@ -25,14 +25,14 @@ from foretell.discovery.names import (
     read_stack_names,
     read_unit_names,
 )
-from foretell.discovery.suggestions import format_flow
 from foretell.discovery.terraform.listed import (
     StackOptions,
 )
 from foretell.discovery.terraform.variants import FoundStack
+from foretell.discovery.yaml_lines import format_flow
 from foretell.text.nested import map_strings
 
-DirectoryEntry = list[object] | dict[str, object]
+_DirectoryEntry = list[object] | dict[str, object]
 """A value in `paths`: a list of environments, or a map with `environments` and options."""
 
 _T = TypeVar("_T")
@@ -50,14 +50,16 @@ def format_stack_list(stacks_by_directory: Mapping[str, Sequence[FoundStack]]) -
 
     lines.append("paths:")
     for directory, stacks in sorted(stacks_by_directory.items()):
-        line = format_directory_line(directory, stacks, shared)
+        line = _format_directory_line(directory, stacks, shared)
         ambiguities = [ambiguity for stack in stacks for ambiguity in stack.variant.ambiguities]
         reminders = {ambiguity.text for ambiguity in ambiguities if ambiguity.needs_variables}
         lines += map(_format_comment, sorted(reminders))
 
-        questions = [ambiguity.text for ambiguity in ambiguities if not ambiguity.needs_variables]
-        if questions:
-            comment = _format_comment(questions[0])
+        uncertainties = [
+            ambiguity.text for ambiguity in ambiguities if not ambiguity.needs_variables
+        ]
+        if uncertainties:
+            comment = _format_comment(uncertainties[0])
             lines += [f"{comment} Correct the next line, and remove its `#`.", f"  # {line}"]
         else:
             lines.append(f"  {line}")
@@ -68,16 +70,16 @@ def _format_comment(text: str) -> str:
     return f"  # {' '.join(text.split())}"  # a newline would end the comment
 
 
-def format_directory_line(
+def _format_directory_line(
     directory: str, stacks: Sequence[FoundStack], shared: StackOptions = _NO_OPTIONS
 ) -> str:
     """Return a directory's entry as one line of YAML, such as `db: [dev, prod]`."""
-    return f"{format_flow(directory or '.')}: {format_flow(describe_directory(stacks, shared))}"
+    return f"{format_flow(directory or '.')}: {format_flow(_describe_directory(stacks, shared))}"
 
 
-def describe_directory(
+def _describe_directory(
     stacks: Sequence[FoundStack], shared: StackOptions = _NO_OPTIONS
-) -> DirectoryEntry:
+) -> _DirectoryEntry:
     """Return the entry for one directory's stacks, given the options at the top of the list."""
     directory_options = _choose_options(stacks, shared)
     environments: list[object] = []

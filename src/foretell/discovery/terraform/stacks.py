@@ -27,13 +27,8 @@ from foretell.discovery.terraform.atlantis import (
 from foretell.discovery.terraform.detected import StackDetector
 from foretell.discovery.terraform.directories import StackDirectories
 from foretell.discovery.terraform.guesses import VariantGuesser
-from foretell.discovery.terraform.list_writer import (
-    DirectoryEntry,
-    describe_directory,
-    format_directory_line,
-)
 from foretell.discovery.terraform.listed import StackList
-from foretell.discovery.terraform.variants import FoundStack, StackVariant
+from foretell.discovery.terraform.variants import FoundStack
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex, RevisionTree
@@ -126,14 +121,6 @@ class RepositoryStackFinder:
         guesser = VariantGuesser(self.directories, modules, self._settings.exclude)
         return StackDetector(self.directories, self._atlantis, guesser)
 
-    @cached_property
-    def entries(self) -> dict[str, DirectoryEntry]:
-        """The value for `discovery.stacks.paths` that declares each directory's newest stacks."""
-        return {
-            directory or ".": describe_directory(by_revision[max(by_revision)])
-            for directory, by_revision in self.stacks.items()
-        }
-
     def may_use_credentials(self, stack: FoundStack) -> bool:
         """Return whether a stack may get the credentials of its environment.
 
@@ -162,37 +149,24 @@ class RepositoryStackFinder:
         return pairs
 
     def list_ambiguities(self) -> Iterator[Ambiguity]:
-        """Yield a question for the user about each directory that may be an unplanned stack."""
+        """Yield a note about each directory that may be an unplanned stack."""
         unplanned = (self._candidates | self.directories.skipped) - self.stacks.keys()
         for directory in sorted(unplanned):
             if matches_any(directory, self._settings.exclude):
                 continue
-            paths = tuple(sorted(self.directories.list_inputs(directory)))
             if self._lists:
-                yield self._suggest_listing(directory, paths)
+                text = (
+                    f"{directory or 'The top directory'} isn't planned, because the list of stacks "
+                    "lacks it. Add it to `discovery.stacks.paths` with its environments, or with "
+                    "`[]` if you don't deploy it."
+                )
             else:
                 text = (
-                    f"Do you deploy the Terraform code in {directory}? Foretell assumes that you "
-                    "don't, because of the directory's name. To plan it, add it to "
-                    "`discovery.include` in the inventory. Otherwise, add it to "
-                    "`discovery.exclude`."
+                    f"The Terraform code in {directory} isn't planned, because of the directory's "
+                    "name. To plan it, add it to `discovery.include` in the inventory. Otherwise, "
+                    "add it to `discovery.exclude`."
                 )
-                yield Ambiguity(text, paths, {"include": [directory]})
-
-    def _suggest_listing(self, directory: str, paths: tuple[str, ...]) -> Ambiguity:
-        newest = max(self.directories.list_revisions(directory))
-        guesses = self._detector.list_stacks(directory, newest)
-        # The list's own templates are more likely to be right than guessed files.
-        names_only = [replace(stack, variant=StackVariant()) for stack in guesses]
-        text = (
-            f"Do you deploy {directory or 'the top directory'}? It isn't planned, because the list "
-            "of stacks lacks it. To plan it, add a line with its environments to "
-            f"`discovery.stacks.paths`, such as `{format_directory_line(directory, names_only)}`. "
-            f"Otherwise, add `{format_directory_line(directory, [])}`."
-        )
-        return Ambiguity(
-            text, paths, {"stacks": {"paths": {directory or ".": describe_directory(names_only)}}}
-        )
+            yield Ambiguity(text, tuple(sorted(self.directories.list_inputs(directory))))
 
     def list_missing_paths(self) -> Iterator[str]:
         """Yield a warning for each directory and file of the newest list that doesn't exist."""
@@ -285,6 +259,6 @@ def _drop_files_if_missing(stack: FoundStack, head: RevisionTree) -> FoundStack:
     if not missing:
         return stack
 
-    text = f"It's no longer listed, and {join_names(missing)} is gone. Do you still deploy it?"
+    text = f"It's no longer listed, and {join_names(missing)} is gone."
     variant = replace(stack.variant, var_files=(), backend_files=())
     return replace(stack, variant=variant.with_ambiguity(text, resolved_by=()))

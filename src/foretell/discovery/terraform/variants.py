@@ -22,7 +22,7 @@ VARIABLE_OPTIONS: tuple[OptionName, ...] = ("vars", "varFiles")
 
 
 class StackAmbiguity(Frozen):
-    """A question that the user must resolve before a stack is planned.
+    """An uncertainty that the user must resolve before a stack is planned.
 
     Setting any of the options in `keys` under `discovery.overrides` resolves it.
 

@@ -142,7 +142,6 @@ def _mask_done(done: Done, mask: Callable[[str], str]) -> Done:
             diagnostic,
             subject=mask(diagnostic.subject),
             detail=mask(diagnostic.detail),
-            suggestion=mask(diagnostic.suggestion),
         )
         for diagnostic in done.diagnostics
     )

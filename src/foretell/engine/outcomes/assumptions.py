@@ -19,7 +19,7 @@ The kind of assumption decides how far this applies:
 
 from collections.abc import Iterable
 
-from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
+from foretell.engine.outcomes.source_notes import describe_sources
 from foretell.engine.planned import FinalStatus
 from foretell.frozen import replace
 from foretell.model.context import DispatchContext
@@ -130,14 +130,12 @@ def _qualify_job_failure(finding: Finding) -> Finding:
 
 def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContext) -> Diagnostic:
     detail = assumption.detail
-    suggestion = assumption.suggestion
     if assumption.kind is AssumptionKind.THIS_REVISION:
         # The assumption's text covers the whole plan. Narrow it to this outcome's deployers.
         deployers = [use for use in done.uses if use.has_other_source and use.deployer]
         if deployers:
             detail = describe_sources(deployers)
-            suggestion = confirm_sources(deployers)
-        return Diagnostic(Reason.ASSUMED_SOURCE, detail, suggestion=suggestion)
+        return Diagnostic(Reason.ASSUMED_SOURCE, detail)
 
     path, verb, manner = detail.partition(" was rendered ")
     if verb and all(result.has_changes is None for result in done.results):
@@ -147,9 +145,7 @@ def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContex
     # because of this change, so its diagnostic has to stay visible.
     is_in_both_revisions = bool(context.current and context.proposed)
     is_preexisting = is_in_both_revisions and assumption.kind is not AssumptionKind.UNPLANNED_SOURCE
-    return Diagnostic(
-        Reason.RENDERED_STANDALONE, detail, is_preexisting=is_preexisting, suggestion=suggestion
-    )
+    return Diagnostic(Reason.RENDERED_STANDALONE, detail, is_preexisting=is_preexisting)
 
 
 def _exempt_failure(done: Done) -> Done:

@@ -9,9 +9,6 @@ Each function needs at least one deployer.
 
 from collections.abc import Sequence
 
-from foretell.model.diagnostic import (
-    make_suggestion,
-)
 from foretell.model.evidence import SourceUse
 from foretell.model.revision import is_pinned
 from foretell.text.wording import join_names
@@ -20,7 +17,10 @@ from foretell.text.wording import join_names
 def describe_sources(deployers: Sequence[SourceUse]) -> str:
     """Return the note that states which repository or revision was assumed."""
     if names := sorted({f"`{use.missing_source}`" for use in deployers if use.missing_source}):
-        return f"the plan assumes that the GitRepository {join_names(names)} is this repository"
+        return (
+            f"the plan assumes that the GitRepository {join_names(names)} is this repository. To "
+            "confirm that, add it to `discovery.repoAliases`, as `GitRepository/NAME`"
+        )
 
     # If no deployer reads a changed file, "gets this change" would be wrong.
     # An entry without a deployer's name records only a revision, so its files are unknown.
@@ -32,16 +32,6 @@ def describe_sources(deployers: Sequence[SourceUse]) -> str:
             f"{revisions}. If you merge into that branch, set `discovery.branch`"
         )
     return f"the application {describe_revisions(deployers)}"
-
-
-def confirm_sources(deployers: Sequence[SourceUse]) -> str:
-    """Suggest the `discovery` setting that confirms the assumption, or return "" if none can."""
-    if names := sorted({use.missing_source for use in deployers if use.missing_source}):
-        return make_suggestion(repoAliases=[f"GitRepository/{name}" for name in names])
-
-    # `discovery.branch` holds a single branch, and no tag or commit.
-    branch, *others = {use.revision.removeprefix("refs/heads/") for use in deployers}
-    return "" if others or is_pinned(branch) else make_suggestion(branch=branch)
 
 
 def describe_revisions(deployers: Sequence[SourceUse]) -> str:

@@ -19,7 +19,7 @@ from typing import Any
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER
-from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER, has_cluster_generator
+from foretell.kubernetes.argocd.clusters import has_cluster_generator
 from foretell.kubernetes.argocd.generators import GeneratorRunner, list_kinds
 from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
 from foretell.kubernetes.sources.fields import Fields
@@ -28,7 +28,6 @@ from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ApplicationSet
 from foretell.kubernetes.sources.steps import StepContext, map_together
 from foretell.model.config_merge import merge_config
-from foretell.model.diagnostic import make_suggestion
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.text.wording import join_names
@@ -197,11 +196,6 @@ def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
         yield RenderProblem(
             f"the list of Argo CD's clusters isn't in git. {_HOW_TO_LIST_CLUSTERS}",
             Reason.UNKNOWN_CLUSTERS,
-            suggestion=make_suggestion(
-                clusters=[
-                    {"name": LOCAL_CLUSTER.name, "server": LOCAL_CLUSTER.server, "labels": {}}
-                ]
-            ),
         )
 
     unreadable = sorted(

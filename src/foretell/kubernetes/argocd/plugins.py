@@ -14,11 +14,9 @@ from fnmatch import fnmatchcase
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.environment import BuildEnvironment
-from foretell.kubernetes.diff.chart_updates import KUBE_VERSION_SUGGESTION
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource
-from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason
 
 _ENV_PREFIX = "ARGOCD_ENV_"
@@ -34,7 +32,6 @@ def find_equivalent(source: ArgoSource, plugin: Fields) -> Fields:
             f"only Argo CD can run the plug-in {name}".rstrip()
             + ". If it only wraps kustomize or helm, add it to `plugins` in the inventory",
             Reason.PLUGIN,
-            suggestion=make_suggestion(plugins={name or "*": {}}),
         )
     return Fields(source.plugins[key], f"plugins.{key}.")
 
@@ -60,7 +57,6 @@ def check_plugin_inputs(plugin: Fields, environment: BuildEnvironment) -> list[R
         raise NotRenderable(
             "the Application uses $KUBE_VERSION. Set `kubeVersion` in the agent's config",
             Reason.MISSING_SETTING,
-            suggestion=KUBE_VERSION_SUGGESTION,
         )
 
     names = (entry.get_str("name") for entry in plugin.get_maps("env"))

@@ -23,14 +23,10 @@ from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.change import Action, ResourceChange
-from foretell.model.diagnostic import Diagnostic, make_suggestion
+from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update
 from foretell.text.wording import join_names
-
-# Example settings for reports. Users replace the values with those of their cluster.
-APIS_SUGGESTION = make_suggestion(apiVersions=["v1"])
-KUBE_VERSION_SUGGESTION = make_suggestion(kubeVersion="1.34")
 
 _DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
 _WORD = re.compile(r"\w+")
@@ -302,15 +298,12 @@ def _diagnose_empty_diff(
     else:
         return None
 
-    suggestion = ""
     if "lookup" in new.cluster_reads:
         reason = "the chart calls `lookup`, which returns nothing in a plan"
     elif "APIs" in new.cluster_reads:
         reason = "the chart checks which APIs the cluster has. List them in `apiVersions`"
-        suggestion = APIS_SUGGESTION
     elif "version" in new.cluster_reads:
         reason = "the chart checks the Kubernetes version. Set `kubeVersion`"
-        suggestion = KUBE_VERSION_SUGGESTION
     elif new.is_random and _changes_values(old, new):
         reason = "a changed value may be part of a field that differs on each render"
     else:
@@ -319,13 +312,12 @@ def _diagnose_empty_diff(
     # Missing values are the likelier cause, and a setting for the cluster would only hide that.
     if lacks_values and release.is_direct and _changes_values(old, new):
         reason = "the plan uses only the chart's default values, and yours may differ"
-        suggestion = ""
 
     detail = (
         f"{subject}, but the rendered objects don't. The deployed ones still may, because {reason}"
     )
     title = format_title(release.deployer)
-    return Diagnostic(Reason.UNSEEN_CHANGE, detail, title, suggestion=suggestion)
+    return Diagnostic(Reason.UNSEEN_CHANGE, detail, title)
 
 
 def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:

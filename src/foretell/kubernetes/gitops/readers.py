@@ -18,7 +18,6 @@ from foretell.errors import (
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.argocd import translate as argo
-from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION
 from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux import deployer as flux_rules
@@ -175,7 +174,6 @@ def make_problem(
     return RenderProblem(
         str(error),
         Reason.OLD_ERROR,
-        suggestion=APIS_SUGGESTION if lacks_apis else "",
         is_error=isinstance(error, VersionNotFound) or not may_succeed,
         cause=RaisedError(error, lacks_apis=lacks_apis),
     )

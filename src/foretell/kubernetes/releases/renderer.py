@@ -12,7 +12,6 @@ from collections.abc import Iterator, Mapping
 
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.diff.chart_updates import APIS_SUGGESTION
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.chart_version import describe_chart
@@ -284,7 +283,7 @@ def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> I
             f"the chart {info.name} renders some objects only if the cluster has certain APIs. To "
             "see them, set `apiVersions`"
         )
-        yield Diagnostic(Reason.ASKS_CLUSTER, detail, suggestion=APIS_SUGGESTION)
+        yield Diagnostic(Reason.ASKS_CLUSTER, detail)
     if info.has_external_schema and not inputs.skips_schema_validation:
         yield Diagnostic(Reason.NOT_CHECKED, SKIPPED_SCHEMA_NOTE)
 

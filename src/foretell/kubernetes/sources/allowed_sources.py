@@ -23,10 +23,10 @@ from foretell.kubernetes.sources.remotes import (
     is_same_repository,
     is_sibling_repository,
     list_planned_urls,
+    parse_source_url,
     require_url,
 )
 from foretell.kubernetes.sources.specs import GitPath, RemoteFile
-from foretell.model.diagnostic import make_suggestion
 from foretell.reasons import Reason
 from foretell.system.tree import join_without_links
 from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
@@ -70,6 +70,13 @@ def choose_repository(
     return to_git_syntax(location.url)
 
 
+def is_unlisted(location: GitPath, config: DirectoryConfig) -> bool:
+    """Return whether a path is in a git repository that no setting names."""
+    url = None if location.archive else parse_source_url(location.url)
+    listed = (*list_planned_urls(config), *config.allowed_sources)
+    return url is not None and not any(is_same_repository(url, other) for other in listed)
+
+
 def _require_pin(location: GitPath) -> None:
     """Refuse another branch of the planned repository. A commit or tag is allowed."""
     if not find_pin(location):
@@ -77,7 +84,6 @@ def _require_pin(location: GitPath) -> None:
             f"the source tracks {location.revision}. If you merge into that branch, set "
             "`discovery.branch`, or the agent's `branch` for a deployment that you list yourself",
             Reason.OTHER_REVISION,
-            suggestion=make_suggestion(branch=location.revision.removeprefix("refs/heads/")),
         )
 
 
@@ -91,12 +97,10 @@ def _check_unlisted(
     if allows_unlisted and (find_pin(location) or is_other_over_http):
         return
 
-    key = "allowedSources" if _is_other_repository(location, config, root) else "repoAliases"
     raise NotRenderable(
         f"the files to deploy are in {url}. If that is the repository being planned, add the URL "
         "to repoAliases. Otherwise, add it to allowedSources",
         Reason.NOT_ALLOWED,
-        suggestion=make_suggestion(**{key: [str(url)]}),
     )
 
 
@@ -120,7 +124,6 @@ def authorize_file(file: RemoteFile, config: DirectoryConfig, *, allows_unlisted
             f"this plan isn't allowed to download {file.url}. To allow it, add the URL to "
             "allowedSources",
             Reason.NOT_ALLOWED,
-            suggestion=make_suggestion(allowedSources=[file.url]),
         )
     return require_url(file.url)
 

@@ -146,7 +146,6 @@ class RenderProblem:
             The scope `FILE` requires it.
         fingerprint: A digest of the unreadable text, which shows whether a pull request edits it.
             The scope `FINGERPRINT` requires it.
-        suggestion: YAML for the inventory that would solve the problem.
         source_index: The entry of `DeploySpec.sources` that it comes from, if only from one.
     """
 
@@ -158,14 +157,13 @@ class RenderProblem:
     scope: ProblemScope = ProblemScope.SOURCE
     file: str = ""
     fingerprint: str = field(default="", repr=False)
-    suggestion: str = field(default="", compare=False)
     cause: ProblemCause | None = None
     source_index: int | None = field(default=None, compare=False)
 
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
         """Return the problem of a source that may be valid, but that Foretell can't render."""
-        return cls(error.message, error.diagnostic_reason, suggestion=error.suggestion)
+        return cls(error.message, error.diagnostic_reason)
 
     @property
     def identity(self) -> tuple[object, ...]:

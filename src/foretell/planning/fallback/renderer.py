@@ -24,7 +24,7 @@ from foretell.discovery.standalone import find_standalone_deployers, find_standa
 from foretell.discovery.standalone_sources import StandaloneSources
 from foretell.discovery.target import Tool
 from foretell.discovery.unplanned import find_unplanned_sources
-from foretell.engine.outcomes.source_notes import confirm_sources, describe_sources
+from foretell.engine.outcomes.source_notes import describe_sources
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
 from foretell.inventory.load.read import LoadedInventory, with_discovered_items
@@ -170,10 +170,7 @@ def _describe_foreign_use(use: SourceUse) -> str:
 def _has_unknown_repository(use: SourceUse) -> bool:
     if use.diagnostic is None or use.may_read_mirror:
         return False
-    # Only the suggestion distinguishes an unlisted repository from an unlisted chart or file.
-    is_unlisted = (
-        use.diagnostic.reason is Reason.NOT_ALLOWED and "repoAliases" in use.diagnostic.suggestion
-    )
+    is_unlisted = use.diagnostic.reason is Reason.NOT_ALLOWED and use.has_unknown_url
     return is_unlisted or bool(use.missing_source)
 
 
@@ -193,9 +190,7 @@ async def _assume_this_revision(
         if not (uses and may_help):
             continue
 
-        assumption = Assumption(
-            AssumptionKind.THIS_REVISION, describe_sources(uses), confirm_sources(uses)
-        )
+        assumption = Assumption(AssumptionKind.THIS_REVISION, describe_sources(uses))
         inputs = _assume_for_all(change.get_inputs(report.deployment_slug), assumption)
         (assumed_report,) = await planner.plan([inputs])
 

@@ -6,7 +6,7 @@
     overview     alerts, a table or list of changes, and the diffs if they're short ("open diffs")
     diffs        the remaining diffs, collapsed
     next steps   how to unblock the pull request
-    ending       "About this plan", suggested settings, and a line of small print
+    ending       "About this plan", and a line of small print
     approvals    the hashes for `foretell apply`
 
 Each part that grows with the plan is capped at a fraction of the limit, its `budget` in characters.
@@ -17,7 +17,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from itertools import groupby
 
-from foretell.model.commit import CommitReport, InventorySuggestions
+from foretell.model.commit import CommitReport
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.finding import Severity
 from foretell.report.changes.application_names import is_stack
@@ -32,7 +32,6 @@ from foretell.report.markdown.budget import (
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
 from foretell.report.markdown.escape import (
     escape_inline,
-    format_code,
     format_code_block,
     to_single_line,
 )
@@ -244,29 +243,6 @@ def append_diffs(text: str, groups: Sequence[DiffGroup], limit: int, footer: str
 
 
 def format_ending(layout: ReportLayout, budget: int) -> str:
-    """Return "About this plan", the suggested settings, and the small print.
-
-    `budget` applies to each of the first two separately.
-    """
-    facts = layout.list_preexisting_facts()
-    about = format_about(facts, budget)
-    small_print = f"<sub>{escape_inline(layout.format_footer())}</sub>"
-    suggestions = layout.report.suggestions
-    if not (suggestions and suggestions.is_needed):
-        return about + small_print
-
-    settings = _format_suggestions(suggestions, budget)
-    opening = "<details>\n<summary>Suggested settings</summary>"
-    return about + join_paragraphs(opening, settings, "</details>", small_print)
-
-
-def _format_suggestions(suggestions: InventorySuggestions, budget: int) -> str:
-    if len(suggestions.text) > budget:
-        return (
-            "The settings are too long for a comment. `foretell plan` and the job's log have them."
-        )
-    advice = (
-        f"To resolve a warning above, check these settings, and add them to "
-        f"{format_code(suggestions.path)}. They take effect once they're on the target branch."
-    )
-    return f"{advice}\n\n{format_code_block(suggestions.text, 'yaml')}"
+    """Return "About this plan" in at most `budget` characters, and the small print."""
+    about = format_about(layout.list_preexisting_facts(), budget)
+    return f"{about}<sub>{escape_inline(layout.format_footer())}</sub>"

@@ -129,7 +129,6 @@ def _merge_reports(
         github=request.github,
         inventory_changes=tuple(text for part in parts for text in part.inventory_changes),
         entry_problems=tuple(problem for part in parts for problem in part.entry_problems),
-        suggestions=next((part.suggestions for part in parts if part.suggestions), None),
         files_url=f"{request.webhook.repository_url}/blob/{request.tag}/",
         lists_files=True,
     )

@@ -44,7 +44,6 @@ def _make_repository_report(plan_report: PlanReport, record: RepositoryRecord) -
         github=plan_report.github,
         inventory_changes=record.inventory_changes,
         entry_problems=record.entry_problems,
-        suggestions=record.suggestions,
         lists_files=True,
     )
 

@@ -17,7 +17,6 @@ from typing import TypeVar
 
 import structlog
 
-from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import AgentTools
@@ -282,9 +281,8 @@ async def _retry_briefly(fetch: Callable[[], Awaitable[T]]) -> T:
             attempt += 1
 
 
-def _describe_unused_policy(name: str) -> Ambiguity:
-    text = (
-        f"Do you want this server to evaluate the policy {name}? It doesn't read rules from the "
+def _describe_unused_policy(name: str) -> str:
+    return (
+        f"The policy {name} isn't evaluated, because this server doesn't read rules from the "
         "repository. To resolve this, add the policy to the workspace's inventory."
     )
-    return Ambiguity(text, paths=(), suggestion={})

@@ -116,7 +116,6 @@ async def _save(tx: Tx, first_round: FirstRound, concluded: ConcludedCommit, now
             for plan_report in commit_report.plans
         },
         ambiguities=commit_report.ambiguities,
-        suggestions=commit_report.suggestions,
         inventory_changes=commit_report.inventory_changes,
         files=commit_report.files,
         entry_problems=commit_report.entry_problems,

@@ -319,7 +319,6 @@ def _mask_diagnostics(
             diagnostic,
             subject="" if drops_subject else mask(diagnostic.subject),
             detail=mask(diagnostic.detail),
-            suggestion=mask(diagnostic.suggestion),
         )
 
 

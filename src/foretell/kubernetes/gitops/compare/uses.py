@@ -16,6 +16,7 @@ from foretell.kubernetes.gitops.compare.target import ComparedTarget, Mask
 from foretell.kubernetes.gitops.git_paths import list_git_paths, list_git_repository_references
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.problem_changes import list_differing_problems
+from foretell.kubernetes.sources.allowed_sources import is_unlisted
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.remotes import is_other_revision, may_be_mirror
@@ -53,9 +54,7 @@ def list_uses(
         deployer = mask(pair.source.title)
         diagnostic = None
         if problem := _find_blocking_problem(pair):
-            diagnostic = Diagnostic(
-                problem.reason, mask(problem.message), deployer, suggestion=mask(problem.suggestion)
-            )
+            diagnostic = Diagnostic(problem.reason, mask(problem.message), deployer)
 
         locations = list_git_paths(pair.source)
         missing_source = _find_undefined_git_repository(pairs, pair.source)
@@ -73,6 +72,7 @@ def list_uses(
             diagnostic=diagnostic,
             missing_source=mask(missing_source),
             may_read_mirror=any(may_be_mirror(location, target.config) for location in locations),
+            has_unknown_url=bool(locations) and is_unlisted(locations[0], target.config),
             passes_values=any(_passes_values(render.source) for render in pair),
         )
 

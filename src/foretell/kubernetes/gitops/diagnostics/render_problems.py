@@ -85,9 +85,7 @@ def _diagnose_new_problem(
         return Diagnostic(Reason.NEW_ERROR, problem.message, title, is_certain=is_certain)
     if problem.has_placeholder and (problem.missing_input or pair.base is None):
         return _describe_placeholder(problem, pair)
-    return Diagnostic(
-        _get_blameless_reason(problem), problem.message, title, suggestion=problem.suggestion
-    )
+    return Diagnostic(_get_blameless_reason(problem), problem.message, title)
 
 
 def _is_error_of_change(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
@@ -201,7 +199,6 @@ def _diagnose_remaining_problems(
                     title,
                     # A mandatory policy rule needs all objects, even unchanged ones (ADR 45).
                     is_preexisting=is_untouched and not change.has_mandatory_rules,
-                    suggestion=problem.suggestion,
                 )
 
 

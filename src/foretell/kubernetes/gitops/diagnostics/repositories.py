@@ -13,7 +13,7 @@ from foretell.kubernetes.gitops.git_paths import list_git_paths, list_git_reposi
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
-from foretell.model.diagnostic import Diagnostic, make_suggestion
+from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 
 
@@ -42,8 +42,7 @@ def diagnose_assumed_repositories(pair: SourcePair, change: TargetChange) -> Ite
                 f"the source repository changes, and `{name}` may be this one. If it is, add it "
                 "to `discovery.repoAliases`"
             )
-            suggestion = make_suggestion(repoAliases=[name])
-            yield Diagnostic(Reason.MISSING_SETTING, detail, title, suggestion=suggestion)
+            yield Diagnostic(Reason.MISSING_SETTING, detail, title)
 
     # The Flux or Argo CD object itself may have been read from an assumed repository.
     for ancestor in change.find_ancestors(pair):
@@ -89,9 +88,6 @@ def _find_assumed_names(repositories: Iterable[_Repository], change: TargetChang
 def _describe_assumption(name: str, title: str) -> Diagnostic:
     detail = (
         f"the plan assumes that `{name}` is this repository, because paths that are deployed from "
-        "it exist here"
+        "it exist here. To confirm that, add it to `discovery.repoAliases`"
     )
-    suggestion = make_suggestion(repoAliases=[name])
-    return Diagnostic(
-        Reason.ASSUMED_SOURCE, detail, title, is_preexisting=True, suggestion=suggestion
-    )
+    return Diagnostic(Reason.ASSUMED_SOURCE, detail, title, is_preexisting=True)

@@ -1,4 +1,4 @@
-"""A comment offers settings that resolve its diagnostics, and pasting them gives a clean plan."""
+"""A comment names the setting that resolves a diagnostic, and adding it gives a clean plan."""
 
 import re
 from typing import Any
@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.discovery.suggestions import Suggestion, format_suggestion
+from foretell.discovery.yaml_lines import format_pair
 from foretell.reasons import Reason
 from tests.support.everyday.lists import write_inventory
 from tests.support.everyday.plans import Run, Shop
@@ -44,7 +44,6 @@ kind: Secret
 metadata: {name: a, namespace: default}
 stringData: {values.yaml: "extra: true"}
 """
-SETTINGS = re.compile(r"^discovery:\n(?:  .+\n)+", re.MULTILINE)
 STRAY = {"scratch/db/a.yaml": RED}
 
 
@@ -108,10 +107,19 @@ DIAGNOSTICS: dict[str, tuple[dict[str, str], str, bool]] = {
         True,
     ),
     "a source that isn't in git": (flux(), MANIFEST, True),
-    "APIs": (ask_cluster('.Capabilities.APIVersions.Has "a.io/v1"'), TEMPLATE, False),
-    "a version": (ask_cluster('eq .Capabilities.KubeVersion.Minor "1"'), TEMPLATE, False),
+    "APIs": (ask_cluster('.Capabilities.APIVersions.Has "a.io/v1"'), TEMPLATE, True),
+    "a version": (ask_cluster('eq .Capabilities.KubeVersion.Minor "1"'), TEMPLATE, True),
 }
-"""The files, the one that changes, and whether an object changes with the suggestion."""
+"""The files, the one that changes, and whether an object changes with the setting."""
+SETTINGS: dict[str, dict[str, Any]] = {
+    "another branch": {"branch": "develop"},
+    "a former URL": {"repoAliases": [OLD_URL]},
+    "a plug-in": {"plugins": {"vault": {}}},
+    "unknown clusters": {"clusters": [{"name": "a", "server": "https://a", "labels": {"a": "b"}}]},
+    "a source that isn't in git": {"repoAliases": ["GitRepository/tenant"]},
+    "APIs": {"apiVersions": ["a.io/v1"]},
+    "a version": {"kubeVersion": "1.1"},
+}
 
 ARGO_LIST = {"argocd": ["prod"], "apps/web/prod": ["prod"]}
 LAYERS = {"environments": ["prod"], "valuesFiles": ["values-common.yaml", "values-prod.yaml"]}
@@ -165,16 +173,17 @@ async def plan(shop: Shop, files: Files, edits: Files, paths: str = "") -> Run:
 
 
 @pytest.mark.parametrize("name", DIAGNOSTICS)
-async def test_pasting_the_block_ends_the_diagnostic(shop: Shop, name: str) -> None:
+async def test_the_named_setting_ends_the_diagnostic(shop: Shop, name: str) -> None:
     files, path, has_changes = DIAGNOSTICS[name]
     branches = shop.propose(files, {path: files[path].replace("red", "blue")})
     first = await shop.plan_pull_request(branches, "--no-validate")
-    has_warning = re.search(r"\[!WARNING]|Ambiguous", first.comment) is not None
-    (block,) = re.findall(SETTINGS, first.comment + first.log)
-    assert (block in first.comment) == has_warning, first.comment
+    (key,) = settings = SETTINGS[name]
+    assert key in first.comment
+    assert "```yaml" not in first.comment
 
-    # The block tells users to replace its example with their own clusters.
-    merge_inventory(branches, block.replace("labels: {}", "labels: {a: b}"))
+    if path == TEMPLATE:
+        settings = {"overrides": {"agent:helm": {"jobAgentConfig": settings}}}
+    merge_inventory(branches, yaml.safe_dump({"discovery": settings}))
     second = await shop.plan_pull_request(branches, "--no-validate")
     assert_clean(second)
     assert bool(second.changes) == has_changes
@@ -193,13 +202,13 @@ async def test_a_list_ends_the_diagnostic(shop: Shop, name: str) -> None:
     assert bool(second.changes) == has_changes
 
 
-async def test_a_server_offers_and_accepts_the_same_suggestion(shop: Shop, database: str) -> None:
+async def test_a_server_names_and_accepts_the_same_settings(shop: Shop, database: str) -> None:
     paths = {"clusters/prod": ["prod"], "argocd": ["hub"], "chart": ["eu"]}
     inventory = write_inventory(paths, repoAliases=["GitRepository/tenant"])
     files = flux() | argo(path="scratch/db", targetRevision="develop") | STRAY | CHART | inventory
     branches = shop.propose(files, dict.fromkeys((MANIFEST, TEMPLATE, *STRAY), BLUE))
     comment = (await plan_in_both(shop, database, branches)).comment
-    assert "branch: develop" in comment
+    assert "discovery.branch" in comment
     assert "GitRepository" not in comment
 
 
@@ -332,23 +341,6 @@ async def test_a_chart_is_rendered_without_a_secret_that_is_not_in_git(shop: Sho
     assert Reason.PLACEHOLDER in result.reasons
 
 
-async def test_an_unread_file_is_not_suggested_as_undeployed(shop: Shop) -> None:
-    result = await shop.plan(OVERLAY, {"ecs/web/task.jsonnet": "{}"}, "--no-validate")
-
-    assert result.uncovered_paths
-    assert not SETTINGS.search(result.comment + result.log)
-
-
-async def test_a_setting_for_another_assumption_stays_out_of_the_block(shop: Shop) -> None:
-    files = argo(targetRevision="develop") | STRAY
-
-    result = await shop.plan(files, dict.fromkeys((MANIFEST, *STRAY), BLUE), "--no-validate")
-
-    (block,) = SETTINGS.findall(result.comment)
-    assert "branch: develop" in block
-    assert "scratch/db" not in block
-
-
 def test_init_reports_a_broken_chart(shop: Shop) -> None:
     shop.propose(CHART | {TEMPLATE: "{{ if }}"}, {})
     assert run(["init"]) == 1
@@ -424,24 +416,6 @@ async def test_an_entry_with_the_values_file_of_a_deployer_replaces_it(shop: Sho
     assert (result.risk, len(result.changes)) == ("review", 1)
 
 
-async def test_the_clusters_are_suggested_for_a_deployer_with_values(shop: Shop) -> None:
-    files = generate_release(valuesObject={"size": 1}) | CHART
-
-    result = await shop.plan_pull_request(shop.propose(files, {TEMPLATE: BLUE}), "--no-validate")
-
-    assert "  clusters: " in result.log
-    assert "  apps:" not in result.log
-
-
-async def test_a_failed_download_gets_no_suggestion(shop: Shop) -> None:
-    branches = shop.propose(UNREACHABLE_ARTIFACT, {MANIFEST: BLUE})
-
-    result = await shop.plan_pull_request(branches, "--no-validate")
-
-    assert "cannot fetch" in result.comment
-    assert "```yaml" not in result.comment
-
-
 async def test_an_entry_replaces_an_artifact_that_ci_builds(shop: Shop) -> None:
     paths = "clusters/prod: [prod], apps/web/prod: [prod]"
 
@@ -451,26 +425,11 @@ async def test_an_entry_replaces_an_artifact_that_ci_builds(shop: Shop) -> None:
     assert result.changes
 
 
-@pytest.mark.parametrize(
-    "files",
-    [CHART, ask_cluster('not (.Capabilities.APIVersions.Has "a.io/v1")')],
-    ids=["defaults", "APIs"],
-)
-async def test_a_plain_diff_gets_no_suggestion(shop: Shop, files: dict[str, str]) -> None:
-    branches = shop.propose(files, {TEMPLATE: files[TEMPLATE].replace("red", "blue")})
-
-    result = await shop.plan_pull_request(branches, "--no-validate")
-
-    assert result.changes
-    assert "```yaml" not in result.comment
-
-
-def test_a_long_suggestion_is_spread_over_short_lines() -> None:
+def test_a_long_setting_is_spread_over_short_lines() -> None:
     files = [f"/environments/shared/part-{number}.tfvars" for number in range(5)]
     environments = [{"name": "prod", "varFiles": files, "vars": {}}, "dev"]
-    suggestion: Suggestion = {"stacks": {"paths": {"db": environments}}}
 
-    _, *lines = format_suggestion(suggestion, max_width=60)
+    lines = format_pair("db", environments, width=60)
 
     assert max(map(len, lines)) <= 60
-    assert yaml.safe_load("\n".join(lines)) == suggestion
+    assert yaml.safe_load("\n".join(lines)) == {"db": environments}
