@@ -18,6 +18,7 @@ from foretell.discovery.gitops import mark_targets_without_deployer, share_clust
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
+from foretell.discovery.labels import label_targets
 from foretell.discovery.list_edits import follow_renames
 from foretell.discovery.listed import build_listed_targets, find_list_problems
 from foretell.discovery.names import is_stage, make_slug, shorten
@@ -91,7 +92,7 @@ def discover_repository(
     unnamed = share_cluster_secrets(unnamed, graph)
     targets = _assign_unique_names(unnamed, origin.name)
     if not settings.app_list:
-        targets = mark_targets_without_deployer(targets, graph)
+        targets = _label_undeclared(mark_targets_without_deployer(targets, graph), graph)
 
     detected = {"repo_aliases": aliases.setting, "branch": origin.choose_branch(settings)}
     return DiscoveredRepository(
@@ -276,3 +277,17 @@ def _resolve_clashes(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarg
         return replace(target, resource=shorten(f"./{target.path}"), report_names=None)
 
     return [rename(target) if target.names in clashes else target for target in targets]
+
+
+def _label_undeclared(
+    targets: Sequence[DiscoveredTarget], graph: SourceGraph
+) -> list[DiscoveredTarget]:
+    """Label the Kubernetes targets, except for the clusters of Flux, Argo CD and helmfile."""
+    guessed = []
+    for target in targets:
+        has_own_names = target.tool in (Tool.TERRAFORM, Tool.HELMFILE)
+        if target.lacks_deployer or not (has_own_names or graph.list_objects(target.path)):
+            guessed.append(target)
+
+    labeled = dict(zip(guessed, label_targets(guessed), strict=True))
+    return [labeled.get(target, target) for target in targets]

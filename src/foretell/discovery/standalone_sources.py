@@ -8,8 +8,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from foretell.discovery.aliases import RepositoryAliases
 from foretell.discovery.inventory import describe_targets
+from foretell.discovery.labels import label_targets
 from foretell.discovery.layout import is_skipped
-from foretell.discovery.names import is_shared, shorten
+from foretell.discovery.names import shorten
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
@@ -52,17 +53,8 @@ class StandaloneSource(Frozen):
             deployment=tool,  # one deployment for each tool; reports show `report_names` instead
             environment=environment,
             resource=f"{path} ({environment})" if guess.files else path,
-            report_names=TargetNames(self.application, self._destination),
+            report_names=TargetNames(self.application, guess.environment),
         )
-
-    @property
-    def _destination(self) -> str:
-        """`clusters/base/web.yaml` has none: `base` is shared, and `web` is only a file."""
-        guess = self.guess
-        if is_shared(guess.environment):
-            return ""
-        is_file = guess.path.endswith((".yaml", ".yml"))
-        return guess.environment if is_file else guess.resource or guess.environment
 
 
 class StandaloneSources(Frozen):
@@ -107,8 +99,10 @@ def collect_sources(
 
     settings = settings.model_copy(update={"repo_aliases": aliases.setting, "overrides": {}})
 
+    labeled = label_targets([source.target for source in chosen])
+
     def describe(revision: RevisionIndex) -> DiscoveredItems:
-        targets = [source.target for source in chosen if source.guess.revision == revision]
+        targets = [target for target in labeled if target.revision == revision]
         items = describe_targets(targets, settings, aliases.assumed)
         for agent in items.content["jobAgents"]:
             agent["config"]["applicationRows"] = splits_applications

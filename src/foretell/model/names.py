@@ -1,4 +1,4 @@
-"""Display names for auto-detected targets, such as "web on prod" for `apps/web/overlays/prod`.
+"""Display names for discovered targets, such as "web on prod" or "web in `overlays/prod`".
 
 `discovery/` chooses the names, and passes them to the reports in the metadata of the target's
 inventory resource. A server stores both the metadata keys and the fields of `TargetNames`: see
@@ -14,9 +14,11 @@ _APPLICATION: Final = "foretell/application"
 _DESTINATION: Final = "foretell/place"
 _DECLARED: Final = "foretell/declared"
 _LISTED: Final = "foretell/listed"
+_RENDERED_PATH: Final = "foretell/rendered-path"
+_RENDERED_VALUES: Final = "foretell/rendered-values"
 
 DEFAULTS_DESTINATION: Final = "defaults"
-"""The destination shown for a chart's default values, next to `prod` for `values-prod.yaml`."""
+"""Stands for a chart's default values, if its values files have targets too."""
 
 _COLLECTION: Final = re.compile(
     r"""
@@ -48,12 +50,22 @@ class TargetNames:
         is_declared: Whether the user has configured the application's name. Otherwise, reports
             may prefer a name from the rendered objects.
         is_listed: Whether the target comes from `discovery.apps`, and so isn't a guess.
+        rendered_path: If nothing declares the destination, the end of the path that was rendered,
+            such as `overlays/prod`. Reports show it in place of `destination`.
+        rendered_values: Likewise, a chart's values file, or `DEFAULTS_DESTINATION`.
     """
 
     application: str
     destination: str
     is_declared: bool = False
     is_listed: bool = False
+    rendered_path: str = ""
+    rendered_values: str = ""
+
+    @property
+    def rendered_input(self) -> str:
+        """The path or values file that names a guessed target, or "" for a declared one."""
+        return self.rendered_values or self.rendered_path
 
     def to_metadata(self) -> dict[str, str]:
         """Return the entries for a resource's metadata."""
@@ -62,6 +74,10 @@ class TargetNames:
             metadata[_DECLARED] = "true"
         if self.is_listed:
             metadata[_LISTED] = "true"
+        if self.rendered_path:
+            metadata[_RENDERED_PATH] = self.rendered_path
+        if self.rendered_values:
+            metadata[_RENDERED_VALUES] = self.rendered_values
         return metadata
 
     @classmethod
@@ -74,6 +90,8 @@ class TargetNames:
             destination=metadata.get(_DESTINATION, ""),
             is_declared=_DECLARED in metadata,
             is_listed=_LISTED in metadata,
+            rendered_path=metadata.get(_RENDERED_PATH, ""),
+            rendered_values=metadata.get(_RENDERED_VALUES, ""),
         )
 
 

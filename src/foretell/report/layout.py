@@ -26,7 +26,7 @@ from foretell.report.changes.change_groups import (
     group_by_changes,
     list_shared_changes,
 )
-from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.sections.alerts import list_alerts
@@ -222,6 +222,14 @@ class ReportLayout:
     def list_preexisting_facts(self) -> list[str]:
         """Return the plan's limitations that the base branch has too."""
         return list_preexisting_facts(self.targets)[:MAX_ITEMS]
+
+    @cached_property
+    def guess_notice(self) -> str:
+        """A line that points to the list of targets if a shown target is guessed, or else ""."""
+        has_list = any(rollup.names and rollup.names.is_listed for rollup in self.report.targets)
+        if has_list or not any(map(is_guessed, self.targets)):
+            return ""
+        return "Foretell guessed what you deploy. For exact plans, run `foretell init`."
 
     @cached_property
     def baselines(self) -> str:

@@ -80,7 +80,8 @@ def print_report(console: Console, report: CommitReport) -> None:
     _print_finding_lines(console, layout.undeployed_notes)
 
     console.print()
-    _print_wrapped(console, Text(escape_invisible(layout.format_footer()), style="dim"))
+    for line in filter(None, (layout.guess_notice, layout.format_footer())):
+        _print_wrapped(console, Text(escape_invisible(line), style="dim"))
     for plan in report.plans:
         if plan.url:
             console.print(Text(f"In a browser: {plan.url}"))

@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from foretell.cli import app
+from tests.support.everyday.lists import write_inventory
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.sources import CHART, OVERLAY, TEMPLATE
@@ -42,7 +43,9 @@ async def plan(shop: Shop, files: Files, edits: Files) -> Run:
 async def plan_chart(shop: Shop, old: str, new: str) -> Run:
     """Plan an edit of the only template of `web`, which is deployed to dev and prod."""
     values = {f"chart/values-{stage}.yaml": f"stage: {stage}" for stage in ("dev", "prod")}
-    return await plan(shop, CHART | values | {TEMPLATE: old}, {TEMPLATE: new})
+    entry = {"environments": ["dev", "prod"], "valuesFiles": ["values-{{ environment.name }}.yaml"]}
+    inventory = write_inventory({"chart": entry})
+    return await plan(shop, CHART | values | inventory | {TEMPLATE: old}, {TEMPLATE: new})
 
 
 def only_on(stage: str, text: str) -> str:
@@ -98,7 +101,8 @@ async def test_the_namespace_stands_in_for_an_unnamed_cluster(shop: Shop, tool: 
 
     run = await plan(shop, {**ROOTS[tool]("k8s"), **write_stages(1)}, write_stages(0))
 
-    assert run.document["headline"].endswith("replicas 1 → 0 in the namespace till-prod")
+    assert "replicas 1 → 0 in " in run.document["headline"]
+    assert run.document["headline"].endswith(" in the namespace till-prod")
 
 
 WEB = workload("web")
@@ -326,7 +330,7 @@ async def test_the_repository_is_not_called_a_cluster(shop: Shop) -> None:
 
     run = await plan(shop, files, write_both("blue"))
 
-    assert run.document["headline"].endswith(" on prod, plus an unnamed cluster")
+    assert run.document["headline"].endswith(" in `cleanup` and `overlays/prod`")
 
 
 async def test_a_new_container_is_one_change(shop: Shop) -> None:
@@ -376,6 +380,7 @@ def write_hub(**clusters: str) -> Files:
 
 
 HUB = write_hub(till="harbor", menu="airport")
+LISTED_HUB = {**HUB, **write_inventory({"hub": ["prod"]})}
 SCALED_TILL: Files = {"apps/till/workload.yaml": workload("till", replicas=2)}
 
 
@@ -386,13 +391,13 @@ async def test_the_headline_names_the_cluster_that_a_hub_deploys_to(shop: Shop) 
 
 
 async def test_the_footer_does_not_count_the_root_as_an_application(shop: Shop) -> None:
-    run = await plan(shop, HUB, SCALED_TILL)
+    run = await plan(shop, LISTED_HUB, SCALED_TILL)
 
     assert "1 other application is unaffected" in run.comment
 
 
 async def test_the_footer_claims_nothing_beside_an_uncovered_file(shop: Shop) -> None:
-    run = await plan(shop, HUB, {**SCALED_TILL, "deploy/values-prod.yaml": "replicas: 2"})
+    run = await plan(shop, LISTED_HUB, {**SCALED_TILL, "deploy/values-prod.yaml": "replicas: 2"})
 
     assert "Not covered" in run.comment
     assert "unaffected" not in run.comment
@@ -412,7 +417,7 @@ async def test_a_broken_build_is_conditional_without_a_deployer(shop: Shop) -> N
 
     run = await plan(shop, files, {"spare/web.yaml": None})
 
-    assert "will fail (if deployed)" in run.document["headline"]
+    assert "will fail in `spare` (if deployed)" in run.document["headline"]
 
 
 async def test_the_headline_has_no_cause_that_only_some_applications_have(shop: Shop) -> None:
@@ -438,7 +443,7 @@ async def test_an_unused_file_is_not_called_a_cluster(shop: Shop) -> None:
     assert "replicas 1 → 2" in run.document["headline"]
 
 
-async def test_a_row_names_the_applications_of_all_its_objects(shop: Shop) -> None:
+async def test_each_row_names_its_guessed_path(shop: Shop) -> None:
     def write_all(color: str) -> Files:
         return {
             "web/prod/web.yaml": workload("web", replicas=len(color)),
@@ -447,7 +452,7 @@ async def test_a_row_names_the_applications_of_all_its_objects(shop: Shop) -> No
 
     run = await plan(shop, write_all("red"), write_all("blue"))
 
-    assert "| menu and till |" in run.comment
+    assert all(f"| `{path}` |" in run.comment for path in ("web/prod", "menu", "till"))
 
 
 async def test_workloads_with_the_same_downtime_share_its_reason(shop: Shop) -> None:
@@ -575,7 +580,7 @@ async def test_the_releases_that_ci_installs_are_not_counted_as_clusters(shop: S
 
     run = await plan(shop, files, {TEMPLATE: workload("web", replicas=2)})
 
-    assert run.document["headline"].endswith(" releases")
+    assert run.document["headline"].endswith(" sets of values")
 
 
 async def test_a_move_from_the_hub_is_not_placed_on_one_cluster(shop: Shop) -> None:
@@ -591,3 +596,13 @@ async def test_values_that_a_helmfile_variable_may_select_are_not_unchanged(shop
     run = await plan(shop, CHART | files, {"b.yaml": "tag: new"})
 
     assert "no plan covers `b.yaml`" in run.document["headline"]
+
+
+async def test_an_application_is_not_named_as_a_cluster_beside_a_guessed_path(shop: Shop) -> None:
+    path = "spare/web.yaml"
+    files = {**write_hub(till="in-cluster", menu="in-cluster"), path: WEB}
+
+    run = await plan(shop, files, {**SCALED_TILL, path: workload("web", replicas=2)})
+
+    assert "till" in run.document["headline"]
+    assert " on " not in run.document["headline"]

@@ -119,6 +119,9 @@ def _print_inventory(repository: DiscoveredRepository) -> None:
         ambiguity = next(list_stack_ambiguities(target, settings), None)
         if ambiguity and is_enabled(target, settings):
             _warn(f"{target.identifier} is left out. {ambiguity}")
+        elif names := target.report_names:  # in an inventory, its destination is no longer a guess
+            names = replace(names, rendered_path="", rendered_values="")
+            targets.append(replace(target, report_names=names))
         else:
             targets.append(target)
 

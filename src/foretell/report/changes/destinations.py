@@ -10,30 +10,32 @@ uses only two names: the application, and the *destination*, which is a cluster 
     qa            qa-2      qa-2
 
 A discovered cluster may have no name. If there are several, each is named after its root directory.
-A chart or directory whose path names no destination has none, and isn't counted as one.
 If a hub deploys an application to another cluster, the destination is that cluster, or its
 environment if the inventory names one.
+
+A *guessed* target has no known destination, and is never counted as one. It's named by what was
+rendered: "in `overlays/prod`" or "with `values-prod.yaml`".
 
 Terraform stacks have destinations too, which are counted separately. So "8 of 9 clusters" and
 "production" describe the Kubernetes targets in the same way with and without stacks in the report.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import filterfalse
 
+from foretell.frozen import Frozen
 from foretell.model.change import CLUSTER_NOTE, DEPLOYER_KINDS, ResourceChange
 from foretell.model.diagnostic import is_unknown
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.names import DEFAULTS_DESTINATION, is_collection
-from foretell.model.rollup import ASSUMED, TargetRollup
+from foretell.model.rollup import TargetRollup
 from foretell.report.changes.application_names import (
     ApplicationNamer,
     is_application,
-    is_helm_chart,
     is_stack,
 )
-from foretell.report.changes.quoting import quote_name
+from foretell.report.changes.quoting import format_code, quote_name
 from foretell.text.stages import is_production, rank_stage
 from foretell.text.wording import format_count, join_with_and
 
@@ -41,6 +43,24 @@ Scopes = frozenset[tuple[str, str]]
 """Pairs of (Terraform stack, destination). Kubernetes targets have `_NO_STACK`."""
 _NO_STACK = ""
 _MAX_NAMES = 3
+
+
+class _InputWording(Frozen):
+    """The words for one kind of rendered input.
+
+    Attributes:
+        prepositions: Replacements for those that fit a cluster.
+    """
+
+    plural: str
+    prepositions: Mapping[str, str]
+
+
+_PATHS = _InputWording("paths", {"on": "in", "also on": "also in"})
+_VALUES = _InputWording(
+    "sets of values",
+    {"on": "with", "also on": "also with", "from": "with", "to": "with"},
+)
 
 
 class Destinations:
@@ -69,7 +89,8 @@ class Destinations:
         self._by_environment = defaultdict[str, set[str]](set)
         for rollup, name in zip(targets, self._name_all(targets, deployment), strict=True):
             self._by_target_id[rollup.target.id] = name
-            self._by_environment[rollup.target.environment_name].add(name)
+            if not is_guessed(rollup):
+                self._by_environment[rollup.target.environment_name].add(name)
         names = set(self._by_target_id.values())
         self.count = len(names)
 
@@ -77,13 +98,15 @@ class Destinations:
         self._stack_destinations = set(
             self.list_names(rollup for rollup in targets if is_stack(rollup) or not rollup.agents)
         )
-        named = filterfalse(self.is_unnamed, targets)
+        named = filterfalse(self.is_unnamed, filterfalse(is_guessed, targets))
         self._cluster_destinations = set(self.list_names(filterfalse(is_stack, named)))
         self._unknown_destinations = set(
             self.list_names(rollup for rollup in targets if is_unknown(rollup.diagnostics))
         )
 
-        self.namer = ApplicationNamer(targets, deployment, names.union(self._by_environment))
+        names.update(rollup.target.environment_name for rollup in targets)
+        names.update(rollup.names.destination for rollup in targets if rollup.names)
+        self.namer = ApplicationNamer(targets, deployment, names)
         affected = {self.namer.name_target(rollup) for rollup in targets if rollup.is_affected}
         self._has_one_application = len(affected) <= 1
 
@@ -112,6 +135,8 @@ class Destinations:
 
     def _get_substitute_name(self, rollup: TargetRollup) -> str | None:
         """Return the destination of a target whose own names don't identify one."""
+        if rollup.names and rollup.names.rendered_input:
+            return rollup.names.rendered_input
         root = self._find_root(rollup)
         return self._remote_names.get(rollup.target.id) or self._root_names.get(root.target.id)
 
@@ -138,6 +163,14 @@ class Destinations:
             limit: With more names than this, the destinations are only counted.
             counts: Add sizes and totals: `production (4)`, `8 of 9 clusters`, `all 9 clusters`.
         """
+        phrases = [phrase for _, phrase in _describe_guessed(targets, limit)]
+        if declared := list(filterfalse(is_guessed, targets)):
+            phrases.insert(0, self._describe_declared(declared, limit, counts=counts))
+        return ", and ".join(phrases)
+
+    def _describe_declared(
+        self, targets: Sequence[TargetRollup], limit: int, *, counts: bool
+    ) -> str:
         unnamed = list(filter(self.is_unnamed, targets))
         if unnamed and self.count > 1:
             if named := list(filterfalse(self.is_unnamed, targets)):
@@ -172,14 +205,17 @@ class Destinations:
             return self._stack_destinations | self._cluster_destinations
         return self._cluster_destinations
 
-    def spell_out(self, targets: Sequence[TargetRollup]) -> str | None:
-        """Return "4 of 9 clusters: a, b, c, d", or None if `describe` leaves no name open."""
-        named = list(filterfalse(self.is_unnamed, targets))
+    def spell_out(self, targets: Sequence[TargetRollup]) -> Iterator[str]:
+        """Yield a line such as "4 of 9 clusters: a, b, c, d" for each count in `describe`."""
+        named = list(filterfalse(self.is_unnamed, filterfalse(is_guessed, targets)))
         names = sorted(self.list_names(named))
         has_all = len(names) == len(self._find_peers(named)) and not self._remote_names
-        if has_all or len(self._list_labels(named, counts=False)) <= _MAX_NAMES:
-            return None
-        return f"{self.describe(named, counts=True)}: {', '.join(map(quote_name, names))}"
+        if not has_all and len(self._list_labels(named, counts=False)) > _MAX_NAMES:
+            yield f"{self.describe(named, counts=True)}: {', '.join(map(quote_name, names))}"
+
+        for wording, labels in _group_labels(targets):
+            if len(labels) > _MAX_NAMES:
+                yield f"{len(labels):,} {wording.plural}: {', '.join(sorted(labels))}"
 
     def _list_labels(self, targets: Sequence[TargetRollup], *, counts: bool) -> list[str]:
         """Return quoted destinations, replacing those that make up an environment with its name."""
@@ -206,14 +242,22 @@ class Destinations:
         preposition: str = "on",
     ) -> str:
         """Return ` on prod-eu` to append to a clause, or "" if the destination needs no name."""
-        if all(map(self.is_unnamed, targets)):
-            return ""
+        phrases = []
+        declared = list(filterfalse(is_guessed, targets))
+        if self._needs_name(declared):
+            phrases.append(f" {preposition} {self.describe(declared, limit)}")
+        elif declared:
+            return ""  # the guessed inputs alone would read as the complete list
+        for wording, phrase in _describe_guessed(targets, limit):
+            phrases.append(f" {wording.prepositions.get(preposition, preposition)} {phrase}")
+        return ", and".join(phrases)
 
+    def _needs_name(self, targets: Sequence[TargetRollup]) -> bool:
+        if all(map(self.is_unnamed, targets)):
+            return False
         # The only destination is obvious, but is still shown if the user's inventory declares it.
         declared = (rollup.names and rollup.names.is_declared for rollup in targets)
-        if self.count == 1 and not any(declared):
-            return ""
-        return f" {preposition} {self.describe(targets, limit)}"
+        return self.count > 1 or any(declared)
 
     def is_unnamed(self, rollup: TargetRollup) -> bool:
         """Return whether a target's destination is only a placeholder, such as the repository."""
@@ -224,7 +268,7 @@ class Destinations:
     def locate_without_cluster(
         self, changes: Sequence[tuple[TargetRollup, ResourceChange]], preposition: str = "in"
     ) -> str:
-        """Return ` in the namespace shop-prod` or ` in ferry-crew`, for use if `locate` is empty.
+        """Return ` in the namespace shop-prod` or ` in ferry-crew`, if no cluster has a name.
 
         The application's name decides what else the reader needs:
 
@@ -237,10 +281,11 @@ class Destinations:
         applications = {self.namer.name_change(rollup, change) for rollup, change in changes}
         target_names = {self.namer.name_target(rollup) for rollup, _ in changes}
         # Unlike the name of a target, one that was guessed from the objects may not be unique.
-        is_guessed = applications != target_names
+        is_from_objects = applications != target_names
         parents = {rollup.target.parent_id for rollup, _ in changes}
         peers = [peer for peer in self._targets_by_id.values() if peer.target.parent_id in parents]
-        if is_guessed and len(target_names) == 1 and len(peers) > 1:
+        has_path = any(is_guessed(rollup) for rollup, _ in changes)
+        if is_from_objects and len(target_names) == 1 and len(peers) > 1 and not has_path:
             (name,) = target_names
             is_readable = quote_name(name) == name  # a long name would lose its distinct end
             if is_readable and not (is_collection(name) or name in applications):
@@ -250,7 +295,7 @@ class Destinations:
         stages = set(map(rank_stage, namespaces)) - {None, *map(rank_stage, applications)}
         is_loss = any(scales_to_zero(change) or is_destructive(change) for _, change in changes)
         has_new_name = any(not (is_collection(name) or name in applications) for name in namespaces)
-        if not (stages or (has_new_name and (is_guessed or is_loss))):
+        if not (stages or (has_new_name and (is_from_objects or is_loss))):
             return ""
 
         noun = "namespace" if len(namespaces) == 1 else "namespaces"
@@ -306,8 +351,6 @@ class Destinations:
 
     def choose_noun(self, targets: Sequence[TargetRollup]) -> str:
         """Return the noun for counting these destinations, such as "cluster" or "stack"."""
-        if any(map(self._is_guessed_release, targets)):
-            return "release"
         if all(map(self._is_named_after_environment, targets)):
             return "cluster" if any(map(is_application, targets)) else "environment"
         if all(map(is_stack, targets)):
@@ -316,16 +359,38 @@ class Destinations:
             return "cluster"
         return "destination"
 
-    def _is_guessed_release(self, rollup: TargetRollup) -> bool:
-        """Return whether a chart's destination is only the name of a release or a values file."""
-        is_guessed = rollup.names is not None and not rollup.names.is_listed
-        if not is_guessed or not is_helm_chart(rollup) or self.is_unnamed(rollup):
-            return False
-        return not self._is_named_after_environment(rollup)
-
     def _is_named_after_environment(self, rollup: TargetRollup) -> bool:
         name = self._by_target_id[rollup.target.id]
         return name in (rollup.target.environment_name, DEFAULTS_DESTINATION)
+
+
+def is_guessed(rollup: TargetRollup) -> bool:
+    """Return whether nothing declares where a target is deployed."""
+    return bool(rollup.names and rollup.names.rendered_input)
+
+
+def _group_labels(targets: Iterable[TargetRollup]) -> list[tuple[_InputWording, list[str]]]:
+    """Return the quoted paths and the quoted values files of the guessed targets, each once."""
+    paths = []
+    values = []
+    for names in filter(None, (rollup.names for rollup in targets)):
+        if names.rendered_values == DEFAULTS_DESTINATION:
+            values.append("the default values")
+        elif names.rendered_values:
+            values.append(format_code(names.rendered_values))
+        elif names.rendered_path:
+            paths.append(format_code(names.rendered_path))
+
+    groups = ((_PATHS, paths), (_VALUES, values))
+    return [(wording, list(dict.fromkeys(labels))) for wording, labels in groups if labels]
+
+
+def _describe_guessed(
+    targets: Iterable[TargetRollup], limit: int
+) -> Iterator[tuple[_InputWording, str]]:
+    for wording, labels in _group_labels(targets):
+        is_short = len(labels) <= limit
+        yield wording, join_with_and(labels) if is_short else f"{len(labels):,} {wording.plural}"
 
 
 def join_applications(names: Sequence[str], noun: str = "application") -> str:
@@ -379,11 +444,7 @@ def _name_unnamed_clusters(targets: Sequence[TargetRollup]) -> dict[str, str]:
 
     names: dict[str, str] = {}
     for rollup in targets:
-        if (
-            not rollup.names
-            or rollup.names.destination
-            or rollup.target.environment_name == ASSUMED
-        ):
+        if not rollup.names or rollup.names.destination or is_guessed(rollup):
             continue
         # A root such as `web-argo` is no cluster if it only holds the one Application `web`.
         words = set(rollup.names.application.split("-"))
@@ -398,9 +459,7 @@ def _name_cluster(rollup: TargetRollup, default_deployment: str) -> str:
     target = rollup.target
     environment = target.environment_name
     if rollup.names:  # set by discovery
-        # `ASSUMED` is the placeholder environment of a chart or directory rendered on its own.
-        fallback = rollup.names.application if environment == ASSUMED else environment
-        return rollup.names.destination or fallback
+        return rollup.names.destination or environment
 
     if is_application(rollup):
         return target.resource_name.rpartition("/")[0] or environment  # `cluster/application`

@@ -245,4 +245,5 @@ def append_diffs(text: str, groups: Sequence[DiffGroup], limit: int, footer: str
 def format_ending(layout: ReportLayout, budget: int) -> str:
     """Return "About this plan" in at most `budget` characters, and the small print."""
     about = format_about(layout.list_preexisting_facts(), budget)
-    return f"{about}<sub>{escape_inline(layout.format_footer())}</sub>"
+    small_print = f"<sub>{escape_inline(layout.format_footer())}</sub>"
+    return about + join_paragraphs(format_text(layout.guess_notice), small_print)

@@ -96,4 +96,5 @@ def spell_out_counts(
     target_groups: Iterable[Sequence[TargetRollup]], destinations: Destinations
 ) -> list[str]:
     """Return a line such as "4 of 9 clusters: a, b, c, d" for each group that is only counted."""
-    return list(dict.fromkeys(filter(None, map(destinations.spell_out, target_groups))))
+    lines = (line for targets in target_groups for line in destinations.spell_out(targets))
+    return list(dict.fromkeys(lines))

@@ -27,7 +27,8 @@ def list_missing_results(
             yield FindingLine(
                 severity=Severity.FAILS if first.status is Status.ERRORED else Severity.NOTE,
                 label=describe_changes(first),
-                text=f" on {destinations.describe(group.targets)}",
+                text=destinations.locate(group.targets)
+                or f" on {destinations.describe(group.targets)}",
                 note=describe_inputs(first),
             )
 
@@ -52,14 +53,14 @@ def name_destinations_once(
 ) -> list[FindingLine]:
     """Name the clusters only once, if every alert applies to all clusters that change.
 
-    "Breaks on dev and prod: ..." becomes "Breaks: ...". A line with any other " on " phrase
+    "Breaks on dev and prod: ..." becomes "Breaks: ...". A line with any other location
     prevents this, so a new wording can cause repetition, but can't lose a cluster's name.
     """
     everywhere = destinations.locate(changed_targets)
     if not everywhere or len(destinations.list_names(changed_targets)) <= 1:
         return lines
 
-    located = [line for line in lines if line.text.startswith(" on ")]
+    located = [line for line in lines if line.text.startswith((" on ", " in `", " with "))]
     if not all(line.text.startswith(f"{everywhere}:") for line in located):
         return lines
 

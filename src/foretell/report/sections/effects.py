@@ -7,7 +7,7 @@ from foretell.model.rollup import TargetRollup
 from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.change_groups import SharedChange
-from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.sentences import (
     format_update,
     join_objects,
@@ -72,6 +72,8 @@ def explain_no_changes(
     """Return "14 files changed, and all 6 clusters render the same objects as before"."""
     if all(map(is_stack, targets)):
         clause = f"Terraform plans nothing on {destinations.describe(targets)}."
+    elif any(map(is_guessed, targets)):
+        clause = f"the rendered objects are the same as before{destinations.locate(targets)}."
     elif len(destinations.list_names(targets)) > 1:
         clause = f"{destinations.describe(targets, counts=True)} render the same objects as before."
     else:
@@ -79,8 +81,8 @@ def explain_no_changes(
 
     if file_count:
         return f"{format_count(file_count, 'file')} changed, and {clause}"
-    if clause.startswith("all "):  # any other lowercase first word may be a cluster's name
-        return "All " + clause.removeprefix("all ")
+    if clause.startswith(("all ", "the ")):  # any other first word may be a cluster's name
+        return clause[0].upper() + clause[1:]
     return clause
 
 

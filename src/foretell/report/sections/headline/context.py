@@ -88,9 +88,11 @@ class HeadlineContext(Frozen):
         targets = [rollup for rollup, _ in occurrences]
         if phrase := self.destinations.locate(targets, preposition=preposition):
             destination = self.destinations.describe(targets)
-            return headline.append(phrase)._replace(
+            headline = headline.append(phrase)._replace(
                 destination=destination, preposition=preposition
             )
+            if not all(map(_is_path_without_stage, targets)):
+                return headline
 
         changes: list[tuple[TargetRollup, ResourceChange]] = []
         for rollup, change in occurrences:
@@ -99,8 +101,9 @@ class HeadlineContext(Frozen):
             concerned = [change] if change else rollup.resources
             changes += ((rollup, concerned_change) for concerned_change in concerned)
 
-        preposition = "in" if preposition == "on" else preposition
-        return headline.append(self.destinations.locate_without_cluster(changes, preposition))
+        preposition = "in" if phrase or preposition == "on" else preposition
+        detail = self.destinations.locate_without_cluster(changes, preposition)
+        return headline.append(f",{detail}" if phrase and detail else detail)
 
     def add_ending(self, headline: Headline, ending: str = "") -> Headline:
         """Append ", with more privileges" if any target gains some, and otherwise `ending`."""
@@ -154,3 +157,8 @@ def list_changed_elsewhere(
         for rollup in list_targets(context.applications)
         if named_destinations.isdisjoint(context.destinations.list_names([rollup]))
     ]
+
+
+def _is_path_without_stage(rollup: TargetRollup) -> bool:
+    """Return whether a target is named by an input such as `k8s`, which may hold any stage."""
+    return bool(rollup.names and rollup.names.rendered_input and not rollup.names.destination)
