@@ -274,7 +274,9 @@ def _resolve_clashes(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarg
     clashes = {names for (_, names), count in counts.items() if count > 1}
 
     def rename(target: DiscoveredTarget) -> DiscoveredTarget:
-        return replace(target, resource=shorten(f"./{target.path}"), report_names=None)
+        resource = shorten(f"./{target.path}")
+        names = target.report_names and replace(target.report_names, destination=resource)
+        return replace(target, resource=resource, report_names=names)
 
     return [rename(target) if target.names in clashes else target for target in targets]
 

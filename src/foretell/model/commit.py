@@ -83,6 +83,7 @@ class CommitReport:
             tied to it instead of the commit id, so they survive a squash.
         approvals: The hash that authorizes applying each Terraform result. Never show these: they
             include the hashes that are withheld from the results of blocked targets.
+        has_guessed_stacks: Whether auto-detection has chosen the Terraform stacks.
         approvers: In CI, the approval rules of both the base and the head.
     """
 
@@ -101,6 +102,7 @@ class CommitReport:
     approvals: Mapping[ResultId, str] = field(default_factory=dict, compare=False, repr=False)
     approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)
     entry_problems: tuple[EntryProblem, ...] = ()
+    has_guessed_stacks: bool = field(default=False, compare=False)
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":

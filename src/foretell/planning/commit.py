@@ -117,6 +117,7 @@ async def conclude_commit(
         is_whole=is_whole,
         approvals=approvals,
         lists_files=True,
+        has_guessed_stacks=change.is_discovered and not change.discovery.stacks,
     )
 
     # A server assesses the risk again whenever it reads the report, as an override can change it.

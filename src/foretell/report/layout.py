@@ -79,7 +79,9 @@ class ReportLayout:
     def __init__(self, report: CommitReport) -> None:
         self.report = report
         default_deployment = report.title if len(report.plans) == 1 else ""
-        self.destinations = Destinations(report.targets, default_deployment)
+        self.destinations = Destinations(
+            report.targets, default_deployment, has_guessed_stacks=report.has_guessed_stacks
+        )
 
         affected = select_affected(report.targets)
         self.targets = [rollup for rollup in affected if not rollup.is_undeployed]

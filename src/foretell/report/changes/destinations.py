@@ -78,7 +78,14 @@ class Destinations:
         namer: Names the application or stack of a target, or of one of its changes.
     """
 
-    def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
+    def __init__(
+        self,
+        targets: Sequence[TargetRollup],
+        deployment: str = "",
+        *,
+        has_guessed_stacks: bool = False,
+    ) -> None:
+        self._has_guessed_stacks = has_guessed_stacks
         self._targets_by_id = {rollup.target.id: rollup for rollup in targets}
         self._root_names = _name_unnamed_clusters(targets)
         self._remote_names = {
@@ -146,6 +153,15 @@ class Destinations:
             return self._find_root(self._targets_by_id[rollup.target.parent_id])
         return rollup
 
+    def are_listed(self, targets: Iterable[TargetRollup]) -> bool:
+        """Return whether the inventory lists these targets. Only then is their total a fact."""
+        for rollup in targets:
+            if rollup.names and not rollup.names.is_listed:
+                return False
+            if self._has_guessed_stacks and is_stack(rollup):
+                return False
+        return True
+
     def list_names(self, targets: Iterable[TargetRollup]) -> list[str]:
         """Return the destinations of these targets, each once."""
         return list(dict.fromkeys(self._by_target_id[rollup.target.id] for rollup in targets))
@@ -184,7 +200,7 @@ class Destinations:
         count = len(self.list_names(targets))
         noun = self.choose_noun(targets)
         # Only the remote clusters with changes are known, so there is no total.
-        if not counts or self._remote_names:
+        if not counts or self._remote_names or not self.are_listed(targets):
             return format_count(count, noun)
 
         peers = self._find_peers(targets)

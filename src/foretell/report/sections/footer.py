@@ -59,7 +59,7 @@ def _describe_risk(report: CommitReport) -> str:
 def _describe_unaffected(
     report: CommitReport, affected: Sequence[TargetRollup], destinations: Destinations
 ) -> str:
-    """Count the applications that change nowhere, or else the clusters where nothing changes."""
+    """Count the listed applications that change nowhere, or else the unchanged clusters."""
     if (
         report.uncovered_files
         or report.entry_problems
@@ -69,7 +69,11 @@ def _describe_unaffected(
 
     # `has_changes` is None for an unknown result, which must not count as unchanged.
     maybe_changed = [rollup for rollup in affected if rollup.has_changes is not False]
-    unchanged = [rollup for rollup in report.targets if rollup.has_changes is False]
+    unchanged = [
+        rollup
+        for rollup in report.targets
+        if rollup.has_changes is False and destinations.are_listed([rollup])
+    ]
     if not report.summary.changed:
         # The sentence below "No changes" already covers the targets that were rendered.
         unchanged = [rollup for rollup in unchanged if not rollup.is_affected]
