@@ -126,6 +126,15 @@ class Reason(StrEnum):
     `the values of the chart web change, but the rendered objects don't`
 
     Review the templates that use the changed input."""
+    UNSEEN_EDIT = "unseen-edit"
+    """You edited a template or a value of a chart, and none of the chart's renders shows that edit.
+    The real deployment may use it, because Foretell has guessed the chart's values, or your CI
+    passes `--set` keys that the inventory lacks.
+
+    `an edit of templates/extra.yaml doesn't show in this render of the chart web`
+
+    [List the chart](../guides/discovery.md) with its values files, and [account for each `--set`
+    key](../guides/discovery.md#add-values-that-ci-passes-with---set)."""
     NEW_USE = "new-use"
     """Your change starts to use a secret, a variable, `lookup` or `.Capabilities`. Policy rules
     can't see the resulting values. This reason only matters if a mandatory rule applies.

@@ -15,9 +15,10 @@ whose config is a template over the resource:
 """
 
 import json
+from collections import defaultdict
 from collections.abc import Sequence
 
-from foretell.discovery.overrides import merge_overrides
+from foretell.discovery.overrides import merge_overrides, read_agent_config
 from foretell.discovery.stack_ambiguities import explain_missing_state, list_stack_ambiguities
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import replace
@@ -26,7 +27,8 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.inventory.template import render_in_process
 from foretell.kubernetes.sources.files import BASE, HEAD
 from foretell.model.context import ClusterPeer
-from foretell.model.inventory import NO_GUESSES, Guesses
+from foretell.model.inventory import ChartRelease, Guesses
+from foretell.text.nested import get_map
 
 DEPLOYMENT_KEY = "deployment"
 """A resource's metadata key for the slug of the only deployment that it belongs to."""
@@ -61,6 +63,8 @@ _AGENT_CONFIGS: dict[Tool, dict[str, object]] = {
         "backendConfig": "{{ resource.config.backendConfig }}",
     },
 }
+_MAX_RELEASES = 50
+"""How many releases of a chart are searched for one that shows an edit."""
 _GITOPS_SETTINGS = {"repo_aliases", "branch", "allowed_sources", "clusters", "plugins"}
 
 
@@ -99,8 +103,12 @@ def describe_targets(
             for slug, target in sorted(representatives.items())
         ],
     }
+    by_path = defaultdict[str, list[DiscoveredTarget]](list)
+    for target in targets:
+        by_path[target.path].append(target)
     guesses = {
-        target.identifier: _collect_guesses(target, settings, assumed_aliases) for target in targets
+        target.identifier: _collect_guesses(target, by_path[target.path], settings, assumed_aliases)
+        for target in targets
     }
     return DiscoveredItems(content, guesses)
 
@@ -144,19 +152,32 @@ def _describe_peer(versions: Sequence[DiscoveredTarget], settings: DiscoveryMode
 
 
 def _collect_guesses(
-    target: DiscoveredTarget, settings: DiscoveryModel, assumed_aliases: Sequence[str]
+    target: DiscoveredTarget,
+    siblings: Sequence[DiscoveredTarget],
+    settings: DiscoveryModel,
+    assumed_aliases: Sequence[str],
 ) -> Guesses:
-    match target.tool:
-        case Tool.TERRAFORM:
-            if_no_state = explain_missing_state(target, settings) if target.variant.is_guess else ""
-            return Guesses(
-                ambiguity=next(list_stack_ambiguities(target, settings), ""),
-                ambiguity_if_no_state=if_no_state,
-            )
-        case Tool.HELM:
-            return NO_GUESSES
-        case _:
-            return Guesses(assumed_aliases=tuple(assumed_aliases))
+    if target.tool is Tool.TERRAFORM:
+        if_no_state = explain_missing_state(target, settings) if target.variant.is_guess else ""
+        ambiguity = next(list_stack_ambiguities(target, settings), "")
+        return Guesses(ambiguity=ambiguity, ambiguity_if_no_state=if_no_state)
+
+    aliases = () if target.tool is Tool.HELM else tuple(assumed_aliases)
+    overrides = read_agent_config(target, settings)
+    overrides = get_map(overrides, "helm") or overrides
+    if not target.is_chart or "valuesFiles" in overrides:
+        return Guesses(aliases)
+
+    releases = tuple(
+        ChartRelease(
+            other.release_name,
+            other.namespace,
+            other.files,
+            get_map(overrides, "values") or dict(other.values),
+        )
+        for other in siblings[:_MAX_RELEASES]
+    )
+    return Guesses(aliases, has_guessed_values=not target.is_listed, releases=releases)
 
 
 def _make_selector(field: str, value: str) -> str:

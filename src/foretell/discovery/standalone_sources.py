@@ -17,6 +17,7 @@ from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex
 from foretell.model.diagnostic import Assumption, AssumptionKind
+from foretell.model.inventory import Guesses
 from foretell.model.names import TargetNames
 from foretell.model.rollup import ASSUMED
 
@@ -106,7 +107,9 @@ def collect_sources(
         items = describe_targets(targets, settings, aliases.assumed)
         for agent in items.content["jobAgents"]:
             agent["config"]["applicationRows"] = splits_applications
-        return items
+        # A standalone render is incomplete anyway, so its edits needn't be tested.
+        guesses = {key: Guesses(guess.assumed_aliases) for key, guess in items.guesses.items()}
+        return replace(items, guesses=guesses)
 
     return StandaloneSources(
         base=describe(BASE),

@@ -59,6 +59,7 @@ CONSEQUENCES: Mapping[Reason, Consequence] = {
     Reason.MISSING_SETTING: _HIDDEN,
     Reason.HIDDEN_VALUE: _HIDDEN,
     Reason.UNSEEN_CHANGE: _HIDDEN,
+    Reason.UNSEEN_EDIT: _HIDDEN,
     Reason.NEW_USE: _HIDDEN,
     Reason.RANDOM: _HIDDEN,
     Reason.NOT_COMPARABLE: _HIDDEN,

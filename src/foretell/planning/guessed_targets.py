@@ -10,6 +10,7 @@ from foretell.discovery.target import Tool
 from foretell.model.diagnostic import AssumptionKind, is_unknown
 from foretell.model.evidence import SourceUse
 from foretell.model.invocation import Status
+from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, is_blocked
 from foretell.planning.change import PlannedChange
@@ -75,7 +76,7 @@ def remove_unused_defaults(
     """
     targets = list_targets(reports)
 
-    unused = set()
+    unused = set[TargetId]()
     for identifier, sibling_identifiers in change.guesses.chart_defaults.items():
         siblings = _select_with_applications(targets, sibling_identifiers)
         if not any(_renders(sibling) for sibling in siblings if not sibling.target.parent_id):
@@ -85,11 +86,7 @@ def remove_unused_defaults(
         if any(map(_violates_policy, defaults)):
             continue  # production may use them, so a guess must not lift the denial
 
-        is_shown_elsewhere = any(sibling.has_changes for sibling in siblings)
-        for rollup in defaults:
-            is_redundant = is_shown_elsewhere and _edits_disabled_template(rollup)
-            if is_redundant or _needs_values_file(rollup):
-                unused.add(rollup.target.id)
+        unused.update(rollup.target.id for rollup in defaults if _needs_values_file(rollup))
 
     applications = {rollup.target.id for rollup in targets if rollup.target.parent_id in unused}
     return remove_targets(reports, unused | applications)
@@ -140,9 +137,3 @@ def _needs_values_file(rollup: TargetRollup) -> bool:
         for diagnostic in rollup.diagnostics
     )
     return (rollup.target.is_new or needs_placeholders) and is_unknown(rollup.diagnostics)
-
-
-def _edits_disabled_template(rollup: TargetRollup) -> bool:
-    """Return whether a changed template is turned off in the defaults."""
-    reasons = {diagnostic.reason for diagnostic in rollup.diagnostics if is_unknown([diagnostic])}
-    return not rollup.resources and reasons == {Reason.UNSEEN_CHANGE}

@@ -461,6 +461,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
 WITHOUT_SCENARIO = {
     Reason.NOT_EVALUATED: "it needs helmfile, which the fast tests don't install",
     Reason.UNPINNED: "it needs a registry",
+    Reason.UNSEEN_EDIT: "it needs auto-detection: see test_unseen_edits.py",
     Reason.OVERRIDDEN_VALUE: "it needs a workflow: see test_ci_values.py",
     Reason.ASSUMED_INVENTORY: "it needs a server: see test_recorded_versions.py",
     Reason.UNUSABLE_RECORD: "it needs a server: see test_recorded_versions.py",

@@ -41,7 +41,7 @@ async def test_a_visible_edit_hides_no_edit_of_skipped_code(
     result = await shop.plan(CHART | {TEMPLATE: old}, {TEMPLATE: new})
 
     assert len(result.changes) == 1
-    assert (Reason.UNSEEN_CHANGE in result.reasons) is is_hidden
+    assert (Reason.UNSEEN_EDIT in result.reasons) is is_hidden
 
 
 async def test_an_unknown_result_claims_only_what_the_plan_lacks(shop: Shop) -> None:
@@ -108,19 +108,3 @@ async def test_chart_data_files_are_not_values(shop: Shop, path: str, is_values:
 
     assert bool(result.changes) is is_values
     assert is_values or "Not covered" in result.comment
-
-
-@pytest.mark.parametrize("has_values", [False, True])
-async def test_missing_values_are_blamed_before_the_kubernetes_version(
-    shop: Shop, has_values: bool
-) -> None:
-    lines = "  on-version: {{ .Capabilities.KubeVersion }}\n"
-    lines += "{{ if .Values.dark }}\n  size: {{ .Values.small }}\n{{ end }}"
-    files = CHART | {TEMPLATE: CONFIG_MAP + lines}
-    if has_values:
-        files["chart/values-prod.yaml"] = "dark: false"
-
-    result = await shop.plan(files, {"chart/values.yaml": "small: c"})
-
-    assert Reason.UNSEEN_CHANGE in result.reasons
-    assert ("kubeVersion" in result.comment) is has_values

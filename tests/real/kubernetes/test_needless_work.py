@@ -18,6 +18,7 @@ from foretell.system.isolation.sandbox_pool import SandboxPool
 from foretell.system.settings import make_settings
 from foretell.system.toolchain import read_pins
 from foretell.testing.agents import agent_tools
+from tests.support.everyday.lists import write_inventory
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.sources import (
     BLUE,
@@ -132,8 +133,16 @@ async def test_a_broken_patch_fails_although_it_selects_nothing(shop: Shop) -> N
 async def test_only_a_function_makes_helm_run_again(
     shop: Shop, work: Work, files: dict[str, str], runs: int
 ) -> None:
-    assert (await plan(shop, CHART | files, {TEMPLATE: BLUE})).changes
+    inventory = write_inventory({"chart": ["prod"]})
+    assert (await plan(shop, CHART | inventory | files, {TEMPLATE: BLUE})).changes
     assert work.tools["helm template"] == runs
+
+
+async def test_guessed_releases_share_the_runs_that_test_an_edit(shop: Shop, work: Work) -> None:
+    values = {f"chart/values-{stage}.yaml": f"a: {stage}" for stage in ("dev", "qa", "prod")}
+    assert (await plan(shop, CHART | values, {TEMPLATE: BLUE})).changes
+    # Both revisions of each release, and a copy of the chart with and without the edit.
+    assert work.tools["helm template"] == 2 * len(values) + 2
 
 
 @pytest.mark.parametrize(("api", "walks"), [("other.test/v1", 1), ("example.com/v1", 2)])

@@ -27,7 +27,8 @@ def digest_config(agent_type: str, side: Side | None) -> str:
         return digest("config", agent_type, None)
 
     inputs = with_template_inputs(side.agent_config, side)
-    return digest("config", agent_type, inputs, asdict(side.guesses))
+    guesses = replace(side.guesses, releases=())  # those are the configs of other targets
+    return digest("config", agent_type, inputs, asdict(guesses))
 
 
 def with_template_inputs(value: object, side: Side) -> list[object]:

@@ -247,7 +247,7 @@ def _add_render_options(
 ) -> CompareOptions:
     has_random_values = old.has_random_values or new.has_random_values
     charts = [chart for release in new.releases for chart in release.charts]
-    lacks_ci_values = any(chart.is_random and chart.ci_dependencies for chart in charts)
+    lacks_ci_values = any(chart.is_random and chart.overridden_values for chart in charts)
     return replace(
         options,
         lacks_values=diff_config.lacks_values or lacks_ci_values,

@@ -97,5 +97,5 @@ def _list_inputs(side: ConfiguredSide[C]) -> list[object]:
         side.raw.deployment,
         side.raw.agent_config.get("revision"),
         side.raw.is_merge_base,
-        side.raw.guesses.assumed_aliases,
+        side.raw.guesses,
     ]

@@ -9,14 +9,11 @@ it looks for such a cause, and reports a diagnostic.
 """
 
 import re
-from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import (
     ChartVersion,
-    TemplateLines,
-    ValueDependency,
     ValuesFingerprint,
 )
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
@@ -29,7 +26,6 @@ from foretell.text.versions import is_image_update, is_minor_update
 from foretell.text.wording import join_names
 
 _DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
-_WORD = re.compile(r"\w+")
 
 
 class ChartUpdates(Frozen):
@@ -52,14 +48,8 @@ def assess_chart_updates(
     current: Sequence[ReleaseObjects],
     proposed: Sequence[ReleaseObjects],
     changes: Sequence[ResourceChange],
-    *,
-    lacks_values: bool = False,
 ) -> ChartUpdates:
-    """Check the charts and values of the releases against the `changes` of their objects.
-
-    Args:
-        lacks_values: The chart that the user deploys directly was rendered with only its defaults.
-    """
+    """Check the charts and values of the releases against the `changes` of their objects."""
     old_releases = {release.deployer: release for release in current}
     updates = []
     caveats: list[Diagnostic] = []
@@ -77,9 +67,7 @@ def assess_chart_updates(
             if change.deployer == title and change.action is not Action.NO_OP
         ]
         for old, new in zip(base.charts, head.charts, strict=False):
-            updates.append(
-                _assess_chart(old, new, head, release_changes, lacks_values=lacks_values)
-            )
+            updates.append(_assess_chart(old, new, head, release_changes))
             if release_changes:
                 caveats += _diagnose_overridden_values(old, new)
                 caveats += _note_assumed_names(new, release_changes)
@@ -98,29 +86,14 @@ def _assess_chart(
     new: ChartVersion,
     release: ReleaseObjects,
     changes: Sequence[ResourceChange],
-    *,
-    lacks_values: bool,
 ) -> ChartUpdates:
     """Assess one chart, given the changes of all objects of its release."""
-    # This check is per template, so it also applies if other objects change.
-    if diagnostics := tuple(_diagnose_ci_values(old, new, changes)):
-        return ChartUpdates(is_fully_shown=False, diagnostics=diagnostics)
-
-    has_changes = changes or release.has_other_changes
-    if lacks_values and has_changes and (templates := list(_find_skipped_edits(old, new))):
-        detail = (
-            f"the chart {new.name} has changed lines in {join_names(templates)} that aren't "
-            "rendered. The plan uses only the chart's default values, and yours may enable them"
-        )
-        diagnostics = (Diagnostic(Reason.UNSEEN_CHANGE, detail),)
-        return ChartUpdates(is_fully_shown=False, diagnostics=diagnostics)
-
     # The checks below need all of the release's changes, but some are in another application.
     if release.has_other_changes:
         return ChartUpdates(is_fully_shown=_has_only_minor_updates(old, new))
 
     if not changes:
-        if diagnostic := _diagnose_empty_diff(old, new, release, lacks_values=lacks_values):
+        if diagnostic := _diagnose_empty_diff(old, new, release):
             return ChartUpdates(is_fully_shown=False, diagnostics=(diagnostic,))
         if _changes_values(old, new):
             is_edited = (old.values, old.defaults_digest) != (new.values, new.defaults_digest)
@@ -128,40 +101,6 @@ def _assess_chart(
 
     is_minor = _has_only_minor_updates(old, new)
     return ChartUpdates(is_fully_shown=is_minor and _shows_new_versions(old, new, changes))
-
-
-def _find_skipped_edits(old: ChartVersion, new: ChartVersion) -> Iterator[str]:
-    """Yield each template with an edit in lines that the render skipped."""
-    if not (old.templates and new.templates):
-        return
-
-    for name in sorted({*old.templates, *new.templates}):
-        before = old.templates.get(name, TemplateLines())
-        after = new.templates.get(name, TemplateLines())
-        if _has_skipped_edit(before, after):
-            yield name
-
-
-def _has_skipped_edit(before: TemplateLines, after: TemplateLines) -> bool:
-    if before.lines == after.lines:
-        return False
-
-    # A template that comes or goes shows in the diff, unless all of it is skipped.
-    if not before.lines:
-        return after.skipped == after.lines
-    if not after.lines:
-        return before.skipped == before.lines
-
-    edited = _find_unpaired(before.lines, after.lines)
-    if not edited:  # the lines are only reordered
-        return before.skipped != after.skipped
-    # An unedited line that starts or stops being rendered shows in the diff.
-    return bool(edited & _find_unpaired(before.skipped, after.skipped))
-
-
-def _find_unpaired(old: Sequence[bytes], new: Sequence[bytes]) -> set[bytes]:
-    """Return the lines that occur more often on one side than on the other."""
-    return {line for line, _ in Counter(old).items() ^ Counter(new).items()}
 
 
 def _diagnose_overridden_values(old: ChartVersion, new: ChartVersion) -> Iterator[Diagnostic]:
@@ -190,107 +129,10 @@ def _note_assumed_names(
             yield Diagnostic(Reason.NOTE, detail, is_preexisting=True)
 
 
-def _diagnose_ci_values(
-    old: ChartVersion, new: ChartVersion, changes: Sequence[ResourceChange]
-) -> Iterator[Diagnostic]:
-    """Report each template whose change may only show with the values that CI sets."""
-    old_dependencies = {use.template: use for use in old.ci_dependencies}
-    new_dependencies = {use.template: use for use in new.ci_dependencies}
-    changes_code = old.code_digest != new.code_digest
-    only_values_change = _changes_values(old, new) and not changes
-
-    conditional_keys: list[str] = []
-    for template, dependency in sorted((old_dependencies | new_dependencies).items()):
-        old_use = old_dependencies.get(template)
-        new_use = new_dependencies.get(template)
-        # A deleted object may come from this template, whichever file it's attributed to.
-        shown = [
-            change
-            for change in changes
-            if change.file.endswith(template) or not change.file or change.action is Action.DELETE
-        ]
-
-        digests = {use.values_digest if use else None for use in (old_use, new_use)}
-        may_read_changed_value = None in digests or len(digests) > 1
-
-        same_objects = f"{template} renders the same objects"
-        if changes_code and old_use != new_use and not shown:
-            cause = f"the templates of the chart {new.name} change, but {same_objects}"
-        elif only_values_change and dependency.is_conditional and may_read_changed_value:
-            conditional_keys += dependency.keys
-            continue
-        elif changes_code and _changes_branch(old, new, template, shown):
-            cause = f"{template} of the chart {new.name} may use changed lines inside a condition"
-        elif old_use and new_use and _hides_changed_value(old_use, new_use, shown):
-            cause = f"{template} of the chart {new.name} uses a changed value inside a condition"
-        else:
-            continue
-
-        yield _describe_ci_dependency(cause, dependency.keys)
-
-    if conditional_keys:
-        cause = f"the values of the chart {new.name} change, but the rendered objects don't"
-        yield _describe_ci_dependency(cause, list(dict.fromkeys(conditional_keys)))
-
-
-def _describe_ci_dependency(cause: str, keys: Sequence[str]) -> Diagnostic:
-    detail = (
-        f"{cause}. The real output depends on {join_names(keys)}, which your CI passes with "
-        "`--set`. To plan with the real value, add it to `values` in the inventory"
-    )
-    return Diagnostic(Reason.HIDDEN_VALUE, detail)
-
-
-def _changes_branch(
-    old: ChartVersion, new: ChartVersion, template: str, shown: Sequence[ResourceChange]
-) -> bool:
-    """Return whether a template has an edit in code that the values from CI select."""
-    old_branches = {use.template: use.branches for use in old.ci_dependencies}
-    new_branches = {use.template: use.branches for use in new.ci_dependencies}
-    actions = {change.action for change in shown}
-
-    # A template that comes or goes has the branches of shared helpers, such as the one for names.
-    if template not in old_branches and Action.MODIFY not in actions:
-        return bool(set(new_branches[template]).difference(*old_branches.values()))
-    if template not in new_branches and Action.MODIFY not in actions:
-        return bool(set(old_branches[template]).difference(*new_branches.values()))
-    return old_branches.get(template, ()) != new_branches.get(template, ())
-
-
-def _hides_changed_value(
-    old: ValueDependency, new: ValueDependency, shown: Sequence[ResourceChange]
-) -> bool:
-    """Return whether a branch reads a value whose edit isn't in the template's diff."""
-    diff = "".join(change.diff for change in shown)
-    changed_lines = [line for line in diff.splitlines() if line.startswith(("+", "-"))]
-    shown_words = set(_WORD.findall(" ".join(changed_lines)))
-
-    for path, new_text in new.branch_values.items():
-        old_text = old.branch_values.get(path, new_text)
-        if old_text == new_text:
-            continue
-        edited_words = set(_WORD.findall(old_text)) ^ set(_WORD.findall(new_text))
-        edited_words.discard("null")
-        if edited_words & {"true", "false"}:  # any other flag in the diff has these words too
-            edited_words.add(path.rpartition(".")[2])
-        is_shown = edited_words and edited_words.issubset(shown_words)
-        if not is_shown:
-            return True
-    return False
-
-
 def _diagnose_empty_diff(
-    old: ChartVersion, new: ChartVersion, release: ReleaseObjects, *, lacks_values: bool
+    old: ChartVersion, new: ChartVersion, release: ReleaseObjects
 ) -> Diagnostic | None:
     """Return why the real deployment may change, although no rendered object does."""
-    # A HelmRelease or Application has its values in git, so only other releases can lack them.
-    if lacks_values and release.is_direct and old.code_digest != new.code_digest:
-        detail = (
-            f"the templates of the chart {new.name} change, but the rendered objects don't. The "
-            "plan uses only the chart's default values, and yours may enable those templates"
-        )
-        return Diagnostic(Reason.UNSEEN_CHANGE, detail)
-
     if _changes_values(old, new):
         subject = f"the values of the chart {new.name} change"
     elif old.templates_digest != new.templates_digest:
@@ -308,10 +150,6 @@ def _diagnose_empty_diff(
         reason = "a changed value may be part of a field that differs on each render"
     else:
         return None
-
-    # Missing values are the likelier cause, and a setting for the cluster would only hide that.
-    if lacks_values and release.is_direct and _changes_values(old, new):
-        reason = "the plan uses only the chart's default values, and yours may differ"
 
     detail = (
         f"{subject}, but the rendered objects don't. The deployed ones still may, because {reason}"

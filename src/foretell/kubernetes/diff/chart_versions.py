@@ -29,36 +29,6 @@ class UnreadValue(Frozen):
     may_be_read: bool
 
 
-@dataclass(frozen=True, slots=True)
-class ValueDependency:
-    """A template that reads values which are missing in a plan, as CI passes them with `--set`.
-
-    Attributes:
-        template: Its path in the chart.
-        keys: The values, such as `image.tag`.
-        is_conditional: The values may decide which of its other lines are rendered.
-        digest: Covers the code whose output depends on the values.
-        branches: A digest of each part of that code which the values select or switch off.
-        branch_values: The other values that those parts read, as JSON. They may be secrets.
-        values_digest: Covers all values that the template reads. None if it may read any.
-    """
-
-    template: str
-    keys: tuple[str, ...]
-    is_conditional: bool
-    digest: str
-    branches: tuple[str, ...] = field(compare=False)
-    branch_values: Mapping[str, str] = field(repr=False, compare=False)
-    values_digest: str | None = field(repr=False, compare=False)
-
-
-class TemplateLines(Frozen):
-    """The `lines` of a template, and those of them that a render `skipped`. Never show them."""
-
-    lines: NoRepr[tuple[bytes, ...]] = ()
-    skipped: NoRepr[tuple[bytes, ...]] = ()
-
-
 class ValuesFingerprint(Frozen):
     """Helm values, in a form that separates version updates from other edits. Never show it.
 
@@ -90,15 +60,12 @@ class ChartVersion:
         value_paths: Paths of all values that were checked for `unread_values`. For a chart in
             git, this includes its own values.yaml.
         templates_digest: Covers the templates and the files that they may read.
-        code_digest: Like `templates_digest`, but ignores comments and NOTES.txt.
         cluster_reads: Cluster data that the templates use and the plan lacks.
         cluster_queries: A digest of each use of `lookup` or `.Capabilities` in the chart.
         value_queries: The same for the release's values, which `tpl` can evaluate.
         asked_apis: The APIs whose presence it checks, or None if it may check any.
         tells_install_from_upgrade: It reads `IsInstall`, `IsUpgrade` or `Revision` of `.Release`.
         is_random: Two renders of the same input differ.
-        ci_dependencies: The templates that read values which only CI sets.
-        templates: The chart's own templates, if it has no deployer and no values files.
         overridden_values: For each key that CI sets, a digest of its value in git. Never show it.
         assumed_names: The "namespace" and "release name" of the render, if CI may pass others.
     """
@@ -120,7 +87,6 @@ class ChartVersion:
 
     # Templates, and their use of the cluster:
     templates_digest: str = field(default="", compare=False)
-    code_digest: str = field(default="", compare=False)
     cluster_reads: tuple[ClusterRead, ...] = field(default=(), compare=False)
     cluster_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
     value_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
@@ -129,8 +95,6 @@ class ChartVersion:
 
     # releases/renderer.py adds these after the render:
     is_random: bool = field(default=False, compare=False)
-    ci_dependencies: tuple[ValueDependency, ...] = field(default=(), repr=False, compare=False)
-    templates: Mapping[str, TemplateLines] = field(default_factory=dict, repr=False, compare=False)
     overridden_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     assumed_names: Mapping[str, str] = field(default_factory=dict, compare=False)
 

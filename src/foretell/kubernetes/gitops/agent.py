@@ -37,10 +37,11 @@ from foretell.kubernetes.gitops.incomparable import diagnose_left_out_objects, f
 from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
-from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePairs
+from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.peers import OpenPeer, needs_peers, walk_with_peers
 from foretell.kubernetes.gitops.walk.loop import walk_sources
 from foretell.kubernetes.inputs import InputFinder, encode
+from foretell.kubernetes.releases.unseen_edits import diagnose_unseen_edits
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
@@ -48,8 +49,9 @@ from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.shared_state import SharedRenderState
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import Checkout, ClusterPeer, ComparisonMode, DispatchContext, Revisions
-from foretell.model.diagnostic import Diagnostic
+from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest
+from foretell.model.inventory import Guesses
 from foretell.model.result import Done
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
@@ -198,6 +200,10 @@ class SourceAgent(KubernetesAgent[C]):
         diff = replace(diff, compared=_list_commits(opened))
         if not diff.is_affected:
             return diff
+        if dispatch.mode is ComparisonMode.REVISIONS:
+            # Both sides need the placeholders and APIs that the walk has added to `context`.
+            walked = contexts.map(partial(_with_facts_of, context, pairs.root.source.cluster))
+            diff = await _add_unseen_edits(diff, pairs.root, walked, sides.earliest.raw.guesses)
         secret_manifests = list_secret_manifests(pairs) if pairs.peers else []
         return await self.add_results(diff, own_pairs, sides, secret_manifests)
 
@@ -365,6 +371,29 @@ def _diagnose_sources(
         if pair.is_affected or dispatch.plans_all:
             diagnostics += find_diagnostics(pair, change)
     return diagnostics
+
+
+def _with_facts_of(walked: RenderContext, cluster: str, context: RenderContext) -> RenderContext:
+    apis = walked.crd_apis.get(cluster, ())
+    return replace(context, assumed_values=walked.assumed_values, cluster_apis=apis)
+
+
+async def _add_unseen_edits(
+    diff: Done, root: SourcePair, contexts: Sides[RenderContext], guesses: Guesses
+) -> Done:
+    """Report the edits that may only show with values which the plan lacks."""
+    old = root.base.source.helm_release if root.base else None
+    new = root.head.source.helm_release if root.head else None
+    has_ci_keys = any(chart.overridden_values for render in root for chart in render.charts)
+    if not (old and new and root.is_affected and (guesses.has_guessed_values or has_ci_keys)):
+        return diff
+
+    added = await diagnose_unseen_edits(contexts, Sides(old, new), guesses)
+    return replace(
+        diff,
+        diagnostics=(*added, *diff.diagnostics),
+        lacks_only_deployers=diff.lacks_only_deployers and not is_unknown(added),
+    )
 
 
 def _list_commits(opened: Sides[OpenSide]) -> ComparedRevisions:

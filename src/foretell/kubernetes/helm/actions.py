@@ -75,22 +75,35 @@ def may_use_map_order(template: bytes) -> bool:
 
 
 def remove_comments(template: bytes) -> bytes:
-    """Return a template without Go comments, YAML comments and empty lines, for comparisons."""
+    """Return a template without Go comments, YAML comments and empty lines, for searches."""
+    lines = blank_yaml_comments(_GO_COMMENT.sub(b"", template)).splitlines()
+    return b"\n".join(filter(None, map(bytes.rstrip, lines)))
+
+
+def blank_yaml_comments(template: bytes) -> bytes:
+    """Replace each YAML comment with as many spaces."""
     lines = []
-    has_seen_block_scalar = False
-    for line in _GO_COMMENT.sub(b"", template).splitlines():
+    block_indent = None  # of the key that has started a block scalar
+    for line in template.split(b"\n"):
+        content = line.lstrip()
+        indent = len(line) - len(content)
+        is_text = content and not content.startswith(b"{{")
+        if block_indent is not None and is_text and indent <= block_indent:
+            block_indent = None
+
+        code = line
         if b"#" in line:
-            line = _remove_yaml_comment(line, may_be_in_block_scalar=has_seen_block_scalar)
-        if line.rstrip(b"+- 0123456789").endswith((b"|", b">")):  # also `|-` or `>2`
-            has_seen_block_scalar = True
-        if line.strip():
-            lines.append(line)
+            code = _remove_yaml_comment(line, may_be_in_block_scalar=block_indent is not None)
+        starts_block = code.rstrip(b"+- \r0123456789").endswith((b"|", b">"))  # also `|-` or `>2`
+        if starts_block and block_indent is None:
+            block_indent = indent
+        lines.append(code.ljust(len(line)))
     return b"\n".join(lines)
 
 
 def _remove_yaml_comment(line: bytes, *, may_be_in_block_scalar: bool) -> bytes:
     code, _, comment = line.partition(b"#")
-    if b"{{" in comment:  # helm runs an action even in a YAML comment
+    if b"{{" in comment or b"}}" in comment:  # helm runs an action even in a YAML comment
         return line
     if line.startswith(b"#"):
         return b""

@@ -13,11 +13,12 @@ import os
 import re
 import tarfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path, PurePosixPath
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.helmignore import list_chart_files
+from foretell.kubernetes.helm.schema import SCHEMA_FILE
 
 MAX_CHART_BYTES = 64 * 1024 * 1024
 """Limit for all files of a chart, unpacked. Helm's own limit is 100 MB."""
@@ -40,6 +41,30 @@ def read_loaded_files(path: Path) -> dict[str, bytes]:
         if not_ignored is None or name in not_ignored:
             files.update(reader.unpack_nested(name, data))
     return files
+
+
+def pack_chart(files: Mapping[str, bytes]) -> bytes:
+    """Return an archive of a chart's loaded files for a further render, without schemas."""
+    output = io.BytesIO()
+    with tarfile.open(fileobj=output, mode="w") as archive:
+        for name, content in files.items():
+            # The first render has validated the values. Only a file next to a Chart.yaml is a
+            # schema: a template may read another file of that name.
+            is_schema = (
+                name.endswith(SCHEMA_FILE) and name.replace(SCHEMA_FILE, "Chart.yaml") in files
+            )
+            if not is_schema:
+                # Helm would take the directory of a packed dependency for an archive.
+                member = tarfile.TarInfo("chart/" + name.replace(".tgz/", "/"))
+                member.size = len(content)
+                archive.addfile(member, io.BytesIO(content))
+    return gzip.compress(output.getvalue(), compresslevel=1, mtime=0)
+
+
+def pack_patched_chart(path: Path, patch: Mapping[str, bytes | None]) -> bytes:
+    """Return an archive of a chart with some files replaced. None removes a file."""
+    files = {**read_loaded_files(path), **patch}
+    return pack_chart({name: content for name, content in files.items() if content is not None})
 
 
 class ChartReader:

@@ -10,11 +10,14 @@ from foretell.kubernetes.helm.cluster_queries import find_value_queries
 from foretell.kubernetes.helm.fingerprint import fingerprint_values
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.template_features import TemplateFeature
-from foretell.kubernetes.helm.value_reads import ValuePath, ValueReads, list_value_references
+from foretell.kubernetes.helm.value_reads import (
+    HELM_KEYS,
+    ValuePath,
+    ValueReads,
+    list_value_references,
+)
 from foretell.text.nested import FieldPath, find_strings, format_path
 
-_HELM_KEYS = ("global", "tags", "exports")
-"""Helm itself reads these keys, so no template has to."""
 _MIN_TYPO_LENGTH = 5
 """A key of this length may differ from its suggestion by one edit, a shorter one only in case."""
 
@@ -56,7 +59,6 @@ def describe_chart(inputs: HelmInputs) -> ChartVersion:
         known_values=tuple(path for path in has_default if has_default[path]),
         unknown_values=tuple(path for path in has_default if not has_default[path]),
         templates_digest=info.fingerprint.templates_digest,
-        code_digest=info.fingerprint.code_digest,
         cluster_reads=tuple(name for name, is_used in cluster_reads.items() if is_used),
         asked_apis=inputs.list_asked_apis(),
         value_paths=checked.paths,
@@ -108,7 +110,7 @@ def _check_values(values: Mapping[str, Any], reads: ValueReads) -> _CheckedValue
         for key, value in section.items():
             path = (*parent, str(key))
             is_for_parent_chart = path == ("enabled",)  # as in `condition: redis.enabled`
-            if key in _HELM_KEYS or is_for_parent_chart or value in (None, "", {}, []):
+            if key in HELM_KEYS or is_for_parent_chart or value in (None, "", {}, []):
                 continue
 
             paths.append(format_path(path))

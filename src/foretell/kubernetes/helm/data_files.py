@@ -1,7 +1,9 @@
 """Find the YAML and JSON files in a chart that no template reads, such as `values-prod.yaml`."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
+
+from foretell.kubernetes.helm.metadata import find_chart_directory
 
 _DATA_FILE = re.compile(
     r"(?!templates/|crds/|charts/|(?:Chart|requirements|values)\.yaml\Z|values\.schema\.json\Z)"
@@ -27,8 +29,7 @@ def find_unused_data_files(files: Mapping[str, bytes]) -> set[str]:
     if not candidates:
         return set()
 
-    readers = (path for path in files if "templates/" in path or path == "values.yaml")
-    text = b"\n".join(files[path] for path in readers)
+    text = _join_readers(files)
     if b"Files" not in text:
         return candidates
 
@@ -37,6 +38,23 @@ def find_unused_data_files(files: Mapping[str, bytes]) -> set[str]:
     if not _READ_OF_ANY_PATH.search(code):
         text = code
     return {path for path in candidates if not _is_mentioned(path, text)}
+
+
+def select_readable_files(paths: Set[str], files: Mapping[str, bytes]) -> set[str]:
+    """Return those of a chart's files that a template may read with `.Files`."""
+    text = _join_readers(files)
+    if b".Files" not in text:
+        return set()
+    if _READ_OF_ANY_PATH.search(text):
+        return set(paths)
+    return {
+        path for path in paths if _is_mentioned(path.removeprefix(find_chart_directory(path)), text)
+    }
+
+
+def _join_readers(files: Mapping[str, bytes]) -> bytes:
+    readers = (path for path in files if "templates/" in path or path == "values.yaml")
+    return b"\n".join(files[path] for path in readers)
 
 
 def _is_comment(line: bytes) -> bool:

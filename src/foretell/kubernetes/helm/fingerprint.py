@@ -13,7 +13,6 @@ from typing import Any
 
 from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import ValuesFingerprint
-from foretell.kubernetes.helm.actions import remove_comments
 from foretell.kubernetes.helm.cluster_queries import find_queries, find_querying_helpers
 from foretell.kubernetes.helm.data_files import find_unused_data_files
 from foretell.kubernetes.helm.metadata import Definitions, find_chart_directory
@@ -46,72 +45,51 @@ class ChartFingerprint(Frozen):
         templates_digest: Covers the templates, the files that they may read, `kubeVersion`, and
             how the dependencies are included. Docs and tests count only if a template that uses
             `.Files` quotes their name or top directory.
-        code_digest: Like `templates_digest`, but ignores comments in templates, and NOTES.txt.
         cluster_queries: A digest of each use of `lookup` or `.Capabilities`.
     """
 
     templates_digest: str
-    code_digest: str
     cluster_queries: tuple[str, ...]
-
-
-class _ChartFile(Frozen):
-    """A file of the chart or of a dependency, such as `charts/redis-1.2.3.tgz/templates/a.yaml`.
-
-    Attributes:
-        name: Its path in its own chart: `templates/a.yaml`.
-        location: Identifies it across versions, by depth and chart: `2:redis/templates/a.yaml`.
-    """
-
-    name: str
-    location: str
-    content: bytes
 
 
 def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> ChartFingerprint:
     """Return the fingerprint of a chart's files, in which a packed dependency is a directory."""
-    unused = find_unused_data_files(files)
+    rendered = list_rendered_files(files)
     helpers = find_querying_helpers(files)
-    file_readers = [
-        text for path, text in files.items() if "templates/" in path and b"Files" in text
-    ]
-    quoted = {name.decode() for text in file_readers for name in _QUOTED_TOP_NAME.findall(text)}
-
-    def may_render(file: _ChartFile) -> bool:
-        return file.name not in unused and _is_template_or_data(file.name, quoted)
-
-    all_files = list(_locate_files(files, definitions))
-    file_hashes = []
-    code_hashes = []
-    for file in filter(may_render, all_files):
-        file_hash = hashlib.sha256(file.content).hexdigest()
-        code_hash = _hash_code(file) if file.name.startswith("templates/") else file_hash
-        file_hashes.append((file.location, file_hash))
-        code_hashes.append((file.location, code_hash))
-
     # With `tpl`, any value can be a template, and so can any file that `.Files` reads.
-    may_read_any_file = bool(file_readers)
+    may_read_any_file = bool(_list_file_readers(files))
+
+    hashes = list(_hash_settings(definitions))
     queries: list[str] = []
-    for file in all_files:
-        if may_read_any_file or may_render(file) or file.name == "values.yaml":
-            actions = find_queries(file.content, helpers)
-            queries.extend(digest("query", file.location, action) for action in actions)
-
-    settings = list(_hash_settings(definitions))
-    return ChartFingerprint(
-        templates_digest=digest("templates", sorted(file_hashes + settings)),
-        code_digest=digest("code", sorted(code_hashes + settings)),
-        cluster_queries=tuple(queries),
-    )
-
-
-def _locate_files(files: Mapping[str, bytes], definitions: Definitions) -> Iterator[_ChartFile]:
     for path, content in files.items():
         directory = find_chart_directory(path)
         name = path.removeprefix(directory)
-        depth = directory.count("/")
-        chart_name = definitions.get(directory, {}).get("name")
-        yield _ChartFile(name, f"{depth}:{chart_name}/{name}", content)
+        # Depth and chart identify a file across versions, as in `2:redis/templates/a.yaml`.
+        location = f"{directory.count('/')}:{definitions.get(directory, {}).get('name')}/{name}"
+        if path in rendered:
+            hashes.append((location, hashlib.sha256(content).hexdigest()))
+        if may_read_any_file or path in rendered or name == "values.yaml":
+            actions = find_queries(content, helpers)
+            queries.extend(digest("query", location, action) for action in actions)
+    return ChartFingerprint(digest("templates", sorted(hashes)), tuple(queries))
+
+
+def list_rendered_files(files: Mapping[str, bytes]) -> set[str]:
+    """Return the templates of a chart and its dependencies, and the files that may be data."""
+    unused = find_unused_data_files(files)
+    readers = _list_file_readers(files)
+    quoted = {name.decode() for text in readers for name in _QUOTED_TOP_NAME.findall(text)}
+
+    names = {path: path.removeprefix(find_chart_directory(path)) for path in files}
+    return {
+        path
+        for path, name in names.items()
+        if name not in unused and _is_template_or_data(name, quoted)
+    }
+
+
+def _list_file_readers(files: Mapping[str, bytes]) -> list[bytes]:
+    return [text for path, text in files.items() if "templates/" in path and b"Files" in text]
 
 
 def _is_template_or_data(name: str, quoted_top_names: set[str]) -> bool:
@@ -122,11 +100,6 @@ def _is_template_or_data(name: str, quoted_top_names: set[str]) -> bool:
         top_name = name.partition("/")[0] + "/" if "/" in name else name
         return top_name in quoted_top_names
     return True
-
-
-def _hash_code(template: _ChartFile) -> str:
-    code = b"" if template.name == "templates/NOTES.txt" else remove_comments(template.content)
-    return hashlib.sha256(code).hexdigest()
 
 
 def _hash_settings(definitions: Definitions) -> Iterator[tuple[str, str]]:

@@ -13,17 +13,13 @@ The order of `values` is random too, but can't be sorted. So the copies fail if 
 many charts do only with unusual settings. `render.py` then falls back to repeated renders.
 """
 
-import gzip
-import io
-import tarfile
 from collections.abc import Mapping
 from pathlib import Path
 from uuid import uuid4
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.helm.actions import MAP_FUNCTIONS, extend_calls
-from foretell.kubernetes.helm.archives import read_loaded_files
-from foretell.kubernetes.helm.schema import SCHEMA_FILE
+from foretell.kubernetes.helm.archives import pack_chart, read_loaded_files
 from foretell.kubernetes.helm.template_features import is_template, may_repeat_random_values
 
 _ORDERS = (b"sortAlpha", b"sortAlpha | reverse | toStrings")
@@ -64,10 +60,10 @@ def pack_with_sorted_keys(chart: Path) -> KeyOrderCopies:
         edited = {name: extend_calls(content, commands) for name, content in templates.items()}
         if edited not in edits:  # without a call of `keys`, one copy is enough
             edits.append(edited)
-    ordered = tuple(_pack(files | edited) for edited in edits)
+    ordered = tuple(pack_chart(files | edited) for edited in edits)
     if len(ordered) == 1:
         return KeyOrderCopies(ordered)
-    return KeyOrderCopies(ordered, guarded=_pack(files | _add_guard(templates)))
+    return KeyOrderCopies(ordered, guarded=pack_chart(files | _add_guard(templates)))
 
 
 def _add_guard(templates: Mapping[str, bytes]) -> dict[str, bytes]:
@@ -87,20 +83,3 @@ def _has_other_calls(name: str, template: bytes) -> bool:
     # A call that is piped into `sortAlpha` no longer counts as random, so only the others remain.
     marked = extend_calls(template, dict.fromkeys(MAP_FUNCTIONS, b"sortAlpha"))
     return may_repeat_random_values(name, marked)
-
-
-def _pack(files: Mapping[str, bytes]) -> bytes:
-    output = io.BytesIO()
-    with tarfile.open(fileobj=output, mode="w") as archive:
-        for name, content in files.items():
-            # The first render has validated the values. Only a file next to a Chart.yaml is a
-            # schema: a template may read another file of that name.
-            is_schema = (
-                name.endswith(SCHEMA_FILE) and name.replace(SCHEMA_FILE, "Chart.yaml") in files
-            )
-            if not is_schema:
-                # Helm would take the directory of a packed dependency for an archive.
-                member = tarfile.TarInfo("chart/" + name.replace(".tgz/", "/"))
-                member.size = len(content)
-                archive.addfile(member, io.BytesIO(content))
-    return gzip.compress(output.getvalue(), compresslevel=1, mtime=0)

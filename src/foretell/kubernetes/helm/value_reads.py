@@ -20,6 +20,8 @@ from foretell.text.nested import find_strings, get_maps
 
 ValuePath = tuple[str, ...]
 """The keys that lead to a value, such as `("image", "tag")`. The empty path is all of `.Values`."""
+HELM_KEYS = ("global", "tags", "exports")
+"""Helm itself reads these keys, so no template has to."""
 VALUES_REFERENCE = re.compile(
     rb"\.Values\b(?:\.AsMap\b)?((?>\.(?!(?:Table|PathValue|YAML)\b)\w++)*+)"
 )

@@ -7,25 +7,25 @@ prints such a value, but not where the value decides what else is rendered:
     {{ if eq .Values.stage "prod" }}          passes it on: an edit below may not show
 
 A value is *passed on* if it reaches a condition, a variable, a helper or a function that builds
-YAML. The analysis searches the text of each template and of the helpers that it includes.
+YAML. It is a *switch* if it may also select other lines, which a function such as `toYaml` never
+does.
+
+The analysis searches the text of each template and of the helpers that it includes.
 Throughout, `paths` are the values to look for, and `name` is a template's path in the chart.
 """
 
-import json
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import product
 from typing import Any
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.chart_versions import ValueDependency
-from foretell.kubernetes.helm.actions import ACTION, remove_comments, separate_strings
+from foretell.kubernetes.helm.actions import ACTION, remove_comments
 from foretell.kubernetes.helm.archives import read_loaded_files
-from foretell.kubernetes.helm.branches import cut_at_end, find_branches
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.metadata import read_definitions
 from foretell.kubernetes.helm.value_reads import VALUES_REFERENCE, ValuePath
-from foretell.model.digest import digest
+from foretell.text.go_template import find_actions
 from foretell.text.nested import get_field, get_maps
 
 _WORD_START = rb"(?<![.$\w])"  # `range`, but not `.Values.range` or `$range`
@@ -36,28 +36,16 @@ _CONTROLS = re.compile(rb"%b(?:%b)\b|%b" % (_WORD_START, _BRANCHES, _ASSIGNMENT)
 _PASSES_ON = re.compile(
     rb"%b(?:%b|%b)\b|\.Files\b|%b" % (_WORD_START, _BRANCHES, _FUNCTIONS, _ASSIGNMENT)
 )
-_CHOOSES = re.compile(rb"%b(?:%b|eq|ne|index|get|dig)\b|\.Files\b" % (_WORD_START, _BRANCHES))
-_EDITS_MAP = re.compile(rb"%b(?:set|unset|merge|mustMerge)(?:Overwrite)?\b" % _WORD_START)
-_MAY_READ_ANY_VALUE = re.compile(
-    rb'%b(?:tpl|Values|block|(?:include|template)(?! "[\w.-]++"))\b' % _WORD_START
-)
-"""Matches `tpl`, `index $ "Values"`, and an `include` of a path or a computed name."""
-_OPENS_BRANCH = re.compile(rb"\{\{-?\s*+(?:if|else|with|range)\b")
-_OPENS_LOOP = re.compile(rb"\{\{-?\s*+range\b")
-_BUILT_IN_FIELD = re.compile(rb"\.(?:Values|Release|Chart)\b[.\w]*+")
-_KEY = re.compile(rb'[."`]([\w-]++)')
-"""Captures `tag` in `$image.tag` and in `index . "tag"`."""
+_CHOOSES = re.compile(rb"%b(?:include|template|tpl|index|get|dig)\b|\.Files\b" % _WORD_START)
+_DECLARATION = re.compile(rb"\{\{-?\s*+(\$\w++) *+:=")
+_TESTS_PRESENCE = re.compile(rb"\{\{-?\s*+if [$.\w]++\s*+-?")
 _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
 """Captures `db.on,global.db` in `condition: db.on,global.db`."""
 _HELPER_START = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
 """Captures the helper's name in `{{ define "web.labels" }}`."""
 _STRING = re.compile(rb'"([^"\n]{0,200}+)"')
-_LITERAL_FILE_READ = re.compile(rb'\.Files\.(?:Get|GetBytes|Lines) "([\w./-]{1,200}+)"')
-_MAY_READ_ANY_FILE = re.compile(rb'\b(?:Files|tpl|(?:include|template)(?! "[\w.-]++"))\b')
-_STANDARD_FILE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values[^/]{0,100}\Z)")
-"""Matches the files that aren't meant for `.Files`, such as `values-prod.yaml`."""
 _SUBCHART = re.compile(r"(?:^|/)charts/([^/]{1,100})(?=/)")
-_MANIFEST_TEMPLATE = re.compile(r"(?:^|/)templates/(?:.*/)?(?!_|NOTES\.txt\Z)[^/]++\Z")
+MANIFEST_TEMPLATE = re.compile(r"(?:^|/)templates/(?:.*/)?(?!_|NOTES\.txt\Z)[^/]++\Z")
 """Matches `templates/a.yaml`, but not `templates/_helpers.tpl`, which renders no objects."""
 
 
@@ -69,12 +57,22 @@ class _Use(Frozen):
     passes_on: bool
 
 
-def find_value_dependencies(
-    chart: Chart, paths: Sequence[ValuePath], values: Mapping[str, Any], rendered: Collection[str]
-) -> tuple[ValueDependency, ...]:
-    """Read a chart's files, and return the templates that depend on one of the values."""
-    templates = ChartTemplates(read_loaded_files(chart.path))
-    return tuple(templates.find_dependent_templates(paths, values, rendered))
+class Switches(Frozen):
+    """The values that may decide what is rendered.
+
+    Attributes:
+        independent_templates: The templates with objects on which they have no such effect.
+        dependent_values: The values that the other templates read.
+    """
+
+    keys: frozenset[ValuePath] = frozenset()
+    independent_templates: frozenset[str] = frozenset()
+    dependent_values: frozenset[ValuePath] = frozenset()
+
+
+def read_switches(chart: Chart, paths: Sequence[ValuePath]) -> Switches:
+    """Read a chart's files, and return the switches among the values."""
+    return ChartTemplates(read_loaded_files(chart.path)).find_switches(paths, chart.info.values)
 
 
 class ChartTemplates:
@@ -89,71 +87,35 @@ class ChartTemplates:
         for text in files.values():
             _, *parts = _HELPER_START.split(text)  # names and bodies alternate
             for helper, body in zip(parts[::2], parts[1::2], strict=True):
-                self._includable[helper.decode(errors="replace")] = cut_at_end(body)
+                self._includable[helper.decode(errors="replace")] = _cut_at_end(body)
 
-    def find_dependent_templates(
-        self, paths: Sequence[ValuePath], values: Mapping[str, Any], rendered: Collection[str]
-    ) -> list[ValueDependency]:
-        """Return an entry for each template that renders objects and reads one of the values.
+    def find_switches(self, paths: Sequence[ValuePath], defaults: Mapping[str, Any]) -> Switches:
+        """Return the values for which a placeholder may render other lines than the real value."""
+        names = filter(MANIFEST_TEMPLATE.search, self._files)
+        code = {name: self._read_with_includes(name) for name in names}
+        printed = set[ValuePath]()
+        selections = []
+        for name in code:
+            for use in self._find_all_uses(code[name], name, paths):
+                if _may_select(use.action, code[name]):
+                    selections.append((name, use))
+                else:
+                    printed |= use.paths
 
-        Args:
-            values: The values of the plan's render, including the chart's defaults.
-            rendered: The repository paths of the templates that have objects in that render.
-        """
-        switches = self._find_subchart_switches(paths)
-        # `values` lacks the defaults of subcharts, and one template can edit the values of another.
-        shares_values = len(self._chart_yamls) > 1 or any(
-            _EDITS_MAP.search(action)
-            for text in self._files.values()
-            for action in ACTION.findall(remove_comments(text))
-        )
+        # A `condition` in Chart.yaml acts like an `if` around each template of a subchart.
+        keys = set(self._find_subchart_switches(paths))
+        dependent = set(filter(list_subcharts, code)) if keys else set()
 
-        templates = []
-        for name in sorted(filter(_MANIFEST_TEMPLATE.search, self._files)):
-            code = self._read_with_includes(name)
-            uses = self._find_all_uses(code, name, paths)
-            passed_on = {path for use in uses if use.passes_on for path in use.paths}
-            if switches and list_subcharts(name):
-                # A `condition` in Chart.yaml acts like an `if` around each template of a subchart.
-                passed_on |= switches
+        # `if .Values.password` is as true for a placeholder as for any other text.
+        texts = {path for path in printed if isinstance(get_field(defaults, *path), str | None)}
+        for name, use in selections:
+            selectors = use.paths - texts if _TESTS_PRESENCE.fullmatch(use.action) else use.paths
+            if selectors:
+                keys |= selectors
+                dependent.add(name)
 
-            # `affected` is the code in which an edit may not show in the diff.
-            if passed_on:
-                reported_paths = passed_on
-                affected = code
-            elif uses:  # the values are only printed
-                reported_paths = {path for use in uses for path in use.paths}
-                affected = b"".join(use.action for use in uses)
-            else:
-                continue
-            if any(b".Files" in use.action for use in uses):
-                affected += self._join_readable_files(code)
-
-            read_paths = sorted({path for use in uses for path in use.paths})
-            has_output = any(file.endswith(name) for file in rendered)
-            branches = self._find_branches(name, read_paths, values, has_output=has_output)
-            other_paths = self._list_branch_values(branches, name).difference(paths)
-
-            # Reports name only the first keys, so start with those that the template spells out.
-            named = reported_paths & self._list_references(remove_comments(self._files[name]), name)
-            ordered = [*sorted(named), *sorted(reported_paths - named)]
-            templates.append(
-                ValueDependency(
-                    template=self._remove_archive_version(name),
-                    keys=tuple(".".join(path) for path in ordered),
-                    is_conditional=bool(passed_on),
-                    digest=digest("dependency", affected.decode(errors="replace")),
-                    branches=tuple(digest("branch", branch.hex()) for branch in branches),
-                    branch_values={
-                        ".".join(path): json.dumps(
-                            get_field(values, *path), sort_keys=True, default=str
-                        )
-                        for path in other_paths
-                    },
-                    values_digest=None if shares_values else self._hash_values(code, name, values),
-                )
-            )
-        return templates
+        read = (path for name in dependent for path in self._list_references(code[name], name))
+        return Switches(frozenset(keys), frozenset(code.keys() - dependent), frozenset(read))
 
     def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that one line of a template reads, also through a helper."""
@@ -171,69 +133,6 @@ class ChartTemplates:
         uses = self._find_all_uses(code, name, paths)
         return {path for use in uses if use.passes_on or use.action in lines for path in use.paths}
 
-    def _hash_values(self, code: bytes, name: str, values: Mapping[str, Any]) -> str | None:
-        """Return a digest of the values that code reads, or None if it may read any."""
-        if any(map(_MAY_READ_ANY_VALUE.search, ACTION.findall(code))):
-            return None
-        keys = sorted({path[:1] for path in self._list_references(code, name)})
-        # Fields of `.Chart`, such as `AppVersion`, are compared as values too.
-        metadata = self._files.get("Chart.yaml", b"") if b"Chart" in code else b""
-        return digest("read-values", [metadata.hex(), *(get_field(values, *key) for key in keys)])
-
-    def _find_branches(
-        self, name: str, paths: Sequence[ValuePath], values: Mapping[str, Any], *, has_output: bool
-    ) -> list[bytes]:
-        """Return the code of a template and its helpers that the values select or switch off."""
-
-        def reads_value(action: bytes) -> bool:
-            actions = ACTION.findall(self._append_includes(action + b"}}"))
-            return any(self._is_decided_by(other, name, paths, values) for other in actions)
-
-        template = remove_comments(self._files[name])
-        branches = list(find_branches(template, reads_value, has_output=has_output))
-        for helper in self._list_includes(template):
-            branches += find_branches(remove_comments(helper), reads_value, has_output=False)
-
-        # A single action can choose too, as with `ternary` or a helper that tests its argument.
-        for action in ACTION.findall(self._read_with_includes(name)):
-            if _OPENS_BRANCH.match(action) or not self._is_decided_by(action, name, paths, values):
-                continue
-            if _CHOOSES.search(separate_strings(self._append_includes(action + b"}}"))):
-                branches.append(action + b"}}")
-
-        branches = [remove_comments(self._append_includes(branch)) for branch in branches]
-        if any(b".Files" in branch for branch in branches):
-            branches.append(self._join_readable_files(self._read_with_includes(name)))
-        return branches
-
-    def _list_branch_values(self, branches: Sequence[bytes], name: str) -> set[ValuePath]:
-        """Return the values that branches read. After `$v := .Values`, any key may be one."""
-        code = b"\n".join(branches)
-        paths = self._list_references(code, name)
-        if () in paths:
-            paths.update((key.decode(),) for key in _KEY.findall(code))
-        return paths - {()}
-
-    def _is_decided_by(
-        self, action: bytes, name: str, paths: Sequence[ValuePath], values: Mapping[str, Any]
-    ) -> bool:
-        """Return whether one of the values may decide if an action is true or false."""
-        # Inside `{{ with .Values.image }}`, `image.tag` is just `.tag`.
-        keys = _KEY.findall(_BUILT_IN_FIELD.sub(b"", action))
-        if any(path[-1].encode() in keys for path in paths):
-            return True
-
-        for reference, path in product(self._list_references(action, name), paths):
-            is_value = reference[: len(path)] == path
-            is_parent = path[: len(reference)] == reference
-            if is_value and not _OPENS_LOOP.match(action):
-                return True
-            # A map with other keys is true anyway, and a loop over other elements runs anyway.
-            is_empty = not get_field(values, *reference)
-            if (is_value or is_parent) and is_empty:
-                return True
-        return False
-
     def _list_references(self, code: bytes, name: str) -> set[ValuePath]:
         """Return the values that code reads through `.Values`, as paths in the outermost chart."""
         paths = set[ValuePath]()
@@ -244,33 +143,11 @@ class ChartTemplates:
             paths.update((*prefix, *keys) for prefix in product(*subcharts))
         return paths
 
-    def _remove_archive_version(self, name: str) -> str:
-        """Turn `charts/db-1.0.0.tgz/a` into `charts/db/a`, to pair templates across an update."""
-        for directory in sorted(self._chart_yamls, reverse=True):  # inner archives come first
-            if not (directory.endswith(".tgz/") and name.startswith(directory)):
-                continue
-            chart_name = self._chart_yamls[directory].get("name")
-            all_names = [definition.get("name") for definition in self._chart_yamls.values()]
-            if all_names.count(chart_name) == 1:  # two versions of a subchart must stay distinct
-                parent, _, _ = directory.rpartition("charts/")
-                name = f"{parent}charts/{chart_name}/{name.removeprefix(directory)}"
-        return name
-
     def _find_subchart_switches(self, paths: Sequence[ValuePath]) -> frozenset[ValuePath]:
         """Return those of the values that are the `condition` of a dependency."""
         definition = self._files.get("Chart.yaml", b"") + self._files.get("requirements.yaml", b"")
         conditions = b",".join(_DEPENDENCY_CONDITION.findall(definition)).decode().split(",")
         return frozenset(path for path in paths if ".".join(path) in conditions)
-
-    def _join_readable_files(self, code: bytes) -> bytes:
-        """Return the files that code may read with `.Files`: all, unless it names each one."""
-        names = [name for name in sorted(self._files) if not _STANDARD_FILE.search(name)]
-        actions = b"\n".join(ACTION.findall(code))
-        if not _MAY_READ_ANY_FILE.search(_LITERAL_FILE_READ.sub(b"", actions)):
-            # In a subchart, a path is relative to the subchart's directory.
-            suffixes = tuple(f"/{path.decode()}" for path in _LITERAL_FILE_READ.findall(actions))
-            names = [name for name in names if f"/{name}".endswith(suffixes)]
-        return b"\0".join(self._files[name] for name in names)
 
     def _find_all_uses(self, code: bytes, name: str, paths: Sequence[ValuePath]) -> list[_Use]:
         """Return the direct uses, and the conditions that get a value as a helper's output."""
@@ -336,6 +213,30 @@ class ChartTemplates:
             aliases = [entry.get("alias") for entry in entries if entry.get("name") == chart_name]
             levels.append({str(alias or chart_name) for alias in aliases} or {str(chart_name)})
         return levels
+
+
+def _may_select(action: bytes, code: bytes) -> bool:
+    """Return whether an action may decide what else its template renders."""
+    actions = [action]
+    if declaration := _DECLARATION.match(action):  # `$tag :=` matters only where `$tag` is used
+        others = (other for other in ACTION.findall(code) if other != action)
+        actions = [other for other in others if declaration[1] in other]
+        actions.append(action[declaration.end() :])
+    return any(_CONTROLS.search(other) or _CHOOSES.search(other) for other in actions)
+
+
+def _cut_at_end(code: bytes) -> bytes:
+    """Return code that starts inside a block, up to and including the `end` of that block.
+
+    >>> _cut_at_end(b"a {{if .x}}b{{end}} c{{end}} d")
+    b'a {{if .x}}b{{end}} c{{end}}'
+    """
+    depth = 1
+    for action in find_actions(code.decode("latin-1")):
+        depth += (action.keyword in ("if", "with", "range", "block")) - (action.keyword == "end")
+        if depth == 0:
+            return code[: action.end]
+    return code
 
 
 def list_subcharts(template: str) -> list[str]:

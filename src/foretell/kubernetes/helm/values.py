@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Sequence
 from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest
@@ -29,6 +30,16 @@ def merge_values(base: dict[str, Any], override: dict[str, Any]) -> dict[str, An
         else:
             merged[key] = value
     return merged
+
+
+def nest_value(keys: Sequence[str], value: object) -> dict[str, Any]:
+    """Return values that set only one path.
+
+    >>> nest_value(["image", "tag"], "1.0")
+    {'image': {'tag': '1.0'}}
+    """
+    first, *rest = keys
+    return {first: nest_value(rest, value) if rest else value}
 
 
 def encode_values(values: dict[str, Any]) -> bytes:

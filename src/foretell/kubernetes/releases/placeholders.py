@@ -19,7 +19,7 @@ from foretell.kubernetes.diff.releases import HELM
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.value_reads import ValuePath
-from foretell.kubernetes.helm.values import merge_values
+from foretell.kubernetes.helm.values import merge_values, nest_value
 from foretell.kubernetes.releases.ci_commands import may_set_in_file
 from foretell.kubernetes.releases.missing_values import find_missing_values, find_suspects
 from foretell.kubernetes.sources.problems import (
@@ -30,8 +30,10 @@ from foretell.kubernetes.sources.problems import (
     make_placeholder_problem,
 )
 from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX, GitPath, Release
+from foretell.kubernetes.sources.set_values import format_placeholder, is_named_like_switch
+from foretell.kubernetes.sources.specs import GitPath, Release
 from foretell.reasons import Reason
+from foretell.text.nested import find_scalars
 from foretell.text.wording import join_names
 
 _MAX_PLACEHOLDERS = 100
@@ -44,11 +46,13 @@ class ChartRender(Frozen):
         inputs: The inputs, with the placeholders.
         output: None if the chart fails in a way that a placeholder may have caused.
         problems: One for each placeholder, and one for such a failure.
+        ci_keys: The values that CI passes with `--set`, and whose real value the plan lacks.
     """
 
     inputs: HelmInputs
     output: HelmOutput | None
     problems: tuple[RenderProblem, ...]
+    ci_keys: Sequence[ValuePath]
 
 
 class PlaceholderSearch:
@@ -165,7 +169,10 @@ class PlaceholderSearch:
                 continue  # the chart needs this one
             del self._placeholders[path]
         return ChartRender(
-            self._make_inputs(self._placeholders), output, tuple(self._placeholders.values())
+            self._make_inputs(self._placeholders),
+            output,
+            tuple(self._placeholders.values()),
+            self._ci_keys,
         )
 
     async def _explain_or_raise(self, error: ChartError, paths: Sequence[ValuePath]) -> ChartRender:
@@ -191,7 +198,10 @@ class PlaceholderSearch:
             cause=None if is_set_by_ci else PlaceholderFailed(),
         )
         return ChartRender(
-            self._make_inputs(self._placeholders), None, (*self._placeholders.values(), failure)
+            self._make_inputs(self._placeholders),
+            None,
+            (*self._placeholders.values(), failure),
+            self._ci_keys,
         )
 
 
@@ -201,9 +211,15 @@ def _make_placeholder(path: ValuePath) -> dict[str, Any]:
     >>> _make_placeholder(("image", "tag")), _make_placeholder(("tls", "enabled"))
     ({'image': {'tag': 'placeholder-image-tag'}}, {'tls': {'enabled': False}})
     """
-    value: Any = PLACEHOLDER_PREFIX + "-".join(path).lower().replace("_", "-")
-    if path[-1].lower().endswith(("enabled", "enable", "create")):
-        value = False
-    for key in reversed(path):
-        value = {key: value}
-    return dict(value)
+    return nest_value(path, False if is_named_like_switch(path) else format_placeholder(path))
+
+
+def list_stated_placeholders(release: Release) -> set[ValuePath]:
+    """Return the values to which the inventory gives a placeholder."""
+    paths = set[ValuePath]()
+    for layer in release.values:
+        for path, value in find_scalars(layer if isinstance(layer, dict) else {}):
+            keys = tuple(map(str, path))
+            if value == format_placeholder(keys):
+                paths.add(keys)
+    return paths

@@ -8,7 +8,7 @@ keys*. If the chart fails without one, `placeholders.py` substitutes a value.
 """
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.frozen import replace
@@ -20,9 +20,7 @@ from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
-from foretell.kubernetes.helm.skipped_code import find_skipped_code
 from foretell.kubernetes.helm.value_reads import ValuePath
-from foretell.kubernetes.helm.value_uses import find_value_dependencies
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
@@ -33,7 +31,11 @@ from foretell.kubernetes.releases.ci_commands import (
 )
 from foretell.kubernetes.releases.helm_inputs import build_chart, read_artifact, read_inputs
 from foretell.kubernetes.releases.objects import read_release_output
-from foretell.kubernetes.releases.placeholders import PlaceholderSearch
+from foretell.kubernetes.releases.placeholders import (
+    ChartRender,
+    PlaceholderSearch,
+    list_stated_placeholders,
+)
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
@@ -41,7 +43,6 @@ from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import (
-    PLACEHOLDER_PREFIX,
     EncryptedValues,
     GitPath,
     Release,
@@ -92,11 +93,8 @@ class ReleaseRenderer(Renderer[Release]):
         if source.post_renderers:
             return await run_build(context, await run_isolated(prepare_post_renderer, source))
 
-        inputs = await _load_chart_and_values(context, source)
-        chart = inputs.chart
-        ci_settings = await _find_ci_settings(context, source, chart)
-        ci_keys = _list_ci_keys(source, ci_settings)
-        attempt = await PlaceholderSearch(context, source, inputs, ci_keys).run()
+        attempt = await run_release(context, source)
+        chart = attempt.inputs.chart
         if attempt.output is None:
             return RenderResult(problems=attempt.problems)
 
@@ -105,17 +103,6 @@ class ReleaseRenderer(Renderer[Release]):
             result = replace(
                 result, variants=await _render_variants(context, source, attempt.inputs)
             )
-
-        description = await _describe(context, source, attempt.inputs, result, ci_keys=ci_keys)
-        description = replace(
-            description,
-            overridden_values=_hash_values(inputs, ci_keys),
-            assumed_names=_find_assumed_names(inputs, ci_settings),
-        )
-        if source.is_installed_by_ci and not source.values_files:
-            values = attempt.inputs.computed_values
-            templates = await run_isolated(find_skipped_code, chart, values, attempt.output.text)
-            description = replace(description, templates=templates)
 
         problems = [
             *result.problems,
@@ -129,36 +116,35 @@ class ReleaseRenderer(Renderer[Release]):
             problems=tuple(problems),
             values=(*attempt.inputs.values_to_mask, *result.values),
             notes=tuple(_list_notes(source, attempt.inputs, attempt.output)),
-            charts=(description,),
+            charts=(await _describe(context, source, attempt, result),),
         )
 
 
+async def run_release(context: RenderContext, release: Release) -> ChartRender:
+    """Run helm, with placeholders for the values that the chart needs. Raises AgentRejected."""
+    inputs = await _load_chart_and_values(context, release)
+    ci_keys = _list_ci_keys(release, await _find_ci_settings(context, release, inputs.chart))
+    return await PlaceholderSearch(context, release, inputs, ci_keys).run()
+
+
 async def _describe(
-    context: RenderContext,
-    release: Release,
-    inputs: HelmInputs,
-    result: RenderResult,
-    *,
-    ci_keys: list[ValuePath],
+    context: RenderContext, release: Release, render: ChartRender, result: RenderResult
 ) -> ChartVersion:
+    inputs = render.inputs
     description = describe_chart(inputs)
-    description = replace(
+    ci_settings = await _find_ci_settings(context, release, inputs.chart)
+    return replace(
         description,
         # Editing the list of `valuesFiles` gives the chart a new version: see `VersionMetadata` in
         # helmchart_controller.go (source-controller 1.10.3).
         version="+".join((description.version, *release.default_values)),
         is_random=result.second_render is not None,
+        overridden_values=_hash_values(inputs, render.ci_keys),
+        assumed_names=_find_assumed_names(inputs, ci_settings),
     )
-    if ci_keys:
-        rendered = {document.file for document in result.documents}
-        dependencies = await context.tools.isolation.run(
-            find_value_dependencies, inputs.chart, ci_keys, inputs.computed_values, rendered
-        )
-        description = replace(description, ci_dependencies=dependencies)
-    return description
 
 
-def _hash_values(inputs: HelmInputs, keys: list[ValuePath]) -> dict[str, str]:
+def _hash_values(inputs: HelmInputs, keys: Sequence[ValuePath]) -> dict[str, str]:
     values = inputs.computed_values if keys else {}
     return {".".join(key): digest("value", get_field(values, *key)) for key in keys}
 
@@ -217,15 +203,12 @@ def _find_assumed_names(inputs: HelmInputs, settings: CiSettings) -> dict[str, s
 def _list_ci_keys(release: Release, settings: CiSettings) -> list[ValuePath]:
     """Return the values that this revision's CI passes with `--set`, and the inventory doesn't."""
     configured = [layer for layer in release.values if isinstance(layer, Mapping)]
-    return [
-        key for key in settings.keys if not any(_has_real_value(layer, key) for layer in configured)
-    ]
-
-
-def _has_real_value(values: Mapping[str, object], key: ValuePath) -> bool:
-    """A placeholder that was copied from a report into the inventory is still an assumption."""
-    value = get_field(values, *key)
-    return value is not None and not str(value).startswith(PLACEHOLDER_PREFIX)
+    missing = {
+        key for key in settings.keys if all(get_field(layer, *key) is None for layer in configured)
+    }
+    if release.is_installed_by_ci:
+        missing |= list_stated_placeholders(release)
+    return sorted(missing)
 
 
 async def _render_variants(

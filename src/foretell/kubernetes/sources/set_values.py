@@ -4,10 +4,11 @@ Mirrors pkg/strvals/parser.go (Helm 3.19.0).
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 
 _MAX_SKIPPED_ITEMS = 100
 """Helm allows more, but then a short text could fill the memory with nulls."""
@@ -125,3 +126,13 @@ def _set_value(parent: Any, path: list[str | int], value: Any) -> None:
     if parent[key] is None:
         parent[key] = {} if isinstance(below[0], str) else []
     _set_value(parent[key], below, value)
+
+
+def format_placeholder(keys: Sequence[str]) -> str:
+    """Return the text that stands for a value from `--set`, such as `placeholder-image-tag`."""
+    return PLACEHOLDER_PREFIX + "-".join(keys).lower().replace("_", "-")
+
+
+def is_named_like_switch(keys: Sequence[str]) -> bool:
+    """Return whether a value's name, such as `tls.enabled`, shows that it's true or false."""
+    return keys[-1].lower().endswith(("enabled", "enable", "create"))

@@ -51,6 +51,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
         "the plan lacks a value", "Check the effect of the real value yourself"
     ),
     Reason.UNSEEN_CHANGE: Explanation("its inputs change, but no rendered object does", _REVIEW),
+    Reason.UNSEEN_EDIT: Explanation("an edit doesn't show in the render", ""),
     Reason.NEW_USE: Explanation("it uses a value that the plan lacks", _REVIEW),
     Reason.RANDOM: Explanation("it renders random values", "Pass a fixed value to the template"),
     Reason.NOT_COMPARABLE: Explanation("an object can't be compared", _REVIEW),

@@ -22,7 +22,7 @@ from foretell.kubernetes.helm.live_release import read_live_release
 from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs, read_values_file
 from foretell.kubernetes.helm.template_features import TemplateFeature
-from foretell.kubernetes.helm.value_uses import ChartTemplates, find_value_dependencies
+from foretell.kubernetes.helm.value_uses import read_switches
 from foretell.kubernetes.helm.version_ranges import is_in_range
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.checkout_provider import CheckoutProvider
@@ -378,9 +378,9 @@ def test_a_subchart_reads_values_under_its_name_or_aliases(
     (tmp_path / "Chart.yaml").write_text(json.dumps({"dependencies": entries}))
     chart = Chart("web", tmp_path, None, read_chart(tmp_path))
 
-    (template,) = find_value_dependencies(chart, [("db", "on"), ("a", "on"), ("b", "on")], {}, ())
+    switches = read_switches(chart, [("db", "on"), ("a", "on"), ("b", "on")])
 
-    assert template.keys == keys
+    assert set(map(".".join, switches.keys)) == set(keys)
 
 
 @pytest.mark.parametrize("file", ["values.yaml", "charts/db/values.yaml"])
@@ -409,12 +409,3 @@ def test_docs_are_code_if_a_template_reads_them(tmp_path: Path, file: str, is_re
     old = read_chart(tmp_path).fingerprint
     write_chart(tmp_path, file, "new")
     assert (read_chart(tmp_path).fingerprint.templates_digest != old.templates_digest) is is_read
-
-
-def test_a_packed_template_keeps_its_name_in_an_update() -> None:
-    files = {
-        "charts/db-1.0.0.tgz/Chart.yaml": b"name: db",
-        "charts/db-1.0.0.tgz/templates/a.yaml": b"{{ .Values.port }}",
-    }
-    (entry,) = ChartTemplates(files).find_dependent_templates([("db", "port")], {}, ())
-    assert entry.template == "charts/db/templates/a.yaml"

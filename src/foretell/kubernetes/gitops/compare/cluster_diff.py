@@ -106,7 +106,6 @@ class ClusterComparer(Frozen):
             [release for release in old_releases if release.deployer in own_deployers],
             [release for release in new_releases if release.deployer in own_deployers],
             result.resources,
-            lacks_values=target.context.lacks_values,
         )
         notes = diff.notes
         if updates.has_unused_values and result.has_changes is False:

@@ -1,0 +1,276 @@
+"""Find the edits of a chart that no render shows, if the plan may lack some of its values.
+
+    {{ if .Values.extra.enabled }}      off in every values file, but a pipeline turns it on
+    kind: ConfigMap                     so an edit here changes nothing in the plan
+
+An empty diff proves nothing then, and the diff of another edit would hide this one. Helm doesn't
+report which lines it has run, so each edit is tested: the chart is rendered without that edit, and
+if the output stays the same in all of the chart's releases, the edit is *unseen* (ADR 71).
+
+The plan lacks values if discovery has guessed them, or if CI passes `--set` keys that the inventory
+doesn't account for. A placeholder accounts for a key, unless that key is a *switch*.
+"""
+
+import tempfile
+from collections import Counter
+from collections.abc import Sequence, Set
+from functools import partial
+from itertools import islice
+from pathlib import Path
+
+from foretell.errors import AgentRejected
+from foretell.frozen import Frozen, replace
+from foretell.kubernetes.helm.actions import blank_yaml_comments
+from foretell.kubernetes.helm.archives import pack_patched_chart
+from foretell.kubernetes.helm.client import get_helm
+from foretell.kubernetes.helm.edits import (
+    MAX_EDITS,
+    FileEdit,
+    FilePatch,
+    ValueEdit,
+    list_file_edits,
+    list_value_edits,
+    with_value,
+)
+from foretell.kubernetes.helm.render import ChartError, HelmOutput
+from foretell.kubernetes.helm.render_inputs import HelmInputs
+from foretell.kubernetes.helm.value_reads import ValuePath
+from foretell.kubernetes.helm.value_uses import Switches, read_switches
+from foretell.kubernetes.releases.placeholders import list_stated_placeholders
+from foretell.kubernetes.releases.renderer import run_release
+from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.specs import GitPath, Release
+from foretell.model.diagnostic import Diagnostic
+from foretell.model.digest import digest
+from foretell.model.inventory import ChartRelease, Guesses
+from foretell.model.sides import Sides
+from foretell.reasons import Reason
+from foretell.system.isolation.scratch import get_scratch_directory
+from foretell.text.wording import join_names
+
+
+class _Render(Frozen):
+    """A release in one revision, which can be rendered again with a difference."""
+
+    context: RenderContext
+    inputs: HelmInputs
+    output: HelmOutput
+    ci_keys: Sequence[ValuePath]
+
+    async def changes_with(self, inputs: HelmInputs, patch: FilePatch | None = None) -> bool:
+        """Return whether other values or patched files change the output."""
+        try:
+            # A packed copy may differ in other ways, so it's only compared with another copy.
+            original = self.output.text if patch is None else await self._run_copy(inputs, {})
+        except ChartError:
+            return False
+
+        try:
+            text = await (self._run(inputs) if patch is None else self._run_copy(inputs, patch))
+        except ChartError as error:
+            # A template that fails has run. A syntax error or a timeout proves nothing.
+            return bool(error.failure.lines)
+        return await self.context.tools.isolation.run(_differs, text, original, self.output)
+
+    async def _run(self, inputs: HelmInputs) -> str:
+        context = replace(self.context, finds_random_values=False)
+        output = await context.run_helm(replace(inputs, skips_schema_validation=True))
+        return output.text
+
+    async def _run_copy(self, inputs: HelmInputs, patch: FilePatch) -> str:
+        tools = self.context.tools
+        chart = inputs.chart
+        key = digest("patched", inputs.digest(await get_helm(tools)), repr(sorted(patch.items())))
+
+        async def pack_and_run() -> str:
+            with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as directory:
+                path = Path(directory, "chart.tgz")
+                path.write_bytes(await tools.isolation.run(pack_patched_chart, chart.path, patch))
+                copy = replace(chart, path=path, info=replace(chart.info, content_digest=key))
+                return await self._run(replace(inputs, chart=copy))
+
+        return await tools.cache.get_or_create(key, pack_and_run)
+
+
+def _differs(text: str, original: str, output: HelmOutput) -> bool:
+    """Compare two renders, apart from comments, empty lines and the random lines of `output`."""
+    lines = _list_lines(text)
+    original_lines = _list_lines(original)
+    if output.second_render is None or output.second_render == output.text:
+        return lines != original_lines
+
+    fixed_lines = Counter(original_lines) & Counter(_list_lines(output.second_render))
+    return len(lines) != len(original_lines) or bool(fixed_lines - Counter(lines))
+
+
+def _list_lines(text: str) -> list[bytes]:
+    lines = blank_yaml_comments(text.encode(errors="replace")).splitlines()
+    return list(filter(None, map(bytes.rstrip, lines)))
+
+
+class _RenderPair(Frozen):
+    """A release that renders in both revisions."""
+
+    base: _Render
+    head: _Render
+
+    async def shows(self, edit: FileEdit | ValueEdit) -> bool:
+        base, head = self.base, self.head
+        if isinstance(edit, FileEdit):
+            for render, patch in ((head, edit.patches.head), (base, edit.patches.base)):
+                if patch is not None and await render.changes_with(render.inputs, patch):
+                    return True
+            return False
+
+        if not edit.applies_to(base.inputs, head.inputs):
+            return False
+        if await head.changes_with(with_value(head.inputs, edit.path, edit.old)):
+            return True
+        # Another edit may switch off or remove the code that has read the old value.
+        return await base.changes_with(with_value(base.inputs, edit.path, edit.new))
+
+
+async def diagnose_unseen_edits(
+    contexts: Sides[RenderContext], release: Sides[Release], guesses: Guesses
+) -> list[Diagnostic]:
+    """Return the diagnostics for a release that helm installs directly, in both revisions."""
+    own = await _render_pair(contexts, release)
+    if own is None:
+        return []  # the plan reports the error
+
+    keys = sorted({*own.base.ci_keys, *own.head.ci_keys})
+    switches = await _find_switches(own.head, keys)
+    missing = set(keys) - switches.keys - list_stated_placeholders(release.earliest)
+    # A hand-written deployment has no `releases`. An edit for one of its targets would be unseen in
+    # all the others, so only switches count there.
+    lacks_values = guesses.has_guessed_values or bool(missing and guesses.releases)
+    if not (lacks_values or switches.keys):
+        return []
+
+    chart = own.head.inputs.chart.info.name
+    all_edits = await _list_edits(own)
+    edits = [edit for edit in all_edits if lacks_values or edit.depends_on(switches)]
+    releases = _ChartReleases(contexts, release, guesses.releases)
+    if len(all_edits) > MAX_EDITS:
+        problem = f"the chart {chart} has too many edits to check that the diff shows each of them"
+    elif names := await _name_unseen(edits, own, releases, switches):
+        problem = f"an edit of {_join_code(names)} doesn't show in this render of the chart {chart}"
+    else:
+        return _note_switches(switches)
+
+    advice = _explain_missing_values(guesses, switches, missing)
+    return [Diagnostic(Reason.UNSEEN_EDIT, f"{problem}. {advice}")]
+
+
+def _note_switches(switches: Switches) -> list[Diagnostic]:
+    if not switches.keys:
+        return []
+    detail = f"the render lacks {_join_keys(switches.keys)}, which your CI passes with `--set`"
+    return [Diagnostic(Reason.NOTE, detail, is_preexisting=True)]
+
+
+def _explain_missing_values(guesses: Guesses, switches: Switches, others: Set[ValuePath]) -> str:
+    keys = switches.keys or others
+    if not keys:
+        return "Your real values may use it. To plan with them, list the chart in `discovery.apps`"
+
+    cause = f"It may depend on {_join_keys(keys)}, which your CI passes with `--set`"
+    if guesses.has_guessed_values:
+        return f"{cause}. List the chart in `discovery.apps`, with its `--set` keys"
+    if switches.keys:
+        return f"{cause}. A switch needs its real value: add it to `values` in the inventory"
+    return f"{cause}. Add each key to `placeholders` or `values` in the chart's entry"
+
+
+def _join_keys(keys: Set[ValuePath]) -> str:
+    return _join_code(sorted(map(".".join, keys)))
+
+
+def _join_code(names: Sequence[str]) -> str:
+    return join_names([f"`{name}`" for name in names])
+
+
+async def _render_pair(
+    contexts: Sides[RenderContext], release: Sides[Release]
+) -> _RenderPair | None:
+    renders = []
+    for context, revision in zip(contexts, release, strict=True):
+        try:
+            render = await run_release(context, revision)
+        except AgentRejected:
+            return None
+        if render.output is None:
+            return None
+        renders.append(_Render(context, render.inputs, render.output, render.ci_keys))
+    return _RenderPair(*renders)
+
+
+async def _find_switches(render: _Render, keys: Sequence[ValuePath]) -> Switches:
+    if not keys:
+        return Switches()
+    tools = render.context.tools
+    chart = render.inputs.chart
+    return await tools.cache.get_or_create(
+        digest("switches", chart.info.content_digest, keys),
+        partial(tools.isolation.run, read_switches, chart, keys),
+    )
+
+
+async def _list_edits(pair: _RenderPair) -> list[FileEdit | ValueEdit]:
+    tools = pair.head.context.tools
+    base, head = pair.base.inputs, pair.head.inputs
+    file_edits = await tools.cache.get_or_create(
+        digest("file-edits", base.chart.info.content_digest, head.chart.info.content_digest),
+        partial(tools.isolation.run, list_file_edits, base.chart, head.chart),
+    )
+    return [*file_edits, *islice(list_value_edits(base, head), MAX_EDITS + 1)]
+
+
+class _ChartReleases:
+    """All releases of a chart, which are rendered when they're first needed."""
+
+    def __init__(
+        self, contexts: Sides[RenderContext], own: Sides[Release], releases: Sequence[ChartRelease]
+    ) -> None:
+        self._contexts = contexts
+        self._releases = [own.map(partial(_configure, release)) for release in releases]
+        self._pairs: list[_RenderPair | None] = []
+
+    async def show(self, edit: FileEdit | ValueEdit) -> bool:
+        for index, release in enumerate(self._releases):
+            if index == len(self._pairs):
+                self._pairs.append(await _render_pair(self._contexts, release))
+            pair = self._pairs[index]
+            if pair and await pair.shows(edit):
+                return True
+        return False
+
+
+def _configure(other: ChartRelease, release: Release) -> Release:
+    files = map(GitPath, other.values_files)
+    return replace(
+        release, name=other.name, namespace=other.namespace, values=(*files, other.values)
+    )
+
+
+async def _name_unseen(
+    edits: Sequence[FileEdit | ValueEdit],
+    own: _RenderPair,
+    releases: _ChartReleases,
+    switches: Switches,
+) -> list[str]:
+    names = []
+    for edit in edits:
+        if edit.name in names:
+            continue
+        if edit.depends_on(switches):
+            # CI may turn it on for this release, whose policies then have to see it.
+            is_shown = await own.shows(edit)
+        elif isinstance(edit, ValueEdit):
+            is_shown = await own.shows(edit) or await releases.show(edit)
+        else:
+            # All targets of the chart try the releases in the same order, and share those runs.
+            is_shown = await releases.show(edit) or await own.shows(edit)
+        if not is_shown:
+            names.append(edit.name)
+    return names
