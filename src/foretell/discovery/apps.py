@@ -16,8 +16,9 @@ A mistake in an entry isn't raised, because the pull request that repairs it mus
 """
 
 import posixpath
+import re
 from collections.abc import Iterator, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
@@ -46,12 +47,15 @@ from foretell.inventory.load.schema import (
 )
 from foretell.inventory.template import render_in_process
 from foretell.inventory.validation import find_closest
-from foretell.kubernetes.helm.values import merge_values
+from foretell.kubernetes.helm.values import merge_values, nest_value
 from foretell.kubernetes.sources.files import RevisionIndex, RevisionTree
+from foretell.kubernetes.sources.set_values import format_placeholder, is_named_like_switch
 from foretell.model.secret_reference import find_secret_references
 from foretell.text.globs import has_wildcard
 from foretell.text.paths import join
 from foretell.text.wording import join_names
+
+PLAIN_KEY = re.compile(r"[\w-]++(?>\.[\w-]++){0,30}+")
 
 EntryProblems = dict[tuple[str, ...], str]
 """Maps the identity of each mistake, which is the same in all revisions, to its message."""
@@ -220,9 +224,34 @@ class AppList:
             target,
             release_name=options.release_name or make_slug(declared_name or source.release_name),
             files=tuple(join(directory, file).lstrip("/") for file in options.values_files or ()),
-            values=options.values,
+            values=merge_values(_make_placeholders(options.placeholders), options.values),
             chart_version=options.version if is_remote else "",
         )
+
+
+def _make_placeholders(keys: list[str]) -> dict[str, Any]:
+    """Return values with a placeholder for each key, such as `image.tag`."""
+    values: dict[str, Any] = {}
+    for key in keys:
+        path = key.split(".")
+        if not PLAIN_KEY.fullmatch(key):
+            raise InvalidRequest(
+                "has an invalid key in `placeholders`: expected one like `image.tag`"
+            )
+        if is_named_like_switch(path):
+            raise InvalidRequest(
+                f"has the switch `{key}` in `placeholders`: set it to true or false in `values`"
+            )
+        values = merge_values(values, nest_value(path, format_placeholder(path)))
+
+    if reference := next(find_secret_references(values), None):
+        parent, secret = reference
+        key = f"{parent}.{secret.kind}".lstrip(".")
+        raise InvalidRequest(
+            f"has `{key}` in `placeholders`, which would be read as a secret reference:"
+            " set it in a values file"
+        )
+    return values
 
 
 def _build_helmfile(
@@ -249,7 +278,7 @@ def _build_helmfile(
 
 def _reject_unusable_options(source: DiscoveredTarget, layers: _OptionLayers) -> None:
     for layer in (layers.entry, layers.environment):  # the defaults may be meant for other paths
-        if not source.is_chart and (layer.values or layer.values_files):
+        if not source.is_chart and (layer.values or layer.values_files or layer.placeholders):
             raise InvalidRequest("has no Chart.yaml, and only a chart takes values: remove them")
         if layer.version and source.tool is not Tool.REMOTE_CHART:
             raise InvalidRequest("isn't the URL of a chart, so it takes no `version`: remove that")

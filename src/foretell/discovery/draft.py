@@ -14,8 +14,11 @@ import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence, Set
+from contextlib import suppress
 from itertools import pairwise
+from typing import Any
 
+from foretell.discovery.apps import PLAIN_KEY
 from foretell.discovery.listed import build_listed_targets
 from foretell.discovery.names import (
     UNNAMED_ENVIRONMENT,
@@ -31,17 +34,22 @@ from foretell.discovery.workflows import (
     find_common_literal,
     find_helm_commands,
     list_releases_of,
-    read_boolean_values,
 )
+from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import CHART_URL, DiscoveryModel, is_chart_url
 from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
+from foretell.kubernetes.helm.value_uses import ChartTemplates
+from foretell.kubernetes.helm.values import merge_values, parse_single_map
 from foretell.kubernetes.releases.ci_commands import list_helm_commands
 from foretell.kubernetes.releases.command_parser import UNKNOWN_TEXT, HelmCommand
 from foretell.kubernetes.sources.files import BASE, RepositoryFiles, is_within
+from foretell.kubernetes.sources.set_values import is_named_like_switch
+from foretell.model.secret_reference import read_secret_reference
+from foretell.secrets.masking import Secrets
 from foretell.text.nested import get_field
 from foretell.text.paths import join
-from foretell.text.wording import join_names, join_with_and
+from foretell.text.wording import join_with_and
 
 _STARTS_COMMAND = re.compile(
     r"(?i)(?>[^#]*?helm).*(?:\b(?:upgrade|install|template)\b|@)|[^#]*helm\W*+$"
@@ -58,10 +66,12 @@ class DraftRelease(Frozen):
 
     Attributes:
         target: Its `environment` and `resource` are the names to list, and may be "".
+        placeholders: The `--set` keys that need no value.
     """
 
     target: DiscoveredTarget
     evidence: str
+    placeholders: tuple[str, ...] = ()
 
     @property
     def label(self) -> str:
@@ -149,7 +159,7 @@ def _list_ci_releases(
             if target.files in guesses_by_files and target.files:  # policies may select its name
                 target = replace(target, environment=guesses_by_files[target.files].environment)
             key = target.files, target.release_name, target.namespace
-            releases.setdefault(key, DraftRelease(target, _explain_command(command, files)))
+            releases.setdefault(key, _draft_command(command, target, files))
 
     # `-f values-$STAGE.yaml` also matches `values-prod-dr.yaml`, which another command adds on top.
     layers = {file for values_files, *_ in releases for file in values_files[1:]}
@@ -218,7 +228,7 @@ def _list_remote_releases(
                 is_named = target.environment not in (name, target.release_name)
                 environment = target.environment if is_named else ""
                 target = replace(target, path=url, environment=environment, chart_version=version)
-                release = DraftRelease(target, _explain_command(command, files))
+                release = _draft_command(command, target, files)
                 releases.setdefault((url, target.files), release)
                 continue
             for file in target.files:
@@ -242,6 +252,52 @@ def _find_chart_url(command: HelmCommand, files: RepositoryFiles) -> str | None:
     return url if is_chart_url(url) and CHART_URL.fullmatch(url) else None
 
 
+def _draft_command(
+    command: HelmCommand, target: DiscoveredTarget, files: RepositoryFiles
+) -> DraftRelease:
+    """Return a release with each `--set` key as a value, a placeholder, or a task for the user."""
+    evidence = _explain_command(command, files)
+    placeholders = _list_text_keys(command, target, files)
+    keys = (key for key in command.list_set_keys() if get_field(target.values, *key) is None)
+    if others := sorted(set(map(".".join, keys)).difference(placeholders)):
+        task = f"CI also sets {join_with_and(others)}: add that to `values`."
+        evidence = f"{evidence.removesuffix('.')}. {task}"
+    return DraftRelease(target, evidence, placeholders)
+
+
+def _list_text_keys(
+    command: HelmCommand, target: DiscoveredTarget, files: RepositoryFiles
+) -> tuple[str, ...]:
+    """Return the `--set` keys that hold varying or secret text, which a local chart only prints."""
+    if target.tool is Tool.REMOTE_CHART:
+        return ()
+
+    values: dict[str, Any] = {}
+    for file in (join(target.path, "values.yaml"), *target.files):
+        with suppress(AgentRejected):  # the plan reports an invalid file
+            values = merge_values(values, parse_single_map(files.read(file), file))
+
+    paths = set()
+    for assignment in command.list_assignments():
+        key, _, text = assignment.partition("=")
+        path = tuple(key.split("."))
+        if is_named_like_switch(path) or read_secret_reference({path[-1]: text}):
+            continue  # not allowed in `placeholders`
+
+        is_unknown = UNKNOWN_TEXT in text or Secrets().mask_value({key: text}) != {key: text}
+        is_text = isinstance(get_field(values, *path), str | None) and not text.startswith("{")
+        if is_unknown and is_text and PLAIN_KEY.fullmatch(key):
+            paths.add(path)
+
+    chart = {
+        posixpath.relpath(file, target.path or "."): files.read(file).encode()
+        for part in ("Chart.yaml", "templates", "charts")
+        for file in files.list_files(join(target.path, part))
+    }
+    switches = ChartTemplates(chart).find_switches(sorted(paths), values)
+    return tuple(sorted(map(".".join, paths - switches.keys)))
+
+
 def _explain_command(command: HelmCommand, files: RepositoryFiles) -> str:
     """Return the command's location, and the parts that are guessed because they're variables."""
     variables = []
@@ -252,13 +308,7 @@ def _explain_command(command: HelmCommand, files: RepositoryFiles) -> str:
     if command.namespace and not find_common_literal([command.namespace]):
         variables.append("`namespace`")
     guess = f". Guess: {join_with_and(variables)}." if variables else ""
-    evidence = f"{_locate(command, files)}{guess}"
-
-    booleans = read_boolean_values(command)
-    keys = {".".join(key) for key in command.list_set_keys() if get_field(booleans, *key) is None}
-    if not keys:
-        return evidence
-    return f"{evidence.removesuffix('.')}. CI also sets {join_names(sorted(keys))}."
+    return f"{_locate(command, files)}{guess}"
 
 
 def _locate(command: HelmCommand, files: RepositoryFiles) -> str:

@@ -82,7 +82,7 @@ def _format_draft(draft: Draft, assumed_aliases: Sequence[str]) -> Iterator[str]
 def _format_entry(path: str, releases: Sequence[DraftRelease], name: str | None) -> list[str]:
     """Return an entry. Evidence and options that all environments share are written once."""
     releases = sorted(releases, key=lambda release: release.label)
-    all_options = [_read_options(release.target) for release in releases]
+    all_options = [_read_options(release) for release in releases]
     shared = _find_shared_options(all_options, [release.target for release in releases])
     own_options = [
         {key: value for key, value in options.items() if key not in shared}
@@ -113,7 +113,8 @@ def _format_entry(path: str, releases: Sequence[DraftRelease], name: str | None)
     return [*comment, f"{format_flow(key)}:", *_indent(body)]
 
 
-def _read_options(target: DiscoveredTarget) -> _Options:
+def _read_options(release: DraftRelease) -> _Options:
+    target = release.target
     options: _Options = {}
     if target.chart_version:
         options["version"] = target.chart_version
@@ -126,6 +127,8 @@ def _read_options(target: DiscoveredTarget) -> _Options:
         options["valuesFiles"] = [format_listed_path(directory, file) for file in target.files]
     if values := _omit_secret_references(target.values):
         options["values"] = values
+    if release.placeholders:
+        options["placeholders"] = list(release.placeholders)
     return options
 
 

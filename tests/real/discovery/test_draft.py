@@ -67,6 +67,7 @@ VALUES_IN_CI = {
     **write_workflow(
         "helm upgrade --install --timeout 5m shop ./chart -n store"
         " --values ./.github/environments/values.${{ inputs.stage }}.yaml"
+        " --set log.file=$LOG"
         f" --set image.tag=$(git rev-parse HEAD) --set app.env=a --set 'password=a\\,{CANARY}=='"
     ),
 }
