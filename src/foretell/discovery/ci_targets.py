@@ -4,6 +4,7 @@
     values-prod.yaml        values-prod.yaml                    the same target
     values-prod.yaml        values-prod.yaml, ops/limits.json   that target, with both files
     values-prod.yaml        deploy/green.json                   a second target, `green`
+    values-dr.yaml          values-prod.yaml, values-dr.yaml    both files, and not the layer alone
 
 A command never removes a target or a file, because the chart may also be deployed in other ways.
 Further files can override a target's values, and so hide a change. They are added only if the
@@ -13,7 +14,7 @@ the pull request introduces. Any other release gets a second target.
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -99,10 +100,13 @@ def add_ci_releases(
 
         chart_targets = _ChartTargets(guess for guess in guesses if guess.path == chart)
         commands = [by_chart.get(chart, []) for by_chart in commands_by_revision]
-        for release in _list_releases(builder, chart, commands):
+        releases = _list_releases(builder, chart, commands)
+        for release in releases:
             chart_targets.add(release, layout.files)
         targets = [target for target in targets if target.path != chart]
-        targets += chart_targets.list_targets()
+        layered = _find_layered_releases(releases)
+        for target in chart_targets.list_targets():
+            targets.append(_add_lower_layers(target, layered, layout.files))
     return targets
 
 
@@ -147,6 +151,51 @@ def _find_edited_release(new: DiscoveredTarget, releases: Sequence[_Release]) ->
         return len(set(new.files).intersection(release.versions[BASE].files))
 
     return max(candidates, key=count_shared_files, default=None)
+
+
+def _find_layered_releases(releases: Sequence[_Release]) -> dict[str, _Release]:
+    """Map each file that the base's pipeline passes only on top of others to that release."""
+    installed = [release for release in releases if release.is_in_pipeline]
+    layered = {}
+    for release in reversed(installed):  # the one with the fewest files wins
+        *lower_files, layer = release.versions[BASE].files or ("",)
+        if lower_files and not _is_passed_without(layer, lower_files, releases):
+            layered[layer] = release
+    return layered
+
+
+def _is_passed_without(
+    layer: str, lower_files: Sequence[str], releases: Sequence[_Release]
+) -> bool:
+    """Return whether a release may use a layer with fewer files below it."""
+    # `-f values-$STAGE.yaml` matches `values-prod-dr.yaml` too, but stands for the file below it.
+    commands_below = [
+        command
+        for release in releases
+        if _get_oldest(release.versions).files == tuple(lower_files)
+        for command in release.commands
+    ]
+    for release in releases:
+        files = release.versions[max(release.versions)].files
+        if layer not in files[: len(lower_files)]:
+            continue
+        is_wildcard_match = any(command in commands_below for command in release.commands)
+        if layer in release.required_files or not is_wildcard_match:
+            return True
+    return False
+
+
+def _add_lower_layers(
+    target: DiscoveredTarget, layered: Mapping[str, _Release], files: RepositoryFiles
+) -> DiscoveredTarget:
+    """Give the target of a layer the files below it. It keeps its name, which policies select."""
+    release = layered.get(target.files[-1]) if target.files else None
+    version = release.versions.get(target.revision) if release else None
+    if not (release and version):
+        return target
+    if not set(target.files) < set(version.files) <= files.revisions[target.revision].files:
+        return target
+    return replace(release.confirm(target), files=version.files)
 
 
 class _ChartTargets:

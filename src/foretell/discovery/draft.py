@@ -163,11 +163,13 @@ def _list_ci_releases(
 
     # `-f values-$STAGE.yaml` also matches `values-prod-dr.yaml`, which another command adds on top.
     layers = {file for values_files, *_ in releases for file in values_files[1:]}
-    for key, release in releases.items():
-        values_files = release.target.files
-        if len(values_files) == 1 and values_files[0] in layers:
-            releases[key] = replace(release, evidence=_ONLY_A_LAYER)
-    return sorted(releases.values(), key=lambda release: len(release.target.files))
+    kept = [
+        release
+        for (values_files, *_), release in releases.items()
+        if layers.isdisjoint(values_files[:1])
+        or values_files in guesses_by_files  # also used alone
+    ]
+    return sorted(kept, key=lambda release: len(release.target.files))
 
 
 def _list_guessed_releases(
