@@ -264,8 +264,7 @@ class Reason(StrEnum):
     repository, add the source to `discovery.repoAliases`."""
     RENDERED_STANDALONE = "rendered-standalone"
     """Foretell rendered a directory or a chart on its own, because it couldn't find or follow the
-    Flux or Argo CD object that deploys it. This also happens to a Kustomize base if all of its
-    overlays hide your change.
+    Flux or Argo CD object that deploys it.
 
     `apps/web/prod was rendered on its own, because Foretell found nothing that deploys it`
 

@@ -9,11 +9,12 @@ each in one environment. Start reading at `repository.py`, which runs these step
    pairs them with those of the base's list. Without one, `guessed.py` chooses among the roots, and
    `targets.py` guesses their environments. `ci_targets.py` adds the releases that CI installs, and
    `clusters.py` separates the clusters that share a directory.
-3. The targets get unique names, and `inventory.py` converts them to an inventory.
+3. The targets get unique names, and guessed ones get a label for reports (`labels.py`).
+   `inventory.py` converts them to an inventory.
 
 The other entry points:
 
 - `revisions.py` loads the inventories of a base and a head, and runs discovery if they need it.
-- `standalone.py` and `unplanned.py` find further ways to render a file that no target shows.
+- `standalone.py` finds a way to render a file that no target shows.
 - `draft.py` and `starter.py` write the file for `foretell init`.
 """

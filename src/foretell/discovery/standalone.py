@@ -8,8 +8,6 @@ the change:
     web/overlays/staging        its deployer has rendered it: skipped
     web/overlays/prod           its deployer wasn't followed: rendered in that deployer's namespace
     web/overlays/test           it has no deployer: rendered as it is
-
-Both entry points take the repository's git remote as `url`, and the uses of each changed file.
 """
 
 import posixpath
@@ -44,33 +42,18 @@ _LITERAL_NAMESPACE = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 """Matches a valid namespace, and so no template."""
 
 
-def find_standalone_deployers(
-    files: RepositoryFiles,
-    url: str,
-    settings: DiscoveryModel,
-    uses: Mapping[str, Sequence[SourceUse]],
-) -> StandaloneSources:
-    """Return the manifests with deployers of the changed files, in case they're applied by hand."""
-    graph, aliases = build_graph(files, url, settings)
-
-    sources: list[StandaloneSource] = []
-    for file in uses:
-        for manifest in sorted(graph.find_deployers(file)):
-            if not (matches_any(manifest, settings.exclude) or graph.is_flux_template(manifest)):
-                targets = build_targets_at(graph, manifest, settings)
-                sources += (_make_deployer_source(graph, target, file) for target in targets)
-
-    unlisted = _omit_listed(sources, graph, settings, uses)
-    return collect_sources(unlisted, settings, aliases, splits_applications=True)
-
-
 def find_standalone_sources(
     files: RepositoryFiles,
     url: str,
     settings: DiscoveryModel,
     uses: Mapping[str, Sequence[SourceUse]],
 ) -> StandaloneSources:
-    """Return the outermost overlays, charts and manifests that read the changed files."""
+    """Return the outermost overlays, charts and manifests that read the changed files.
+
+    Args:
+        url: The repository's git remote, or "".
+        uses: The deployers that may read each changed file.
+    """
     graph, aliases = build_graph(files, url, settings)
     unused_files = {file for file in uses if not uses[file]}
     shared_targets = build_shared_targets(PathTargetBuilder(graph, settings), unused_files)
@@ -79,7 +62,7 @@ def find_standalone_sources(
     strays = set()
     for file, file_uses in uses.items():
         if targets := shared_targets.get(file):
-            sources += (_make_source_without_deployer(graph, target, file) for target in targets)
+            sources += (_make_source_without_deployer(target, file) for target in targets)
         elif not file_uses and _is_stray(graph, file):
             strays.add(file)
         else:
@@ -137,7 +120,7 @@ def _list_sources(
         elif _may_be_unused_values_file(graph, file, targets):
             yield from _list_with_values_file(graph, file, targets)
         else:
-            yield from (_make_source_without_deployer(graph, target, file) for target in targets)
+            yield from (_make_source_without_deployer(target, file) for target in targets)
 
 
 def _find_unrendered_readers(graph: SourceGraph, file: str, uses: Sequence[SourceUse]) -> set[str]:
@@ -146,28 +129,11 @@ def _find_unrendered_readers(graph: SourceGraph, file: str, uses: Sequence[Sourc
     return graph.find_outermost_readers(file, stop_at=deployed) - rendered
 
 
-def _make_source_without_deployer(
-    graph: SourceGraph, target: DiscoveredTarget, file: str
-) -> StandaloneSource:
+def _make_source_without_deployer(target: DiscoveredTarget, file: str) -> StandaloneSource:
     # Don't claim that it has no deployer: one may be in a source that failed to render.
-    if deployers := graph.find_deployers(target.path):
-        reason = f"without {min(deployers)}, which may deploy it"
-    else:
-        reason = "because nothing in the plan deploys it"
+    reason = "because nothing in the plan deploys it"
     assumption = f"{target.path or '.'} was rendered on its own, {reason}"
     return StandaloneSource(target, _name_application(target, file), assumption)
-
-
-def _make_deployer_source(
-    graph: SourceGraph, target: DiscoveredTarget, file: str
-) -> StandaloneSource:
-    source = _make_source_without_deployer(graph, target, file)
-    readers = graph.layout.kustomizations.keys() & graph.list_readers(target.path)
-    if not readers:
-        return source
-    # The kustomization may well be deployed, and only have failed to render.
-    reason = f"without the kustomization in {min(readers) or '.'} that lists it"
-    return replace(source, assumption=f"{target.path} was rendered on its own, {reason}")
 
 
 def _may_be_unused_values_file(

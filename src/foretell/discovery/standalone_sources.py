@@ -1,7 +1,7 @@
 """Convert the sources that are rendered as a fallback to inventories (ADR 41).
 
-A source is rendered *standalone* if no regular target shows a changed file. `standalone.py` and
-`unplanned.py` choose the sources.
+A source is rendered *standalone* if no regular target shows a changed file. `standalone.py`
+chooses the sources.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -31,20 +31,17 @@ class StandaloneSource(Frozen):
         guess: The target that discovery builds for its path, with the names from that path.
         application: Its name in the report.
         assumption: The report's sentence about why it was rendered on its own.
-        new_path: Its path in the head, if it has moved. Both revisions are named after that.
     """
 
     guess: DiscoveredTarget
     application: str
     assumption: str
-    kind: AssumptionKind = AssumptionKind.UNRENDERED_FILE
-    new_path: str | None = None
 
     @property
     def target(self) -> DiscoveredTarget:
         """The target to plan. Its path is its name, so it can't be mistaken for a real one."""
         guess = self.guess
-        path = self.new_path or guess.path or "."
+        path = guess.path or "."
         # Unlike `HELM`, `APP_OF_APPS` also follows any Flux or Argo CD objects in the output.
         tool = Tool.APP_OF_APPS if guess.tool is Tool.HELM else guess.tool
         environment = shorten(guess.environment or ASSUMED)
@@ -66,7 +63,6 @@ class StandaloneSources(Frozen):
         unlisted: The changed files in a kustomization's directory that no kustomization lists.
         deleted: The changed files that the head lacks.
         strays: The deleted manifests that nothing has listed or deployed.
-        are_too_many: The inventories are empty, because they would exceed the limit for targets.
     """
 
     base: DiscoveredItems
@@ -75,21 +71,14 @@ class StandaloneSources(Frozen):
     unlisted: frozenset[str] = frozenset()
     deleted: frozenset[str] = frozenset()
     strays: frozenset[str] = frozenset()
-    are_too_many: bool = False
 
 
 def collect_sources(
     sources: Iterable[StandaloneSource],
     settings: DiscoveryModel,
     aliases: RepositoryAliases,
-    *,
-    splits_applications: bool = False,
 ) -> StandaloneSources:
-    """Return the inventories of the base and the head, with a target for each distinct source.
-
-    Args:
-        splits_applications: Report each Flux or Argo CD application of a source separately.
-    """
+    """Return the inventories of the base and the head, with a target for each distinct source."""
     distinct: dict[tuple[RevisionIndex, tuple[str, ...]], StandaloneSource] = {}
     for source in sources:
         distinct.setdefault((source.target.revision, source.target.names), source)
@@ -106,7 +95,7 @@ def collect_sources(
         targets = [target for target in labeled if target.revision == revision]
         items = describe_targets(targets, settings, aliases.assumed)
         for agent in items.content["jobAgents"]:
-            agent["config"]["applicationRows"] = splits_applications
+            agent["config"]["applicationRows"] = False
         # A standalone render is incomplete anyway, so its edits needn't be tested.
         guesses = {key: Guesses(guess.assumed_aliases) for key, guess in items.guesses.items()}
         return replace(items, guesses=guesses)
@@ -115,7 +104,6 @@ def collect_sources(
         base=describe(BASE),
         head=describe(HEAD),
         assumptions=_list_assumptions(chosen),
-        are_too_many=are_too_many,
     )
 
 
@@ -123,8 +111,8 @@ def _list_assumptions(sources: Sequence[StandaloneSource]) -> dict[str, Assumpti
     assumptions = {}
     for source in sources:
         path = source.guess.path
-        is_undeployed = source.kind is AssumptionKind.UNPLANNED_SOURCE or is_skipped(f"{path}/")
+        is_undeployed = is_skipped(f"{path}/")
         assumptions[source.target.identifier] = Assumption(
-            source.kind, source.assumption, is_probably_undeployed=is_undeployed
+            AssumptionKind.UNRENDERED_FILE, source.assumption, is_probably_undeployed=is_undeployed
         )
     return assumptions

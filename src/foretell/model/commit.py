@@ -158,6 +158,11 @@ class CommitReport:
         return [file for file in self.files if file.coverage is Coverage.EXCLUDED]
 
     @property
+    def overridden_files(self) -> list[ChangedFile]:
+        """The changed files with an edit that all auto-detected targets override."""
+        return [file for file in self.files if file.is_overridden]
+
+    @property
     def has_failing_entry(self) -> bool:
         """Whether a mistake in `discovery.apps` fails the check."""
         return any(problem.fails for problem in self.entry_problems)
@@ -181,7 +186,8 @@ class CommitReport:
     @property
     def has_unplanned_changes(self) -> bool:
         """Whether the commit may have effects that appear in no target's diff."""
-        return bool(self.uncovered_files or self.inventory_changes or self.changed_outside_diff)
+        files = self.uncovered_files or self.overridden_files
+        return bool(files or self.inventory_changes or self.changed_outside_diff)
 
     @cached_property
     def changed_outside_diff(self) -> list[TargetRollup]:

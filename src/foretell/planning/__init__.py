@@ -15,6 +15,7 @@ After `planner.py` has planned the known targets, these run in order:
     guessed_targets.py  removes the targets that discovery guessed wrongly
     coverage.py         finds the changed files that no target reads
     fallback/           renders those files on assumptions
+    overridden.py       flags the edits that all guessed targets override
     risk.py             rates the commit in one word
 
 These modules serve other commands:

@@ -29,6 +29,7 @@ from foretell.planning.options import (
     LocalPlanOptions,
     PlanObserver,
 )
+from foretell.planning.overridden import flag_overridden_files
 from foretell.planning.peer_policies import note_peer_policies
 from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets
@@ -110,7 +111,7 @@ async def conclude_commit(
     report = CommitReport(
         tag=planner.request.tag,
         plans=_omit_emptied_deployments(draft.reports, first_round),
-        files=draft.files,
+        files=await flag_overridden_files(change, planner.isolation, draft),
         ambiguities=_list_open_ambiguities(change, draft.reports),
         entry_problems=list_entry_problems(change, files),
         inventory_changes=change.inventory_review.changes,

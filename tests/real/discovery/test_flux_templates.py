@@ -34,21 +34,19 @@ async def test_a_template_is_no_target(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize(
-    "edits",
-    [
-        {"web/preview/app/kustomization.yaml": "resources: [../../base]\nnamespace: lab"},
-        {"web/base/kustomization.yaml": "resources: [web.yaml]\nnamespace: lab"},
-    ],
+    ("directory", "resource", "is_shown"),
+    [("web/preview/app", "../../base", True), ("web/base", "web.yaml", False)],
     ids=["its overlay", "overridden in prod"],
 )
-async def test_an_edit_that_affects_only_a_template_is_shown(
-    shop: Shop, edits: dict[str, str]
+async def test_an_edit_that_affects_only_a_template_needs_review(
+    shop: Shop, directory: str, resource: str, is_shown: bool
 ) -> None:
     prod = {"web/prod/app/kustomization.yaml": "resources: [../../base]\nnamespace: prod"}
+    edits = {f"{directory}/kustomization.yaml": f"resources: [{resource}]\nnamespace: lab"}
 
     result = await shop.plan(FILES | prod, edits)
 
-    assert result.changes
+    assert (result.risk, bool(result.changes)) == ("review", is_shown)
 
 
 async def test_a_change_cannot_turn_a_target_into_a_template(shop: Shop) -> None:

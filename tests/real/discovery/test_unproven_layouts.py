@@ -43,7 +43,7 @@ async def test_production_is_planned_although_staging_includes_it(shop: Shop) ->
 
     result = await shop.plan(files, overlay("production", "base", 0))
 
-    assert result.document["headline"].endswith("replicas 6 → 0 on production")
+    assert result.document["headline"].endswith("replicas 6 → 0 in `deploy/production`")
 
 
 async def test_a_declared_directory_covers_its_vendor_directory(shop: Shop) -> None:
@@ -63,7 +63,7 @@ async def test_a_declared_directory_covers_its_vendor_directory(shop: Shop) -> N
 async def test_production_may_use_the_defaults_of_a_chart(shop: Shop) -> None:
     result = await shop.plan(CHART, {"chart/values.yaml": "tag: '2'"})
 
-    assert result.document["headline"] == "web 1 → 2 on defaults"
+    assert result.document["headline"] == "web 1 → 2 with the default values"
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,8 @@ async def test_unused_defaults_add_no_error_or_unknown(
     result = await plan_in_both(shop, database, branches)
 
     assert (result.code, result.risk) == (0, "review")
-    assert [target["environmentName"] for target in result.targets] == ["staging"]
+    shown = [target for target in result.targets if target["hasChanges"] is not False]
+    assert [target["environmentName"] for target in shown] == ["staging"]
 
 
 async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
@@ -94,7 +95,7 @@ async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
 
     (errored,) = (target for target in result.targets if target["status"] == "errored")
     assert (result.code, errored["resourceName"]) == (1, "web")
-    assert "defaults" in result.document["headline"]
+    assert "default values" in result.document["headline"]
     assert not get_diagnostic(Reason.NEW_ERROR, errored).is_preexisting
 
 
@@ -131,10 +132,7 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(
     result = await plan_in_both(shop, database, branches, policies)
 
     assert (result.code, result.risk) == (0, "review")
-    assert result.document["headline"].endswith("replicas 2 → 3 on deploy/base (if deployed)")
-    diagnostic = result.get_diagnostic(Reason.RENDERED_STANDALONE)
-    assert not diagnostic.is_preexisting
-    assert diagnostic.detail in result.comment
+    assert result.document["headline"].startswith("`deploy/base/web.yaml` changes, but no")
 
 
 @pytest.mark.parametrize(
@@ -148,7 +146,7 @@ async def test_the_inventory_can_establish_that_a_base_is_only_a_base(
     assert (await shop.plan(files, OVERRIDDEN_EDIT)).risk == "none"
 
 
-async def test_a_chart_is_tried_with_values_files_of_any_name(shop: Shop) -> None:
+async def test_an_edit_for_an_undetected_values_file_is_unknown(shop: Shop) -> None:
     template = CHART[TEMPLATE] + "{{ if .Values.north }}\n  paused: false\n{{ end }}"
     files = CHART | {
         TEMPLATE: template,
@@ -158,21 +156,16 @@ async def test_a_chart_is_tried_with_values_files_of_any_name(shop: Shop) -> Non
 
     result = await shop.plan(files, {TEMPLATE: template.replace("false", "true")})
 
-    assert (
-        result.document["headline"] == "web: paused false → true on chart/north.yaml (if deployed)"
-    )
+    assert result.risk == "unknown"
 
 
-async def test_unplanned_defaults_that_stop_rendering_only_need_review(shop: Shop) -> None:
+async def test_unplanned_defaults_that_stop_rendering_do_not_block(shop: Shop) -> None:
     files = CHART | {"chart/values-prod.yaml": "db: {host: b}"}
     edits = {TEMPLATE: CHART[TEMPLATE] + "{{ .Values.db.host | trunc 0 }}"}
 
     result = await shop.plan(files, edits)
 
-    assert (result.code, result.risk) == (0, "review")
-    note = result.changed_files[TEMPLATE]["note"]
-    assert "no longer renders" in note  # a note has no code
-    assert note in result.comment
+    assert (result.code, result.risk) == (0, "unknown")
 
 
 async def test_a_change_that_reaches_an_application_needs_no_other_render(shop: Shop) -> None:
@@ -220,7 +213,7 @@ async def test_a_change_in_staging_does_not_hide_another_in_production(
     assert "+  replicas: 0" in result.comment
 
 
-async def test_a_base_is_rendered_although_its_kustomization_is_renamed(shop: Shop) -> None:
+async def test_a_base_is_compared_although_its_kustomization_is_renamed(shop: Shop) -> None:
     files = BASE | overlay("staging", "base", 1)
     edits = {
         "deploy/base/kustomization.yaml": None,
@@ -228,7 +221,7 @@ async def test_a_base_is_rendered_although_its_kustomization_is_renamed(shop: Sh
         "deploy/base/web.yaml": DEPLOYMENT.replace("replicas: 2", "replicas: 0"),
     }
 
-    assert (await shop.plan(files, edits)).changes
+    assert (await shop.plan(files, edits)).risk == "review"
 
 
 async def test_a_resource_that_ci_generates_does_not_block(shop: Shop) -> None:
@@ -279,7 +272,7 @@ async def test_a_base_that_another_base_includes_is_no_target(shop: Shop) -> Non
 
 
 @pytest.mark.parametrize(("replicas", "risk"), [("2", "none"), ("0", "review")])
-async def test_a_base_is_rendered_although_it_moves(shop: Shop, replicas: str, risk: str) -> None:
+async def test_a_base_is_compared_although_it_moves(shop: Shop, replicas: str, risk: str) -> None:
     moved = {path.replace("base", "live"): text for path, text in BASE.items()}
     moved["deploy/live/web.yaml"] = DEPLOYMENT.replace("2", replicas)
     edits = {**dict.fromkeys(BASE), **moved, **overlay("staging", "live", 1)}

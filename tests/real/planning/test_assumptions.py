@@ -79,7 +79,7 @@ def plan(shop: Shop, database: str) -> Plan:
     [
         (application_set("apps/web/prod"), "shop", "`clusters`"),
         (application_set("apps/web/{{name}}"), "shop", "`clusters`"),
-        (application_set("apps/web/{{name}}") | OTHER_CLUSTER, "shop", "`clusters`"),
+        (application_set("apps/web/{{name}}") | OTHER_CLUSTER, "default", None),
         (application(plugin={"name": "own"}), "shop", "`plugins`"),
         (SWITCHED_OFF, "default", None),
     ],
@@ -143,14 +143,14 @@ def test_a_change_of_the_branch_stays_unknown(plan: Plan) -> None:
     )
 
 
-def test_a_deployer_that_nothing_deploys_is_followed(plan: Plan) -> None:
+def test_the_path_of_an_unused_deployer_is_rendered_without_its_options(plan: Plan) -> None:
     deployer = application(kustomize={"namePrefix": "eu-"})
     other = {"argo/other.yaml": manifest("Application", "other", **make_spec(path="apps/other"))}
     other |= {"apps/other/job.yaml": JOB, "argo/kustomization.yaml": "resources: [other.yaml]"}
     _, (target,), _ = plan(deployer | other, BUMP)
     (change,) = target["diff"]["resources"]
-    assert (change["namespace"], change["name"]) == ("shop", "eu-web")
-    assert "argo/web.yaml" in get_diagnostic(Reason.RENDERED_STANDALONE, target).detail
+    assert (change["namespace"], change["name"]) == ("default", "web")
+    assert "apps/web/prod" in get_diagnostic(Reason.RENDERED_STANDALONE, target).detail
 
 
 def test_a_wildcard_swallows_no_root_that_it_excludes(plan: Plan) -> None:
@@ -166,13 +166,6 @@ def test_a_wildcard_swallows_no_root_that_it_excludes(plan: Plan) -> None:
     edits = dict.fromkeys(("edge-web/web.yaml", "shop/web.yaml"), DEPLOYMENT.replace("1", "3"))
     _, targets, _ = plan(files, edits)
     assert {x["resourceName"]: x["assumptions"] for x in targets} == {"edge-web": [], "shop": []}
-
-
-def test_an_assumption_is_not_asked_again(plan: Plan) -> None:
-    unused = "apps/web/common/kustomization.yaml"
-    files = {unused: "resources: [web.yaml]", "apps/web/common/web.yaml": DEPLOYMENT}
-    _, (target,), _ = plan(files, {unused: "resources: [web.yaml]\nnamePrefix: a-"})
-    assert "apps/web/common" in get_diagnostic(Reason.RENDERED_STANDALONE, target).detail
 
 
 def test_a_deployer_that_can_be_followed_needs_no_assumption(plan: Plan) -> None:
@@ -339,12 +332,12 @@ def test_a_failed_render_is_only_called_an_attempt(plan: Plan) -> None:
     assert "Foretell tried to render setup on its own" in str(target["assumptions"])
 
 
-def test_a_deployer_in_a_failed_build_is_not_called_undeployed(plan: Plan) -> None:
+def test_the_path_of_a_deployer_in_a_failed_build_is_still_rendered(plan: Plan) -> None:
     ((path, text),) = ((path, text) for path, text in application().items() if "kind: App" in text)
     directory, _, name = path.rpartition("/")
     kustomization = f"resources: [{name}, 'https://example.test/a.yaml']\nreplicas: [{{name: a}}]"
     _, targets, _ = plan({path: text, f"{directory}/kustomization.yaml": kustomization}, BUMP)
-    assert f"without the kustomization in {directory} that lists it" in str(targets)
+    assert "apps/web/prod was rendered on its own" in str(targets)
 
 
 @pytest.mark.parametrize(

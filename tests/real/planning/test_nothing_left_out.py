@@ -171,7 +171,7 @@ async def test_an_artifact_may_be_built_from_this_repository(
     }
     run = await shop.plan(files, edit(files, "1.0.0", "1.0.1"))
     assert run.risk == "review", run.comment
-    assert ("in case you deploy it that way" not in run.comment) == is_own
+    assert ("no rendered object shows an edit" not in run.comment) == is_own
 
 
 @pytest.mark.parametrize(

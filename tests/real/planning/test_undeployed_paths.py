@@ -137,3 +137,16 @@ async def test_an_unplanned_deployer_is_not_denied(shop: Shop) -> None:
     result = await shop.plan(SELF_DEPLOYED | files, edits)
 
     assert "rendering lab on its own" in result.changed_files["lab/b.yaml"]["note"]
+
+
+async def test_a_file_of_any_type_is_rendered_with_its_undeployed_chart(shop: Shop) -> None:
+    template = manifest("ConfigMap", "lab", data={"a": "{{ .Files.Get `notes/a` }}"})
+    files = {
+        "apps/lab/Chart.yaml": "apiVersion: v2\nname: lab\nversion: 1.0.0",
+        "apps/lab/templates/a.yaml": template,
+        "apps/lab/notes/a": "red",
+    }
+
+    result = await shop.plan(FLEET | files, {"apps/lab/notes/a": "blue"})
+
+    assert [change["name"] for change in result.changes] == ["lab"]

@@ -13,9 +13,9 @@ from foretell.testing.agents import make_context, make_side
 @pytest.mark.parametrize(
     ("kind", "assumed", "severity"),
     [
-        ("Job", AssumptionKind.UNPLANNED_SOURCE, Severity.NOTE),
+        ("Job", AssumptionKind.UNRENDERED_FILE, Severity.NOTE),
         ("Job", AssumptionKind.THIS_REVISION, Severity.FAILS),
-        ("Service", AssumptionKind.UNPLANNED_SOURCE, Severity.FAILS),
+        ("Service", AssumptionKind.UNRENDERED_FILE, Severity.FAILS),
     ],
 )
 def test_only_a_standalone_job_fails_conditionally(

@@ -141,10 +141,7 @@ def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContex
     if verb and all(result.has_changes is None for result in done.results):
         detail = f"Foretell tried to render {path} {manner}"
 
-    # Reports collapse pre-existing diagnostics. A source that auto-discovery skipped is shown only
-    # because of this change, so its diagnostic has to stay visible.
-    is_in_both_revisions = bool(context.current and context.proposed)
-    is_preexisting = is_in_both_revisions and assumption.kind is not AssumptionKind.UNPLANNED_SOURCE
+    is_preexisting = bool(context.current and context.proposed)
     return Diagnostic(Reason.RENDERED_STANDALONE, detail, is_preexisting=is_preexisting)
 
 

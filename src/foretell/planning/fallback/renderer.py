@@ -1,36 +1,30 @@
-"""Make four attempts to render the changed files that the regular targets don't show (ADR 41).
+"""Make two attempts to render the changed files that the regular targets don't show (ADR 41).
 
 A `SourceUse` lists the changed files that a deployer may read, and has a `diagnostic` if Foretell
 can't follow it. A file is *unrendered* if it has such a deployer, or if no target reads it.
 
-Each attempt assumes more than the one before. The first three get the files that are still
-unrendered, and the last gets those that seem to have no effect:
+The second attempt assumes more, and gets the files that are still unrendered:
 
     The deployer of apps/web...     The attempt...
     1. tracks the tag v1.2          assumes that it deploys this revision
-    2. isn't itself deployed        assumes that somebody applies it by hand
-    3. can't be followed or found   renders apps/web on its own
-    4. overrides the edited value   renders the bases and values files that discovery left out
+    2. can't be followed or found   renders apps/web on its own
 
 An assumed render can show a change, but proves nothing, so one without changes is dropped.
 `engine/outcomes/assumptions.py` decides how an assumption affects a target's verdicts.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.layout import is_skipped
-from foretell.discovery.standalone import find_standalone_deployers, find_standalone_sources
+from foretell.discovery.standalone import find_standalone_sources
 from foretell.discovery.standalone_sources import StandaloneSources
 from foretell.discovery.target import Tool
-from foretell.discovery.unplanned import find_unplanned_sources
 from foretell.engine.outcomes.source_notes import describe_sources
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
 from foretell.inventory.load.read import LoadedInventory, with_discovered_items
-from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles, open_checkouts
-from foretell.model.change import DEPLOYER_KINDS
+from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.evidence import SourceUse
@@ -39,7 +33,6 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import (
     ASSUMED,
     TargetRollup,
-    fails_on_assumption,
     is_blocked,
     select_affected,
 )
@@ -62,10 +55,6 @@ from foretell.reasons import Reason
 from foretell.report.changes.sentences import reword_titles
 from foretell.text.globs import matches_any
 
-_TOO_MANY_SOURCES = (
-    "the overlays or charts that read it aren't planned, and are too many to render separately"
-)
-
 _STRAY_NOTE = (
     "Foretell found nothing that deploys it. If you applied it by hand, its objects stay in the "
     "cluster"
@@ -74,9 +63,6 @@ _UNLISTED_NOTE = "no kustomization lists it"
 
 _UsesByFile = Mapping[str, Sequence[SourceUse]]
 """Maps a changed file to the Flux and Argo CD objects that may read it. There can be none."""
-
-_SourceFinder = Callable[[RepositoryFiles, str, DiscoveryModel, _UsesByFile], StandaloneSources]
-"""Chooses the sources to render. The string is the repository's URL."""
 
 
 async def render_remaining_files(
@@ -103,17 +89,11 @@ async def render_remaining_files(
     before_standalone = draft.files
 
     unrendered = _find_unrendered_files(draft, ignored_globs, resolved)
-    draft = await _assume_deployers_are_deployed(change, planner, draft, unrendered)
-
-    unrendered = _find_unrendered_files(draft, ignored_globs, resolved)
+    if change.is_discovered and not change.lists_apps:
+        unrendered = {**_find_unrecognized_files(draft, ignored_globs), **unrendered}
     draft = await _render_without_deployers(change, planner, draft, unrendered)
 
-    if change.lists_apps:
-        return keep_uncovered(draft, before_standalone)
-    if change.is_discovered:
-        without_effect = _find_files_without_effect(draft, ignored_globs)
-        draft = await _render_unplanned_sources(change, planner, draft, without_effect)
-    return draft
+    return keep_uncovered(draft, before_standalone) if change.lists_apps else draft
 
 
 def _dismiss_other_repositories(draft: DraftReport) -> tuple[DraftReport, set[str]]:
@@ -265,41 +245,18 @@ def _improves_on_original(
     return showed_nothing and not assumed.changed_files.isdisjoint(unrendered)
 
 
-async def _assume_deployers_are_deployed(
-    change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: _UsesByFile
-) -> DraftReport:
-    """Attempt 2: follow the deployers that name a file, but that no target contains.
-
-    Such an object may be applied by hand, or be switched on in another repository.
-    """
-    without_deployer = {path: uses for path, uses in unrendered.items() if not uses}
-    if not without_deployer:
-        return draft
-
-    reports, _ = await _plan_standalone(
-        find_standalone_deployers, change, planner, without_deployer
-    )
-
-    shown = []
-    for rollup in select_affected(list_targets(reports)):
-        has_result = bool(rollup.resources) or lacks_only_deployers(rollup)
-        reads_such_a_file = not rollup.changed_files.isdisjoint(without_deployer)
-        if rollup.has_crashed or (has_result and reads_such_a_file):
-            shown.append(rollup)
-    return _add_standalone_targets(draft, reports, shown)
-
-
 async def _render_without_deployers(
     change: PlannedChange, planner: Planner, draft: DraftReport, unrendered: _UsesByFile
 ) -> DraftReport:
-    """Attempt 3: render the outermost overlays, charts and manifests that read a file.
+    """Attempt 2: render the outermost overlays, charts and manifests that read a file.
 
     They get the namespace and the values files of a deployer that names them, and nothing else.
     """
     if not unrendered:
         return draft
 
-    reports, sources = await _plan_standalone(find_standalone_sources, change, planner, unrendered)
+    all_inputs, sources = await planner.isolation.run(_make_standalone_inputs, change, unrendered)
+    reports = await planner.plan(all_inputs)
     tried = select_affected(list_targets(reports))
     shown = [rollup for rollup in tried if _adds_information(rollup, unrendered)]
     draft = _add_standalone_targets(draft, reports, shown)
@@ -309,7 +266,7 @@ async def _render_without_deployers(
 
 
 def _adds_information(rollup: TargetRollup, unrendered: _UsesByFile) -> bool:
-    """Return whether a result of attempt 3 has changes, or a new reason to be Unknown."""
+    """Return whether a result of attempt 2 has changes, or a new reason to be Unknown."""
     if rollup.resources:
         return True
     if _is_proven_unchanged(rollup):
@@ -352,45 +309,14 @@ def _explain_unread(
     return replace(file, coverage=Coverage.NOT_COVERED, note=f"{file.input_type}; {advice}")
 
 
-async def _render_unplanned_sources(
-    change: PlannedChange, planner: Planner, draft: DraftReport, without_effect: _UsesByFile
-) -> DraftReport:
-    """Attempt 4: render the sources that discovery left out, in case it guessed wrong."""
-    if not without_effect:
-        return draft
-
-    # These sources are most likely not deployed, so a rule must not block because of them.
-    planner = replace(planner, policies=())
-    reports, sources = await _plan_standalone(
-        find_unplanned_sources, change, planner, without_effect
-    )
-    targets = list_targets(reports)
-    shown = [rollup for rollup in targets if rollup.resources or rollup.has_crashed]
-    draft = _add_standalone_targets(draft, reports, shown)
-
-    notes = dict.fromkeys(without_effect, _TOO_MANY_SOURCES) if sources.are_too_many else {}
-    for rollup in filter(fails_on_assumption, targets):
-        note = f"{rollup.target.resource_name} no longer renders on its own"
-        notes |= dict.fromkeys(rollup.changed_files, note)
-    return draft.flagged_for_review(notes)
-
-
-async def _plan_standalone(
-    find: _SourceFinder, change: PlannedChange, planner: Planner, uses: _UsesByFile
-) -> tuple[list[PlanReport], StandaloneSources]:
-    """Find the sources that read the files in `uses`, and plan them."""
-    all_inputs, sources = await planner.isolation.run(_make_standalone_inputs, find, change, uses)
-    return await planner.plan(all_inputs), sources
-
-
 def _make_standalone_inputs(
-    find: _SourceFinder, change: PlannedChange, uses: _UsesByFile
+    change: PlannedChange, uses: _UsesByFile
 ) -> tuple[Sequence[PlanInputs], StandaloneSources]:
     """Build the inputs to plan. This parses the head's files, so it runs in the sandbox."""
     files = open_checkouts(change.changes.base, change.changes.head)
     settings = change.discovery
     settings = settings.model_copy(update={"branch": change.origin.choose_branch(settings)})
-    sources = find(files, change.origin.url, settings, uses)
+    sources = find_standalone_sources(files, change.origin.url, settings, uses)
 
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
     base = with_discovered_items(empty, sources.base)
@@ -433,36 +359,11 @@ def _find_unrendered_files(
     return _group_by_file(uses, paths)
 
 
-def _find_files_without_effect(draft: DraftReport, ignored_globs: Sequence[str]) -> _UsesByFile:
-    """Return the changed files for which the report would show no change and no warning."""
-    targets_with_effect = _find_targets_with_effect(draft.targets)
-
-    paths = []
-    for file in draft.files:
-        has_warning = file.coverage is Coverage.NOT_COVERED
-        has_effect = not targets_with_effect.isdisjoint(file.targets)
-        if not (has_warning or has_effect or matches_any(file.path, ignored_globs)):
-            paths.append(file.path)
-    return _group_by_file(draft.uses, paths)
-
-
-def _find_targets_with_effect(targets: Sequence[TargetRollup]) -> set[TargetId]:
-    """Return the targets whose files may cause a change, in themselves or in an application."""
-    ids = set()
-    clusters = set()
-    for rollup in targets:
-        if _is_proven_unchanged(rollup):
-            continue
-        ids.add(rollup.target.id)
-        if any(change.kind in DEPLOYER_KINDS for change in rollup.resources):
-            clusters.add(rollup.target.parent_id)
-
-    # A changed Application is shown with its own objects, and not with the chart that renders it.
-    # So any target of its cluster may be the cause.
-    for rollup in targets:
-        if (rollup.target.parent_id or rollup.target.id) in clusters:
-            ids.add(rollup.target.id)
-    return ids
+def _find_unrecognized_files(draft: DraftReport, ignored_globs: Sequence[str]) -> _UsesByFile:
+    """Return the files of no known type. A chart or overlay without a target may read any."""
+    dismissed = (file for file in draft.files if file.coverage is Coverage.NO_INPUT)
+    paths = (file.path for file in dismissed if not (file.note or is_skipped(file.path)))
+    return {path: () for path in paths if not matches_any(path, ignored_globs)}
 
 
 def _group_by_file(uses: Iterable[SourceUse], paths: Iterable[str]) -> _UsesByFile:
