@@ -1,15 +1,20 @@
 """Adjust the targets of a repository that Flux or Argo CD deploys."""
 
 import glob
-from collections.abc import Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 from typing import NamedTuple
 
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.layout import is_skipped
+from foretell.discovery.names import is_shared, read_names
 from foretell.discovery.overlays import is_base_of_other_environment
+from foretell.discovery.references import GitOpsObject, convert_json_documents, find_gitops_objects
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files import is_within
+
+_RELEASE_KINDS = ("HelmRelease", "GitRepository")
+"""The Flux objects of a single application. Any other deployer can be a root."""
 
 
 class _Location(NamedTuple):
@@ -69,40 +74,55 @@ def _select_reachable(files: Set[str], target: DiscoveredTarget, graph: SourceGr
 def mark_targets_without_deployer(
     targets: Sequence[DiscoveredTarget], graph: SourceGraph
 ) -> list[DiscoveredTarget]:
-    """Set `lacks_deployer`, and drop the targets whose deployer is switched off.
+    """Set `lacks_deployer` on the paths that nothing references, and drop the referenced ones.
 
-    In a GitOps repository, a path without a deployer may not be deployed at all, so its findings
-    don't block (ADR 41). Only unchanged deployers count as evidence, so that a pull request can't
-    relax its own checks by adding one.
+    In a GitOps repository, such a path may not be deployed at all, so its findings don't block
+    (ADR 41). Only the base counts as evidence, so that a pull request can't relax its own
+    checks by adding a deployer.
     """
     files = graph.layout.files
-    uses_gitops = any(
-        graph.list_deployed(file) and not (is_skipped(file) or files.has_changed(file))
-        for file in graph.layout.gitops_objects
-    )
-    if not uses_gitops:
-        return list(targets)
+    unchanged = {file for file in graph.layout.gitops_objects if not files.has_changed(file)}
+    uses_gitops = any(graph.list_deployed(file) and not is_skipped(file) for file in unchanged)
+    roots = {
+        target.path for target in targets if _is_root(target.path, graph.list_objects(target.path))
+    }
+    base_roots = {path for path in roots if _is_root(path, _list_base_objects(graph, path))}
 
     kept = []
     for target in targets:
-        needs_no_deployer = (
-            target.tool in (Tool.TERRAFORM, Tool.HELMFILE)
-            or target.is_installed_by_ci
-            or graph.list_objects(target.path)  # it contains deployers itself
+        path = target.path
+        has_other_deployer = target.is_installed_by_ci or target.tool in (
+            Tool.TERRAFORM,
+            Tool.HELMFILE,
         )
-        if needs_no_deployer:
+        has_releases = bool(graph.list_objects(path))
+        # Without any root, a directory of HelmReleases is what Flux gets.
+        expects_reference = bool(base_roots) if has_releases else uses_gitops
+        if has_other_deployer or path in roots or not expects_reference:
             kept.append(target)
-        elif not _has_switched_off_deployer(graph, target.path):
-            kept.append(replace(target, lacks_deployer=True))
+        elif not _is_referenced(graph, path, base_roots, unchanged):
+            kept.append(replace(target, lacks_deployer=True, has_releases=has_releases))
     return kept
 
 
-def _has_switched_off_deployer(graph: SourceGraph, path: str) -> bool:
-    """Return whether an unchanged deployer refers to a target's path, but isn't applied itself.
+def _is_root(path: str, objects: Iterable[GitOpsObject]) -> bool:
+    """Return whether a path that nothing references is applied by hand, given its objects."""
+    names = read_names(path)
+    names_only_cluster = "clusters" in path.split("/") or not names.deployment
+    is_cluster = names_only_cluster and names.environment and not is_shared(names.environment)
+    return any(is_cluster or obj.kind not in _RELEASE_KINDS for obj in objects)
 
-    If it were applied, the path would be planned through it, and have no target of its own.
-    """
+
+def _list_base_objects(graph: SourceGraph, path: str) -> Iterator[GitOpsObject]:
+    base = graph.layout.files.sides.earliest
+    for file in graph.list_parts(path) & graph.layout.gitops_objects.keys():
+        text = (base.read(file) or b"").decode(errors="replace")
+        yield from find_gitops_objects(convert_json_documents(text))
+
+
+def _is_referenced(graph: SourceGraph, path: str, roots: Set[str], unchanged: Set[str]) -> bool:
+    """Return whether a root includes a path, or a deployer names it, in either revision."""
     # If `envs/staging` includes `envs/prod`, the deployer found for the latter may be staging's.
     if is_base_of_other_environment(graph, path):
         return False
-    return any(not graph.layout.files.has_changed(file) for file in graph.find_deployers(path))
+    return bool(graph.find_all_readers(path) & roots or graph.find_deployers(path) & unchanged)

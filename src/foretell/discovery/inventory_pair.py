@@ -221,6 +221,8 @@ def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assu
     if target.lacks_deployer:
         path = target.path or "."
         text = f"{path} was rendered on its own, because Foretell found nothing that deploys it"
+        if target.has_releases:
+            return Assumption(AssumptionKind.UNREFERENCED_RELEASE, text)
         return Assumption(AssumptionKind.NO_DEPLOYER, text)
     is_one_of_environments = target.is_beside_values_files and target.is_installed_by_ci
     if has_only_defaults(target, settings) and not is_one_of_environments:

@@ -46,6 +46,7 @@ class DiscoveredTarget:
         variant: The workspace, variables and backend of a Terraform stack.
         cluster_secrets: Paths in other targets that register clusters with its Argo CD.
         lacks_deployer: Flux or Argo CD deploys the repository, but no object refers to this path.
+        has_releases: Such a path contains HelmReleases.
         is_newcomer: Only the head puts the stack's directory into its environment, so it must not
             get that environment's credentials.
         values: Inline Helm values.
@@ -73,6 +74,7 @@ class DiscoveredTarget:
     variant: StackVariant = field(default_factory=StackVariant)
     cluster_secrets: tuple[str, ...] = ()
     lacks_deployer: bool = False
+    has_releases: bool = False
     is_newcomer: bool = False
     namespace: str = "default"
     values: Mapping[str, Any] = field(default_factory=dict, hash=False, repr=False)

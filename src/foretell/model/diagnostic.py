@@ -167,8 +167,8 @@ class AssumptionKind(StrEnum):
     """Discovery has found a chart, but no values for it."""
     UNRENDERED_FILE = "unrendered-file"
     """The target exists only to show a changed file that no other target has rendered."""
-    UNPLANNED_SOURCE = "unplanned-source"
-    """Discovery skipped this source, but the change affects it and no planned target."""
+    UNREFERENCED_RELEASE = "unplanned-source"  # stored plans have this value
+    """Like `NO_DEPLOYER`, for a path with HelmReleases, whose objects are just as uncertain."""
     LIVE_DEFINITION = "live-definition"
     """Argo CD can't render the app of apps or ApplicationSet that defines this Application, so the
     plan uses its live definition. The change may edit that definition."""

@@ -37,6 +37,7 @@ from foretell.model.state import CRASH_REASONS
 from foretell.reasons import Reason
 
 _NOT_RENDERED = KindResult(Kind("manifest"), current="", proposed="", has_changes=None)
+_UNREFERENCED = (AssumptionKind.NO_DEPLOYER, AssumptionKind.UNREFERENCED_RELEASE)
 
 
 def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> Done | FinalStatus:
@@ -70,7 +71,7 @@ def _must_keep_failure(
 ) -> bool:
     """Return whether the response is a failure that the assumption doesn't exempt."""
     # Under mandatory rules, the error of a directory without a deployer stays an error (ADR 41).
-    is_strict = assumption.kind is AssumptionKind.NO_DEPLOYER and context.has_mandatory_rules
+    is_strict = assumption.kind in _UNREFERENCED and context.has_mandatory_rules
     if isinstance(response, Done):
         return is_strict and bool(response.failure)
 
