@@ -18,7 +18,6 @@ import re
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.names import is_shared, read_names
 from foretell.discovery.path_targets import has_base
-from foretell.kubernetes.sources.files import is_within
 from foretell.text.paths import list_parents
 
 
@@ -63,37 +62,15 @@ def is_base_of_other_environment(graph: SourceGraph, path: str) -> bool:
     )
 
 
-def is_unused_base(graph: SourceGraph, path: str, overlays: set[str]) -> bool:
-    """Return whether a kustomization that nothing includes is still only a building block.
+def is_disabled_part(graph: SourceGraph, path: str, overlays: set[str]) -> bool:
+    """Return whether a kustomization lies inside one of `overlays`, which doesn't include it.
 
-    `overlays` are all kustomizations that may be deployed.
+    That is true of `prod/debug` in `prod`, but `web/prod` in `web` names its own environment.
     """
-    layout = graph.layout
-    if has_base(layout, path):
-        return False
-
-    # Inside another overlay, it's a disabled part (`overlays/prod/debug`), unless it names its own
-    # environment (`web/prod` in `web`). This precedes the next rule, which accepts all of `prod/`.
     environment = read_names(path).environment
-    for parent in list_parents(path):
-        if parent and parent in overlays and environment in ("", read_names(parent).environment):
-            return True
-    if environment and not is_shared(environment):
-        return False
-
-    # A shared path (`web/base/cache`) is unused if its application has an overlay (`web/prod`).
-    shared = [
-        other for other in (path, *list_parents(path)) if is_shared(posixpath.basename(other))
-    ]
-    if not shared:
-        return False
-    nearest_shared = shared[0]
-    application = posixpath.dirname(nearest_shared)
-    siblings = layout.kustomizations.keys() & layout.files.list_children(nearest_shared)
-    return any(
-        has_base(layout, overlay) or not siblings.isdisjoint(graph.list_parts(overlay))
-        for overlay in overlays
-        if application in list_parents(overlay) and not is_within(overlay, {nearest_shared})
+    return not has_base(graph.layout, path) and any(
+        parent and parent in overlays and environment in ("", read_names(parent).environment)
+        for parent in list_parents(path)
     )
 
 

@@ -17,11 +17,10 @@ from typing import NamedTuple
 
 from foretell.discovery.graph import Reach, SourceGraph
 from foretell.discovery.layout import RepositoryLayout, is_skipped
-from foretell.discovery.names import is_shared
 from foretell.discovery.overlays import (
     is_base_of_other_environment,
+    is_disabled_part,
     is_included_overlay,
-    is_unused_base,
 )
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files import is_within
@@ -161,8 +160,6 @@ def _classify_deployer(
         return _Role(is_root=False)
     if graph.is_flux_template(path):
         return _Role(is_root=False)
-    if _is_chart_without_values(graph, path):
-        return _Role(is_root=False)
     return _Role(is_root=True)
 
 
@@ -206,41 +203,26 @@ def _only_installs_app_of_apps(graph: SourceGraph, path: str) -> bool:
     )
 
 
-def _is_chart_without_values(graph: SourceGraph, path: str) -> bool:
-    files = graph.layout.files
-    return (
-        path in graph.layout.charts
-        and not graph.values_files.get(path)
-        and posixpath.join(path, "values.yaml") not in files.files
-        and any(".Values" in files.read(file) for file in files.list_files(path))
-    )
-
-
 def _select_leaves(graph: SourceGraph, leaves: Sequence[str], deployers: _Deployers) -> list[str]:
-    """Return the leaves that nothing deploys, except for those that seem unused."""
+    """Return the leaves that nothing deploys, except for those that seem unused.
+
+    These are only rendered if their own files change. As targets, they would make each edit of a
+    shared base incomplete for mandatory rules.
+    """
     layout = graph.layout
     managed = deployers.flux_directories | _find_mostly_deployed(layout, leaves, deployers)
     overlays = {path for path in (*leaves, *deployers.roots) if path in layout.kustomizations}
-    shared = set(_list_shared_directories(layout, deployers.clusters))
 
     roots = []
     for path in leaves:
         if path in layout.helmfiles.paths:
             continue
-        is_unused = is_within(path, managed | shared) or (
-            path in overlays and is_unused_base(graph, path, overlays)
+        is_unused = is_within(path, managed) or (
+            path in overlays and is_disabled_part(graph, path, overlays)
         )
         if not is_unused or is_base_of_other_environment(graph, path):
             roots.append(path)
     return roots
-
-
-def _list_shared_directories(layout: RepositoryLayout, clusters: Sequence[str]) -> Iterator[str]:
-    """Yield directories such as `clusters/base`, beside the Flux cluster `clusters/prod`."""
-    for parent in set(map(posixpath.dirname, clusters)):
-        for path in layout.files.list_children(parent):
-            if is_shared(posixpath.basename(path)):
-                yield path
 
 
 def _find_mostly_deployed(

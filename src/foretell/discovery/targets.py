@@ -88,7 +88,7 @@ class PathTargetBuilder:
     ) -> list[DiscoveredTarget]:
         """Return a target for each environment with a values file, and maybe for the defaults."""
         files = self.layout.files
-        values = EnvironmentFiles(files, chart, self._list_values_files(chart))
+        values = EnvironmentFiles(chart, self._list_values_files(chart))
         environments_by_revision = {
             target.revision: values.list_files(files.revisions[target.revision])
             for target in defaults

@@ -23,7 +23,7 @@ from foretell.discovery.names import (
     read_chart_name,
     read_values_environment,
 )
-from foretell.discovery.references import find_words, has_field
+from foretell.discovery.references import has_field
 from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
 from foretell.text.paths import join, list_parents
 
@@ -34,8 +34,6 @@ _COMPOSE_FILE = re.compile(r"\A(?:docker-compose[.-]|compose\.)")
 _NOT_AN_ENVIRONMENT = {"values", "example", "sample", "schema", "template"}
 _TOP_LEVEL_KEY = re.compile(r"""(?m)^\{?["']?([\w-]++)["']?:""")
 _WORD = re.compile(r"[\w-]++")
-_SAMPLE_SIZE = 2
-"""How many other files are read to confirm a convention such as `site: NAME`."""
 
 
 def find_values_files(layout: RepositoryLayout) -> dict[str, list[str]]:
@@ -154,9 +152,9 @@ class _NamedFile(NamedTuple):
 class EnvironmentFiles:
     """The values files of one chart, by environment."""
 
-    def __init__(self, files: RepositoryFiles, chart: str, candidates: Sequence[str]) -> None:
+    def __init__(self, chart: str, candidates: Sequence[str]) -> None:
         self._ranked = _rank_files(chart, candidates)
-        self._shared_files = _guess_shared_files(files, self._ranked)
+        self._shared_files = _guess_shared_files(self._ranked)
 
     def list_files(self, revision: RevisionTree) -> dict[str, tuple[str, ...]]:
         """Return the files that each environment loads in a revision, in order."""
@@ -192,27 +190,11 @@ def _rank_files(chart: str, candidates: Sequence[str]) -> list[_NamedFile]:
     return [_NamedFile(file, names[file]) for file in ranked]
 
 
-def _guess_shared_files(files: RepositoryFiles, ranked: Sequence[_NamedFile]) -> list[_NamedFile]:
+def _guess_shared_files(ranked: Sequence[_NamedFile]) -> list[_NamedFile]:
     """Return the files that environments load before their own, such as `values-common.yaml`."""
     names = {file.name for file in ranked}
-    sample = [file for file in ranked if not is_shared(file.name)][:_SAMPLE_SIZE]
-    shared = []
-    for file in ranked:
-        if not is_shared(file.name) or len(names) == 1:
-            continue
-
-        # A file is an ordinary environment if it has its own name where the sampled files do:
-        # `site: base` in `values-base.yaml`, like `site: dev` in `values-dev.yaml`.
-        if set.intersection(*(_find_naming_keys(files, other) for other in (file, *sample))):
-            continue
-
-        # `base` is shared only next to a stage like `dev`. Next to `harbor`, it may name a place.
-        if file.name != "base" or any(map(is_stage, names)):
-            shared.append(file)
-    return sorted(shared, key=lambda file: file.name)
-
-
-def _find_naming_keys(files: RepositoryFiles, file: _NamedFile) -> set[str]:
-    """Return the keys whose value has the file's name, such as `site` for `site: dev`."""
-    lines = files.read(file.path).splitlines()
-    return {line.partition(":")[0].strip() for line in lines if file.name in find_words(line)}
+    shared = set(filter(is_shared, names)) if len(names) > 1 else set()
+    # `base` is shared only next to a stage like `dev`. Next to `harbor`, it may name a place.
+    if not any(map(is_stage, names)):
+        shared.discard("base")
+    return sorted((file for file in ranked if file.name in shared), key=lambda file: file.name)

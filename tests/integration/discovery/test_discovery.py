@@ -97,7 +97,6 @@ def test_bases_components_libraries_subcharts_and_examples_are_no_targets(
         "charts/web/Chart.yaml": "dependencies:\n- repository: file://../cache",
         "charts/common/Chart.yaml": "type: library",
         "extras/debug/kustomization.yaml": "kind: Component",
-        "base/unused/kustomization.yaml": "",
         "overlays/production/off/kustomization.yaml": "",
     }
     assert list_paths(discover(files)) == ["charts/web", "overlays/production"]
@@ -136,12 +135,6 @@ def test_whether_values_are_shared_is_guessed_until_it_is_listed(
         files["foretell.yaml"] = f"discovery: {{apps: {{paths: {{web: {line}}}}}}}"
     found = discover(files, {file: "a: c"})
     assert (file in list_targets(found.head)[f"web/{last}/web"]) is is_shared
-
-
-def test_a_site_that_names_itself_like_the_others_is_no_guess(discover: Discover) -> None:
-    files = {f"web/values-{name}.yaml": f"site: {name}" for name in ("base", "dev", "prod")}
-    found = discover({**chart("web"), **files}, {"web/values-base.yaml": "site: base\na: b"})
-    assert (len(list_paths(found)), found.ambiguities) == (3, ())
 
 
 def test_a_first_values_file_adds_a_target_and_removes_none(discover: Discover) -> None:
@@ -746,23 +739,3 @@ def test_two_roots_of_one_name_are_two_clusters(discover: Discover) -> None:
     inventories = discover(files)
 
     assert set(list_targets(inventories.head)) == {"argo/dev/argo", "argo/prod/argo"}
-
-
-def test_a_base_is_unused_if_a_nested_overlay_uses_its_sibling(discover: Discover) -> None:
-    files = {
-        "base/web/kustomization.yaml": "resources: []",
-        "base/retired/kustomization.yaml": "resources: []",
-        "prod/kustomization.yaml": "resources: [web]",
-        "prod/web/kustomization.yaml": "resources: [../../base/web]",
-    }
-    assert list_paths(discover(files, {})) == ["prod"]
-
-
-@pytest.mark.parametrize(("name", "count"), [("common", 1), ("north", 2)])
-def test_a_shared_directory_is_no_cluster(discover: Discover, name: str, count: int) -> None:
-    sync = manifest("Kustomization", "flux-system", path="clusters/prod", sourceRef=FLUX_SOURCE)
-    files = {
-        "clusters/prod/flux-system/gotk-sync.yaml": sync,
-        f"clusters/{name}/tools/web.yaml": DEPLOYMENT,
-    }
-    assert len(list_paths(discover(files, {}))) == count
