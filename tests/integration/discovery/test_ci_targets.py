@@ -6,7 +6,6 @@ import pytest
 
 from foretell.inventory.load import LoadedInventory
 from foretell.kubernetes.releases.command_parser import parse_helm_commands
-from foretell.kubernetes.releases.workflow_steps import convert_workflow
 from tests.support.discovery import Discover
 
 PROD = "web/values-prod.yaml"
@@ -318,7 +317,7 @@ def test_an_inline_value_is_never_a_key(values: str, keys: list[tuple[str]]) -> 
     step = {"uses": "acme/helm@v1", "with": {"chart": "web", "values": values}}
     text = json.dumps({"jobs": {"ship": {"steps": [step]}}})
 
-    (command,) = parse_helm_commands(convert_workflow(text))
+    (command,) = parse_helm_commands("ci.yml", text)
 
     assert list(command.list_set_keys()) == keys
 
@@ -353,4 +352,4 @@ def test_a_new_test_cluster_removes_no_target(discover: Discover) -> None:
 def test_aliases_do_not_multiply_commands() -> None:
     text = f"a: &a {INSTALL}\nb: &b [{'*a,' * 20}]\njobs: {{ship: {{c: [{'*b,' * 20}]}}}}"
 
-    assert len(list(parse_helm_commands(convert_workflow(text)))) == 1
+    assert len(list(parse_helm_commands("ci.yml", text))) == 1

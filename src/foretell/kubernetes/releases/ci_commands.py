@@ -18,8 +18,6 @@ from foretell.kubernetes.releases.command_parser import (
     parse_helm_commands,
     remove_test_jobs,
 )
-from foretell.kubernetes.releases.shell_variables import convert_make_variables
-from foretell.kubernetes.releases.workflow_steps import convert_workflow
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.nested import get_field
 from foretell.text.paths import join
@@ -157,13 +155,7 @@ def _read_commands(
     files: RepositoryFiles, path: str, *, substitute: bool = True
 ) -> Iterator[HelmCommand]:
     """Yield the commands of one file. Without `substitute`, every variable stays unknown."""
-    text = files.read(path)
-    if path.endswith(("Makefile", ".mk")):
-        text = convert_make_variables(text)
-    elif "/workflows/" in path and "helm" in text.lower():
-        text = convert_workflow(text, substitute=substitute)
-
-    for command in parse_helm_commands(text, substitute=substitute):
+    for command in parse_helm_commands(path, files.read(path), substitute=substitute):
         if command.is_preview and _WORKFLOW.fullmatch(path):
             continue  # a lint step
         command = _resolve_directory(command, files)

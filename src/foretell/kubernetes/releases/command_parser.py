@@ -1,6 +1,6 @@
 """Parse the helm commands in a CI workflow or a script.
 
-This searches text. It runs nothing and interprets no shell, so an unknown variable becomes `*`:
+`shell.py` splits the scripts into words. Nothing is run, so an unknown variable becomes `*`:
 
     helm upgrade web ./chart -f values-$STAGE.yaml --set image.tag=${{ github.sha }}
 
@@ -9,38 +9,23 @@ gives the options `--values values-*.yaml` and `--set image.tag=*`.
 
 import posixpath
 import re
-import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from fnmatch import fnmatchcase
+from itertools import chain, dropwhile
 
-from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.releases.shell_variables import expand_variables
+from foretell.frozen import Frozen, NoRepr, replace
+from foretell.kubernetes.releases.shell_variables import convert_make_variables, expand_variables
+from foretell.kubernetes.releases.workflow_steps import list_workflow_jobs
 from foretell.text.paths import join
 
 _COMMENT_LINE = re.compile(r"(?m)^[ \t]*+#.*+")
-_COMMAND = re.compile(
-    r"""
-    \bhelm3?[ ]
-    (?P<leading_options> (?: -\S++[ ] (?:[^-\s]\S*+[ ])? ){0,3} )  # such as `-n shop`
-    (?P<verb> upgrade|install|template )\b
-    (?P<arguments> (?>
-        \\\r?\n                 # continue after a backslash,
-        | \n[ \t]*+(?=--?\w)    # or on a line that starts with an option, as in folded YAML
-        | (?!(?:&&|;)\s{0,80}+helm3?[ ]) [^\n]   # stop before the next helm command
-    )*+ )
-    """,
-    re.VERBOSE,
-)
-_CHANGE_DIRECTORY = re.compile(r"""\bcd ++["']?([^\s"';&|)]++)""")
 _MAX_PATH_LENGTH = 200
-_DRY_RUN = re.compile(r"--dry-run(?:=(?:client|server|true))?(?![=\w])")
-_APPLIES_MANIFESTS = re.compile(
-    rf"\b(?:kubectl|oc)\b[^\n]{{0,200}}?\bapply\b(?![^\n]{{0,200}}{_DRY_RUN.pattern})"
-)
-_SAVES_OUTPUT = re.compile(r">(?!&| *+/dev/null)|--output-dir|\btee\b|\|[ \t]*+\Z")
-"""Matches `> out.yaml`, and a pipe that continues on the next line."""
+_DRY_RUN = {"--dry-run", "--dry-run=client", "--dry-run=server", "--dry-run=true"}
+_HELM = re.compile(r"(?:\A|[./=,\\])helm3?(?::[\w.*-]++)?\Z")
+"""Matches the tool, its path or its image, also at the start of a variable of Make."""
+_LINE_PREFIX = re.compile(r"""\A[\s@+-]*+(?:[\w-]++: ++["']?)?""")
+"""Matches the prefix of a line in a recipe, or in YAML that can't be parsed."""
 _JOB_START = re.compile(r"(?m)^(?= {0,2}[\w.-]++:)")
 """Matches before a job of a workflow, or a target of a Makefile."""
 _STARTS_TEST_CLUSTER = re.compile(
@@ -48,17 +33,16 @@ _STARTS_TEST_CLUSTER = re.compile(
     r"|(?:kind|k3d)-action|setup-(?:kind|minikube|k3d)"
 )
 _USES_REAL_CLUSTER = re.compile(r"update-kubeconfig|get-(?:gke-)?credentials|(?:set|use)-context")
-_HELM_VARIABLE = re.compile(r"\$[({]?HELM(?:_BIN)?\b[)}]?")
-_CAPTURED_COMMAND = re.compile(r"\$\((helm [^()]*+)\)")
+_HELM_VARIABLE = re.compile(r"\$[({]?HELM(?:_BIN)?\b(?::-helm)?[)}]?")
 _ANY_SET_OPTION = re.compile(r"""--set(?:-\w++)?[ =]++["']?([\w.-]++=)""")
 """Captures `image.tag=` in `--set-string "image.tag=1"`."""
 _VARIABLE = re.compile(
     r"""
-    \$\{\{ .{0,200}? \}\}    # ${{ github.sha }}
+    \$?\{\{ .{0,200}? \}\}   # ${{ github.sha }}, or {{ .TAG }} in a Taskfile
     | \$\{ [^{}]*+ \}        # ${TAG}
-    | \$\( [^()]*+ \)        # $(git describe)
+    | \$\( (?>(?!helm)[^()])*+ \)  # $(git describe), or a function of Make
     | \$\w++                 # $TAG
-    | << [^<>]*+ >>          # CircleCI's << parameters.tag >>
+    | << [\w. -]++ >>        # CircleCI's << parameters.tag >>
     """,
     re.VERBOSE,
 )
@@ -141,15 +125,109 @@ class HelmCommand(Frozen):
         return [entry for option in _SET_OPTIONS for entry in self.options.get(option, ())]
 
 
-def parse_helm_commands(text: str, *, substitute: bool = True) -> Iterator[HelmCommand]:
+def parse_helm_commands(path: str, text: str, *, substitute: bool = True) -> Iterator[HelmCommand]:
     """Yield the commands in a file that may deploy or preview a chart, without dry runs."""
-    text = _HELM_VARIABLE.sub("helm", _COMMENT_LINE.sub("", text))
-    if "helm" not in text:
+    if "helm" not in text.lower():
+        return
+    from foretell.kubernetes.releases.shell import list_pipelines  # loads the grammar
+
+    text = _HELM_VARIABLE.sub("helm", _COMMENT_LINE.sub("", text.replace("\r\n", "\n")))
+    text = text.replace(" `\n", " \\\n")  # PowerShell's line continuation
+    assignments = _ANY_SET_OPTION.findall(text)
+    jobs = []
+    for scripts in _list_jobs(path, text, substitute=substitute):
+        parsed = (list_pipelines(_VARIABLE.sub(UNKNOWN_TEXT, script)) for script in scripts)
+        jobs.append(list(chain(*parsed)))
+    file_applies = any(_applies_manifests(pipeline.commands) for pipeline in chain(*jobs))
+
+    for job in jobs:
+        may_be_test = _is_test_job(" ".join(" ".join(chain(*step.commands)) for step in job))
+        directory = ""
+        for pipeline in job:
+            words = list(chain(*pipeline.commands))
+            if words[:1] == ["cd"]:
+                directory = join(directory, words[-1]).lstrip("/")[:_MAX_PATH_LENGTH]
+
+            is_saved = pipeline.saves_output or any(map(_saves_output, words))
+            is_applied = _applies_manifests(pipeline.commands) or (is_saved and file_applies)
+            for arguments in pipeline.commands:
+                if command := _parse_command(arguments, assignments, is_applied=is_applied):
+                    yield replace(command, may_be_test=may_be_test, directory=directory)
+
+
+def _list_jobs(path: str, text: str, *, substitute: bool) -> Iterator[list[str]]:
+    """Yield the scripts of each job. A shell script is one job for each value of a variable."""
+    is_yaml = path.endswith((".yaml", ".yml"))
+    if is_yaml and (jobs := list_workflow_jobs(text, substitute=substitute)):
+        yield from jobs
         return
 
-    commands = " ".join(match[0] for match in _COMMAND.finditer(text))
-    for expanded in expand_variables(text, commands) if substitute else [text]:
-        yield from _parse_expanded(expanded)
+    is_makefile = path.endswith(("Makefile", ".mk"))
+    if is_makefile:
+        text = convert_make_variables(text).replace("$$", "$")
+    helm_lines = " ".join(line for line in _split_lines(text) if "helm" in line)
+    for variant in expand_variables(text, helm_lines) if substitute else [text]:
+        if is_yaml or is_makefile or path.lower().endswith("justfile"):
+            for job in _JOB_START.split(variant):
+                yield [_LINE_PREFIX.sub("", line) for line in _split_lines(job)]
+        else:
+            yield [variant]
+
+
+def _split_lines(text: str) -> list[str]:
+    """Split at line breaks, except after a backslash or before an option."""
+    return re.split(r"(?<!\\)\n(?! ++--?\w)", text)
+
+
+def _saves_output(word: str) -> bool:
+    return word == "tee" or word.startswith("--output-dir")
+
+
+def _applies_manifests(commands: list[list[str]]) -> bool:
+    return any(
+        {"kubectl", "oc"}.intersection(map(posixpath.basename, words))
+        for words in commands
+        if "apply" in words and _DRY_RUN.isdisjoint(words)
+    )
+
+
+def _parse_command(
+    words: list[str], assignments: list[str], *, is_applied: bool
+) -> HelmCommand | None:
+    """Return the helm command in these words, which may start with a wrapper such as `sudo`.
+
+    Args:
+        assignments: The `--set` options of the whole file, which any variable may hold.
+        is_applied: Whether kubectl may apply the command's output.
+    """
+    verb = next((word for word in words if word in ("upgrade", "install", "template")), None)
+    before_verb = words[: words.index(verb)] if verb else []
+    tools = [index for index, word in enumerate(before_verb) if _HELM.search(word)]
+    if not tools:
+        return None
+
+    positional, options = _parse_arguments(words[tools[-1] + 1 :])
+    positional = list(dropwhile(UNKNOWN_TEXT.__eq__, positional))  # `helm $FLAGS upgrade`
+    if verb == "template" and len(positional) == 2:
+        positional.insert(1, UNKNOWN_TEXT)  # the release's name is optional
+    if len(positional) < 3 or positional[0] != verb:
+        return None
+
+    _, release, chart, *others = positional
+    may_deploy = is_applied if verb == "template" else _DRY_RUN.isdisjoint(words)
+    shows_layers = verb == "template" and len(options.get("--values", ())) > 1 and not others
+    if not (may_deploy or shows_layers):
+        return None
+
+    if UNKNOWN_TEXT in others:
+        options["--set"] += assignments
+    return HelmCommand(
+        release if may_deploy else UNKNOWN_TEXT,  # a preview's name is arbitrary
+        chart,
+        dict(options),
+        is_preview=not may_deploy,
+        has_unknown_options=bool(others),
+    )
 
 
 def list_path_patterns(text: str) -> set[str]:
@@ -172,60 +250,6 @@ def _is_test_job(job: str) -> bool:
     return bool(_STARTS_TEST_CLUSTER.search(job)) and not _USES_REAL_CLUSTER.search(job)
 
 
-def _parse_expanded(text: str) -> Iterator[HelmCommand]:
-    text = _VARIABLE.sub(UNKNOWN_TEXT, _CAPTURED_COMMAND.sub(r" \1 | tee\n", text))
-    applies_manifests = bool(_APPLIES_MANIFESTS.search(text))
-    assignments = _ANY_SET_OPTION.findall(text)
-
-    for job in _JOB_START.split(text):
-        may_be_test = _is_test_job(job)
-        for directory, match in _find_commands(job):
-            leading_options, verb, arguments = match.groups()
-            positional, options = _parse_arguments(f"{leading_options} {arguments}")
-            may_deploy = _may_deploy(verb, arguments, applies_manifests=applies_manifests)
-            files = options.get("--values", [])
-            is_fragment = arguments.count('"') % 2 == 1  # as in `RENDER="helm template …"`
-            shows_layers = verb == "template" and len(files) > 1 and not is_fragment
-            if not (may_deploy or shows_layers):
-                continue
-
-            if verb == "template" and len(positional) == 1:
-                positional.insert(0, UNKNOWN_TEXT)  # the release's name is optional
-            # In `helm upgrade web ./chart $ARGS`, the variable may hold any `--set` of the file.
-            if UNKNOWN_TEXT in positional[2:]:
-                options["--set"] += assignments
-            if len(positional) >= 2:
-                release, chart, *others = positional
-                yield HelmCommand(
-                    release if may_deploy else UNKNOWN_TEXT,  # a preview's name is arbitrary
-                    chart,
-                    dict(options),
-                    may_be_test=may_be_test,
-                    is_preview=not may_deploy,
-                    has_unknown_options=bool(others),
-                    directory=directory,
-                )
-
-
-def _find_commands(job: str) -> Iterator[tuple[str, re.Match[str]]]:
-    """Yield each helm command with its working directory."""
-    directory = ""
-    position = 0
-    for match in _COMMAND.finditer(job):
-        for path in _CHANGE_DIRECTORY.findall(job, position, match.start()):
-            directory = join(directory, path).lstrip("/")[:_MAX_PATH_LENGTH]
-        position = match.start()
-        yield directory, match
-
-
-def _may_deploy(verb: str, arguments: str, *, applies_manifests: bool) -> bool:
-    """`applies_manifests` is whether the command's file has a `kubectl apply`."""
-    if verb != "template":
-        return not any(map(_DRY_RUN.fullmatch, _split_words(arguments)))
-    is_applied_later = applies_manifests and _SAVES_OUTPUT.search(arguments)
-    return bool(is_applied_later or _APPLIES_MANIFESTS.search(arguments))
-
-
 def find_values_in_variables(text: str) -> Iterator[str]:
     """Yield the paths that a file assigns to the variables that it passes with `--values`.
 
@@ -239,11 +263,11 @@ def find_values_in_variables(text: str) -> Iterator[str]:
     yield from _VALUES_PATH.findall(_VARIABLE.sub(UNKNOWN_TEXT, "\n".join(assigned)))
 
 
-def _parse_arguments(text: str) -> tuple[list[str], defaultdict[str, list[str]]]:
+def _parse_arguments(arguments: list[str]) -> tuple[list[str], defaultdict[str, list[str]]]:
     """Return a command's positional arguments, and the values of its options."""
     positional = []
     options = defaultdict[str, list[str]](list)
-    words = _split_words(text)
+    words = (re.sub(r"\*+", UNKNOWN_TEXT, word) for word in arguments if word)
     for word in words:
         name, has_value, value = word.partition("=")
         name = _SHORT_OPTIONS.get(name, name)
@@ -252,17 +276,6 @@ def _parse_arguments(text: str) -> tuple[list[str], defaultdict[str, list[str]]]
         elif not word.startswith("-"):
             positional.append(word)
     return positional, options
-
-
-def _split_words(text: str) -> Iterator[str]:
-    """Yield the words of a command, up to a pipe or another command."""
-    lexer = shlex.shlex(re.sub(r"\\\r?\n", " ", text), posix=True, punctuation_chars=";&|")
-    lexer.whitespace_split = True
-    with suppress(ValueError):  # YAML's own quote can end the command
-        for word in lexer:
-            if word[:1] in (";", "&", "|"):
-                return
-            yield re.sub(r"\*+", UNKNOWN_TEXT, word)
 
 
 def _split_list(option: str, text: str) -> list[str]:

@@ -1,4 +1,6 @@
-"""Rewrite a GitHub Actions workflow as a script, for `command_parser.py`.
+"""Extract the shell scripts from the YAML of a CI system.
+
+This step of a GitHub workflow
 
     env: {STAGE: prod}
     uses: acme/helm-deploy@v1
@@ -9,15 +11,16 @@ are recognized by their words.
 """
 
 import re
+import shlex
 from collections.abc import Iterator, Mapping
-from textwrap import indent
 
 from foretell.errors import ForetellError
-from foretell.text.nested import find_strings, get_field, get_map, get_maps
+from foretell.text.nested import find_scalars, find_strings, get_field, get_map, get_maps
 from foretell.text.yaml import load_documents
 
 _MAX_GROWTH = 10
 """Limits a script's length relative to its workflow, because YAML aliases can multiply it."""
+_PROSE_KEYS = {"name", "displayName", "desc", "description", "body", "message"}
 _ENV_REFERENCE = re.compile(r"\$(?:\{\{ *+env\.(\w++) *+\}\}|\{(\w++)\}|(\w++))")
 _EXPRESSION = re.compile(r"\$\{\{.{0,200}?\}\}")
 _LITERAL = re.compile(r"[\w./-]{1,200}")
@@ -33,30 +36,34 @@ _OTHER_TASK = re.compile(
 )
 
 
-def convert_workflow(text: str, *, substitute: bool = True) -> str:
-    """Return the script of a workflow. Any other text is returned unchanged."""
+def list_workflow_jobs(text: str, *, substitute: bool) -> list[list[str]] | None:
+    """Return the scripts of each job, or None if the YAML can't be read."""
     try:
-        documents = load_documents(text, source="workflow")
+        workflows = [document.value for document in load_documents(text, source="workflow")]
     except ForetellError:
-        return text
+        return None
+    if sum(map(len, find_strings(workflows))) > _MAX_GROWTH * len(text):
+        return None
 
-    parts: list[str] = []
-    for document in documents:
-        jobs = get_map(document.value, "jobs")
-        if not jobs:
-            return text
-        # Any other field, such as an input's default, may hold a command or its options.
-        parts += find_strings(get_map(document.value) | {"jobs": None})
-        for job in jobs.values():
-            steps = _convert_job(job, document.value, substitute=substitute)
-            parts += ["job:", indent("\n\n".join(steps), "    ")]
-    if sum(map(len, parts)) > _MAX_GROWTH * len(text):
-        return text
-    return "\n\n".join(parts)
+    jobs = []
+    for workflow in workflows:
+        for key, section in (get_map(workflow) or {"steps": workflow}).items():
+            if key in ("jobs", "tasks") and isinstance(section, dict):
+                for job in section.values():
+                    jobs.append(list(_convert_job(job, workflow, substitute=substitute)))
+            else:  # a job of GitLab, or an input whose default may hold a command
+                jobs.append(list(_find_scripts({key: section})))
+    return jobs
+
+
+def _find_scripts(value: object) -> Iterator[str]:
+    for path, text in find_scalars(value):
+        if isinstance(text, str) and _PROSE_KEYS.isdisjoint(path[-1:]):
+            yield text
 
 
 def _convert_job(job: object, workflow: object, *, substitute: bool) -> Iterator[str]:
-    yield from find_strings(get_map(job) | {"steps": None})
+    yield from _find_scripts(job | {"steps": None} if isinstance(job, dict) else job)
 
     steps = get_maps(job, "steps")
     # A script can change a variable, and with `$GITHUB_ENV` also for later steps.
@@ -68,7 +75,7 @@ def _convert_job(job: object, workflow: object, *, substitute: bool) -> Iterator
         env = {name: value for name, value in env.items() if name not in reassigned}
         # Each step starts in a new shell. `/` stands for the top of the repository.
         yield _substitute(f"cd /{(defaults | step).get('working-directory', '')}", env)
-        yield from (_substitute(text, env) for text in find_strings(step))
+        yield from (_substitute(text, env) for text in _find_scripts(step))
 
         inputs = {
             _FILLER_WORDS.sub("", str(key).lower()): _substitute(str(value), env)
@@ -113,7 +120,7 @@ def _convert_values(text: str) -> Iterator[str]:
 
     for item in re.split(r"(?<!\\),|\n", text):
         if assignment := _ASSIGNMENT.match(item):
-            yield f"--set {assignment[1]}"
+            yield f"--set {shlex.quote(assignment[1])}"
         elif "=" in item:
             yield "*"
         else:
