@@ -51,7 +51,7 @@ class _Release:
 
     def add(self, command: HelmCommand, target: DiscoveredTarget) -> None:
         self.versions.setdefault(target.revision, target)
-        if command.is_in_task_file or command.is_preview:
+        if command.is_in_task_file:
             return
 
         if target.revision == HEAD:

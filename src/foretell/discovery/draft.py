@@ -151,8 +151,6 @@ def _list_ci_releases(
 
     releases: dict[tuple[tuple[str, ...], str, str], DraftRelease] = {}
     for command in commands:
-        if command.is_preview:
-            continue  # it installs nothing, and `guesses` has its target
         for target in list_releases_of(command, replace(guesses[0], resource=""), files):
             if not (target.files or may_use_defaults):
                 continue
@@ -214,7 +212,7 @@ def _list_remote_releases(
     releases: dict[tuple[object, ...], DraftRelease] = {}
     omissions = {}
     for command in list_helm_commands(files):
-        if command.may_be_test or command.is_preview or command in local_commands:
+        if command.may_be_test or command in local_commands:
             continue
         url = _find_chart_url(command, files)
         if url is None and (UNKNOWN_TEXT in command.chart or join(command.chart) in files.paths):

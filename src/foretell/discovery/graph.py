@@ -124,29 +124,16 @@ class SourceGraph:
 
     @cached_property
     def _deployers(self) -> Mapping[str, list[str]]:
-        """The YAML files that deploy each path, except templates and `kustomization.yaml`s."""
+        """The YAML files that deploy each path, except in charts and `kustomization.yaml`s."""
         layout = self.layout
         deployers = defaultdict(list)
         for file in layout.gitops_objects:
             name = posixpath.basename(file)
             is_manifest = name.endswith((".yaml", ".yml")) and name not in KUSTOMIZATION_FILES
-            if is_manifest and not is_skipped(file):
-                for path in self._list_deployed_without_helm(file):
+            if is_manifest and not is_skipped(file) and layout.find_chart(file) is None:
+                for path in self._deployed_by_file[file]:
                     deployers[path].append(file)
         return deployers
-
-    def _list_deployed_without_helm(self, file: str) -> set[str]:
-        """Return the paths that a file deploys if it's applied as it is."""
-        paths = self._deployed_by_file[file]
-        chart = self.layout.find_chart(file)
-        if chart is None:
-            return paths
-        if join(chart, "templates") in list_parents(file) or file in self.layout.data_files:
-            return set()
-
-        # The chart, its values files and the paths outside of it have targets of their own.
-        directories = paths - self.layout.files.files
-        return {path for path in directories if chart in list_parents(path)}
 
     def is_flux_template(self, file: str) -> bool:
         """Return whether a file's deployers all have invalid names such as `${BRANCH}-web`.

@@ -21,7 +21,6 @@ from foretell.text.nested import get_field, get_map, get_maps
 from foretell.text.yaml import load_documents
 
 _WORD = re.compile(r"(?:(?:pre|non)-)?[a-z\d]++")
-_FIXED_IDENTITY = re.compile(rb"^metadata:\n  name: \S++\n  namespace: \S++\n", re.MULTILINE)
 
 
 def find_stage_clusters(graph: SourceGraph, homes: Mapping[str, str]) -> dict[str, set[str]]:
@@ -68,14 +67,14 @@ def _have_conflict(base: RevisionTree, files: Collection[str]) -> bool:
     first_definitions: dict[str, tuple[str, object]] = {}
     for file in files:
         for manifest in read_manifests(base, file):
-            for key in map(repr, _list_exclusive_keys(base, manifest)):
+            for key in map(repr, _list_exclusive_keys(manifest)):
                 other_file, other = first_definitions.setdefault(key, (file, manifest))
                 if other_file != file and other != manifest:
                     return True
     return False
 
 
-def _list_exclusive_keys(base: RevisionTree, manifest: object) -> Iterator[tuple[object, ...]]:
+def _list_exclusive_keys(manifest: object) -> Iterator[tuple[object, ...]]:
     """Yield the keys that two different objects of one cluster can't share."""
     kind = get_field(manifest, "kind")
     if name := get_field(manifest, "metadata", "name"):
@@ -89,12 +88,5 @@ def _list_exclusive_keys(base: RevisionTree, manifest: object) -> Iterator[tuple
     for source in get_maps(spec, "sources") or [get_map(spec, "source")]:
         if source.get("path"):
             path = posixpath.normpath(str(source["path"]))
-            namespace = None if _has_fixed_object(base, path) else destination.get("namespace")
+            namespace = destination.get("namespace")
             yield server, namespace, source.get("repoURL"), path, source.get("directory")
-
-
-def _has_fixed_object(base: RevisionTree, chart: str) -> bool:
-    """Return whether a template sets a name and a namespace before any value or condition."""
-    templates = (file for file in base.files if file.startswith(f"{chart}/templates/"))
-    literal_starts = ((base.read(file) or b"").partition(b"{{")[0] for file in templates)
-    return any(map(_FIXED_IDENTITY.search, literal_starts))

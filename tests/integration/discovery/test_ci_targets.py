@@ -190,8 +190,8 @@ def test_only_a_command_without_files_confirms_defaults(discover: Discover, opti
 
 
 @pytest.mark.parametrize("assignment", ["NAME=green", "NAME := green"])
-def test_a_preview_in_a_makefile_adds_its_layers(discover: Discover, assignment: str) -> None:
-    makefile = f"{assignment}\nshow:\n\thelm template x web/ -f {PROD} -f deploy/$(NAME).json\n"
+def test_a_command_in_a_makefile_adds_its_layers(discover: Discover, assignment: str) -> None:
+    makefile = f"{assignment}\nship:\n\t{INSTALL} -f {PROD} -f deploy/$(NAME).json\n"
 
     inventories = discover(FILES | {"Makefile": makefile})
 
@@ -322,7 +322,7 @@ def test_an_inline_value_is_never_a_key(values: str, keys: list[tuple[str]]) -> 
     assert list(command.list_set_keys()) == keys
 
 
-def test_a_preview_without_a_stage_adds_nothing(discover: Discover) -> None:
+def test_a_preview_adds_nothing(discover: Discover) -> None:
     makefile = f"show:\n\thelm template x web -f ops/a.yaml -f {GREEN}"
     files = FILES | {"Makefile": makefile, "ops/a.yaml": "size: 2"}
 

@@ -79,22 +79,6 @@ async def test_a_deletion_by_an_unknown_tool_states_its_condition_once(
     assert "Loses data" in visible or not count
 
 
-async def test_an_application_beside_the_templates_of_a_chart_is_followed(shop: Shop) -> None:
-    files = {
-        **APP,
-        "hub/Chart.yaml": "apiVersion: v2\nname: hub\nversion: 1.0.0",
-        "hub/templates/web.yaml": application()["argo/web.yaml"],
-        "hub/db.yaml": manifest("Application", "db", **make_spec(path="hub/db")),
-        "hub/db/db.yaml": manifest("ConfigMap", "db"),
-    }
-    edits = {"hub/db/db.yaml": manifest("ConfigMap", "db", data={"a": "b"}), "hub/x/lab.yaml": LAB}
-
-    result = await shop.plan(files, edits)
-
-    assert [(change["namespace"], change["name"]) for change in result.changes] == [("shop", "db")]
-    assert result.changed_files["hub/x/lab.yaml"]["note"].startswith("Kubernetes manifest")
-
-
 def make_flux_sync(name: str, path: str) -> str:
     source = {"kind": "GitRepository", "name": "flux-system"}
     return manifest("Kustomization", name, path=path, sourceRef=source)

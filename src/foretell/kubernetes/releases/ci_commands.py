@@ -21,7 +21,7 @@ from foretell.kubernetes.releases.command_parser import (
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.nested import get_field
 from foretell.text.paths import join
-from foretell.text.stages import is_production, rank_stage
+from foretell.text.stages import is_production
 from foretell.text.yaml import load_documents
 
 _WORKFLOW = re.compile(
@@ -131,7 +131,7 @@ def _list_commands_for(
             is_for_chart = chart == join(directory)
         else:
             is_for_chart = command.may_install(directory) or command.may_install(chart_name)
-        if is_for_chart and not command.is_preview:
+        if is_for_chart:
             yield command
 
 
@@ -140,15 +140,7 @@ def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:
     used_outside_tests = set(_list_ci_files(files, follow_tests=False))
     for path in _list_ci_files(files):
         for command in _read_commands(files, path):
-            if path not in used_outside_tests:
-                yield replace(command, may_be_test=True)
-            elif not command.is_preview or _names_stage(command):
-                yield command
-
-
-def _names_stage(command: HelmCommand) -> bool:
-    paths = command.options.get("--values", ())
-    return any(rank_stage(name) is not None for path in paths for name in path.split("/"))
+            yield command if path in used_outside_tests else replace(command, may_be_test=True)
 
 
 def _read_commands(
@@ -156,8 +148,6 @@ def _read_commands(
 ) -> Iterator[HelmCommand]:
     """Yield the commands of one file. Without `substitute`, every variable stays unknown."""
     for command in parse_helm_commands(path, files.read(path), substitute=substitute):
-        if command.is_preview and _WORKFLOW.fullmatch(path):
-            continue  # a lint step
         command = _resolve_directory(command, files)
         command = replace(command, file=path, is_in_task_file=bool(_TASK_FILE.fullmatch(path)))
         patterns = command.options.get("--values", ())
@@ -185,7 +175,7 @@ def _is_test_values(path: str, command: HelmCommand, files: RepositoryFiles) -> 
     if any(map(is_production, re.findall(r"[a-z]+", posixpath.basename(path)))):
         return False
     # Pipelines do deploy from `examples/`, but a Makefile probably only tries the chart.
-    if _EXAMPLE_DIRECTORY.search(path) and (command.is_in_task_file or command.is_preview):
+    if _EXAMPLE_DIRECTORY.search(path) and command.is_in_task_file:
         return True
     chart, separator, _ = f"/{path}".rpartition("/ci/")
     is_for_chart_testing = separator and join(chart[1:], "Chart.yaml") in files.files
@@ -228,7 +218,7 @@ def _read_assignments(files: RepositoryFiles, path: str) -> dict[str, Counter[st
     """Return the `--set` options in one CI file, by release name."""
     assignments: dict[str, Counter[str]] = {}
     for command in _read_commands(files, path):
-        if not (command.may_be_test or command.is_preview):
+        if not command.may_be_test:
             assignments.setdefault(command.release, Counter()).update(command.list_assignments())
     return assignments
 

@@ -79,7 +79,6 @@ class HelmCommand(Frozen):
         options: The values of each long option, which may be secrets.
         may_be_test: Its job starts a temporary cluster, or its values are named for tests.
         is_in_task_file: It's in a Makefile or the like, so it may only be for local use.
-        is_preview: It's a `helm template` that deploys nothing, but layers several values files.
         has_unknown_options: A variable may hold further options.
         directory: Its probable working directory, after the `cd` commands before it.
         file: The workflow, script or Makefile that has it.
@@ -90,7 +89,6 @@ class HelmCommand(Frozen):
     options: NoRepr[Mapping[str, Sequence[str]]]
     may_be_test: bool = False
     is_in_task_file: bool = False
-    is_preview: bool = False
     has_unknown_options: bool = False
     directory: str = ""
     file: str = ""
@@ -126,7 +124,7 @@ class HelmCommand(Frozen):
 
 
 def parse_helm_commands(path: str, text: str, *, substitute: bool = True) -> Iterator[HelmCommand]:
-    """Yield the commands in a file that may deploy or preview a chart, without dry runs."""
+    """Yield the commands in a file that may deploy a chart, without dry runs."""
     if "helm" not in text.lower():
         return
     from foretell.kubernetes.releases.shell import list_pipelines  # loads the grammar
@@ -215,19 +213,12 @@ def _parse_command(
 
     _, release, chart, *others = positional
     may_deploy = is_applied if verb == "template" else _DRY_RUN.isdisjoint(words)
-    shows_layers = verb == "template" and len(options.get("--values", ())) > 1 and not others
-    if not (may_deploy or shows_layers):
+    if not may_deploy:
         return None
 
     if UNKNOWN_TEXT in others:
         options["--set"] += assignments
-    return HelmCommand(
-        release if may_deploy else UNKNOWN_TEXT,  # a preview's name is arbitrary
-        chart,
-        dict(options),
-        is_preview=not may_deploy,
-        has_unknown_options=bool(others),
-    )
+    return HelmCommand(release, chart, dict(options), has_unknown_options=bool(others))
 
 
 def list_path_patterns(text: str) -> set[str]:
