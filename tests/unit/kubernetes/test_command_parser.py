@@ -43,7 +43,7 @@ def read(text: str, path: str = "up.sh") -> list[object]:
         "helm upgrade web chart --set key=$(a $(b) | c) -f a.yaml",
         'helm upgrade web chart --set "key=$(a "b" | c); d" -f "a".yaml',
         "helm upgrade web chart --set key=$a/$b-$c.d -f a.yaml",
-        "helm upgrade web chart --set key={a,b} -f a.yaml",
+        "helm upgrade web chart --set key={YQ==,Yg==} -f a.yaml",
         "helm upgrade web chart --set key=${{ a || 'b' }} -f a.yaml",
         "helm upgrade web chart --set-json 'key={\n}' -f a.yaml",
         f"helm upgrade >log web 2>&1 chart {OPTIONS}",

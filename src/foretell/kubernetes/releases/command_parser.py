@@ -270,5 +270,7 @@ def _parse_arguments(arguments: list[str]) -> tuple[list[str], defaultdict[str, 
 
 
 def _split_list(option: str, text: str) -> list[str]:
-    """Split an option's value at its commas, except for a literal, where they are plain text."""
-    return [text] if option == "--set-literal" else re.split(r"(?<!\\),", text)
+    """Split an option's value at its commas, except in a literal or a list such as `a={b,c}`."""
+    if option == "--set-literal":
+        return [text]
+    return re.findall(r"(?>\{[^}]*+\}?|\\.|[^,])++", text) or [""]
