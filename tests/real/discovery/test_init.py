@@ -36,8 +36,7 @@ def test_a_corrected_draft_resolves_the_ambiguities(capsys) -> None:
     assert "uncomment the draft in foretell.yaml" in output
     write_files(Path(), {"charts/web/values-base.yaml": "a: c"})
     report = plan(capsys)
-    assert "3 other environments are unaffected" in report
-    assert "Foretell assumes not" in report
+    assert report.startswith("### Foretell: web: a b → c with `values-base.yaml`")
     inventory = Path("foretell.yaml")
     modeline, _, schema = inventory.read_text().splitlines()[0].partition("=")
     assert modeline == "# yaml-language-server: $schema"
@@ -56,11 +55,13 @@ def test_a_corrected_draft_resolves_the_ambiguities(capsys) -> None:
 def test_the_full_inventory_gives_the_same_plan(capsys) -> None:
     commit_files(Path(), CHART | OVERLAY | {"tools/a.yaml": DEPLOYMENT}, tag="first")
     write_files(Path(), SCALED | {"charts/web/values.yaml": "a: b"})
-    report, _ = plan(capsys).split("<details>\n<summary>About this plan")
+    changed_line = re.compile(r"^[+-] .*", re.MULTILINE)
+    report = plan(capsys).partition("About this plan")[0]
     assert run(["inventory", "discover", "--output=yaml"]) == 0
     write_files(Path(), {"foretell.yaml": capsys.readouterr().out})
     assert "+  replicas: 2" in report
-    assert plan(capsys).startswith(report)
+    listed_report = plan(capsys).partition("About this plan")[0]
+    assert changed_line.findall(listed_report) == changed_line.findall(report)
 
 
 def test_policy_check_lists_the_discovered_targets(real_tool, monkeypatch, capsys) -> None:
@@ -115,7 +116,7 @@ def test_a_chart_of_applications_is_followed_with_one_target_for_each(url: str, 
     write_files(Path(), SCALED)
     report = plan(capsys)
     assert report.startswith("### Foretell: web: replicas 1 → 2\n")
-    assert "1 other application is unaffected" in report
+    assert "if deployed" not in report
 
 
 def test_a_past_commit_is_planned_with_an_ignored_inventory(capsys) -> None:

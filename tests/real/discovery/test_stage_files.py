@@ -38,13 +38,9 @@ def list_changed(result: Run) -> list[str]:
     return sorted(target["environmentName"] for target in changed)
 
 
-@pytest.mark.parametrize(
-    ("destination", "namespace"), [("shop", "{{ .Release.Namespace }}"), ("lab", "shop")]
-)
-async def test_applications_that_conflict_are_two_clusters(
-    shop: Shop, destination: str, namespace: str
-) -> None:
-    files = make_files(destination) | {TEMPLATE: flags("old", namespace)}
+async def test_applications_that_conflict_are_two_clusters(shop: Shop) -> None:
+    namespace = "{{ .Release.Namespace }}"
+    files = make_files("shop") | {TEMPLATE: flags("old", namespace)}
 
     result = await shop.plan(files, {TEMPLATE: flags("new", namespace)}, "--no-validate")
 

@@ -286,7 +286,7 @@ async def test_a_repair_renders_again(shop: Shop) -> None:
 async def test_a_random_name_of_a_test_causes_no_diagnostic(shop: Shop) -> None:
     pod = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: test-{{ randAlpha 5 | lower }}\n"
     test = {"templates/test.yaml": pod + "  annotations: {helm.sh/hook: test}\n"}
-    after = {**APPS, "web": App({"tag": "1.0.0", "metrics": {"interval": "5s"}})}
+    after = {**APPS, "web": App({"tag": "1.0.0", "replicas": 3})}
     shop.propose(*(write_helm(with_files(apps, test)) for apps in (APPS, after)))
     run = await shop.plan_on_laptop()
     assert (run.risk, list_diagnostics(run)) == ("review", set())

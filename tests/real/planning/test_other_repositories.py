@@ -62,7 +62,8 @@ async def test_a_mirror_of_the_same_name_is_not_dismissed(shop: Shop) -> None:
     branches = shop.propose(files, {"web/web.yaml": SCALED})
     result = await shop.plan_pull_request(branches, "--no-validate")
 
-    assert f'repoAliases: ["{mirror}"]' in result.log
+    assert "mirror.example.com/acme/shop" in result.comment
+    assert "repoAliases" in result.comment
 
 
 async def test_a_child_application_shows_the_assumption_of_its_parent(shop: Shop) -> None:

@@ -72,6 +72,12 @@ _SCHEMA = {
 _OTHER_BRANCH = {"templates/app.yaml": TEMPLATE.replace("INTERVAL:", "PERIOD:")}
 _DEPLOYMENT = "Deployment/web updated"
 _LEFT_BEHIND = "helmfile leaves a release in the cluster unless it has `installed: false`"
+_UNSEEN_EDIT = {
+    "helm": (
+        "the chart's values are guessed, and the real ones may show the edit",
+        {"risk": "unknown", "has_diagnostic": True},
+    )
+}
 
 EDITS: Mapping[str, Edit] = {
     "image": Edit(
@@ -106,13 +112,18 @@ EDITS: Mapping[str, Edit] = {
     "selector": Edit(_set(tier="edge"), Answer("blocked", _DEPLOYMENT, "fails immutable-field")),
     "chart version": Edit({"web": App(version="1.0.1")}, Answer("routine", _DEPLOYMENT)),
     "chart version with another template": Edit(
-        {"web": App(version="1.0.1", files=_OTHER_BRANCH)}, Answer("review", _DEPLOYMENT)
+        {"web": App(version="1.0.1", files=_OTHER_BRANCH)},
+        Answer("review", _DEPLOYMENT),
+        differences=_UNSEEN_EDIT,
     ),
-    "value without an effect": Edit(_set(metrics={"interval": "5s"}), Answer("review")),
+    "value without an effect": Edit(
+        _set(metrics={"interval": "5s"}), Answer("review"), differences=_UNSEEN_EDIT
+    ),
     "image and a value without an effect": Edit(
         _set(tag="1.0.1", metrics={"interval": "5s"}),
         Answer("review", _DEPLOYMENT, "note restart"),
         _set(tag="1.0.0"),
+        _UNSEEN_EDIT,
     ),
     "value behind an API": Edit(
         _ask_cluster(_HAS_API, "5s"),
