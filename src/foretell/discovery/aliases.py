@@ -102,9 +102,10 @@ class RepositoryAliases:
             candidates = {}
 
         # Two repositories often have the same layout. If `apps/web` is already deployed from a
-        # certain alias, another URL with `apps/web` most likely is a different repository.
+        # certain alias, another URL with `apps/web` or `apps` most likely is another repository.
         local_objects = (obj for _, obj in base_objects if self._uses_alias(obj, self.certain))
         taken_paths = _find_paths(layout, local_objects) if candidates else set()
+        taken_paths |= {parent for path in taken_paths for parent in list_parents(path)}
         self.assumed: list[str] = []
         for url, objects in candidates.items():
             is_known = _matches(url, self.certain + self.assumed)

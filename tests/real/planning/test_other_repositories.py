@@ -9,6 +9,16 @@ from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
 
 OTHER_URL = "https://github.com/acme/warehouse.git"
 SCALED = DEPLOYMENT.replace("replicas: 1", "replicas: 2")
+WITH_SELECTOR = """\
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: "web:1.0.0"}]}
+"""
 
 
 def application(name: str, url: str, path: str) -> str:
@@ -52,6 +62,21 @@ async def test_only_the_own_deployer_of_a_path_changes(
 
     assert [change["namespace"] for change in result.changes] == ["shop"]
     assert "from another repository" in result.comment
+
+
+@pytest.mark.parametrize("file", ["sites/west/tram.yaml", "sites/west/apps/tram.yaml"])
+async def test_a_path_of_another_repository_displaces_no_root(shop: Shop, file: str) -> None:
+    path = "sites/west/tram/web.yaml"
+    files = {
+        "argocd/secrets.yaml": application("secrets", OTHER_URL, "sites/west"),
+        file: application("tram", URL, "sites/west/tram"),
+        path: WITH_SELECTOR,
+    }
+    edits = {path: WITH_SELECTOR.replace("app: web", "app: tram")}
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert result.risk == "blocked", result.comment
 
 
 async def test_a_mirror_of_the_same_name_is_not_dismissed(shop: Shop) -> None:
