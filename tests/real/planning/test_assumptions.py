@@ -344,7 +344,7 @@ def test_the_path_of_a_deployer_in_a_failed_build_is_still_rendered(plan: Plan) 
     ("addition", "expected"),
     [
         ("# a comment", "on its own shows no change"),
-        ("components: ['https://example.test/a.git']", "argo/web.yaml, which may deploy it"),
+        ("components: ['https://example.test/a.git']", "tried to render apps/web/prod on its own"),
     ],
 )
 def test_a_failed_build_may_deploy_a_path(plan: Plan, addition: str, expected: str) -> None:

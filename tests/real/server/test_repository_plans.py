@@ -200,7 +200,7 @@ async def test_a_repository_chooses_no_url_secret_tool_or_rule(server: Server, t
     ):
         assert text in comment
     assert "Denied by" not in comment
-    assert "evaluate the policy freeze" in comment
+    assert "The policy freeze isn't evaluated" in comment
 
 
 async def test_a_pull_request_cannot_exclude_itself_from_the_rules(
@@ -245,7 +245,7 @@ async def test_the_target_branch_decides_and_rules_need_complete_input(
     comment, conclusion = await server.plan(branches, policies)
     assert conclusion == "failure"
     assert "web:2" in comment
-    assert "**Denied** in other, off and x on eu, plus an unnamed cluster by `never`: " in comment
+    assert "**Denied** in other, off and x on eu, and in `other/web.yaml` by `never`: " in comment
     assert "Not covered, and blocked" in comment
 
 
