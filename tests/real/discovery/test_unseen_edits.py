@@ -226,3 +226,15 @@ def test_init_writes_placeholders_only_for_text(shop: Shop) -> None:
     assert "placeholders: [image.tag, password]" in draft
     assert "CI also sets extra.enabled, pull and" in draft
     assert_absent("canary-Zq81", draft)
+
+
+@pytest.mark.parametrize("prefix", ["/tmp/", "{{ .Release.Namespace }}"])
+async def test_a_space_inside_a_value_is_not_formatting(shop: Shop, prefix: str) -> None:
+    old, new = (
+        CHART[EXTRA].replace("red", "'rm -r " + prefix + space + "{{ .Release.Name }}'")
+        for space in ("", " ")
+    )
+
+    result = await shop.plan(CHART | {EXTRA: old}, {EXTRA: new}, "--no-validate")
+
+    assert result.risk == "unknown"

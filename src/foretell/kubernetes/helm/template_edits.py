@@ -94,12 +94,16 @@ def _split_lines(text: str, start: int, end: int) -> Iterator[_Piece]:
 
 def _make_piece(action: TemplateAction, text_before: str) -> _Piece:
     tokens = action.tokens
-    if action.left_trim and text_before.rpartition("\n")[2].strip():
-        tokens.insert(0, "-")  # in `port: {{- 80 }}`, that isn't formatting
     if action.keyword and action.keyword != "template":
         kind = action.keyword
     else:
         kind = _DECLARATION if ":=" in tokens else _OUTPUT
+
+    # Inside a line, a space is output: `rm a/ {{ .b }}` isn't `rm a/{{ .b }}` or `rm a/ {{- .b }}`.
+    _, line_break, line = text_before.rpartition("\n")
+    follows_action = kind == _OUTPUT and not line_break
+    if (line.strip() or follows_action) and line.endswith(" ") and not action.left_trim:
+        tokens.insert(0, " ")
     return _Piece(kind, "{{" + " ".join(tokens), action.start, action.end)
 
 
