@@ -238,3 +238,14 @@ async def test_a_space_inside_a_value_is_not_formatting(shop: Shop, prefix: str)
     result = await shop.plan(CHART | {EXTRA: old}, {EXTRA: new}, "--no-validate")
 
     assert result.risk == "unknown"
+
+
+async def test_an_empty_map_inside_a_printed_value_is_an_edit(shop: Shop) -> None:
+    path = "chart/values-prod.yaml"
+    template = CHART[EXTRA].replace("red", "'{{ toJson .Values.peer }}'")
+    files = CHART | {EXTRA: template, path: "peer: {podSelector: {}}"}
+    edits = {path: "peer: {podSelector: {}, namespaceSelector: {}}"}
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert result.risk == "unknown"

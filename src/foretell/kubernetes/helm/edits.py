@@ -98,7 +98,10 @@ def list_value_edits(base: HelmInputs, head: HelmInputs) -> Iterator[ValueEdit]:
         new = get_at(new_values, path)
         keys = _list_keys(path)
         is_read = keys in named or _overlaps(keys, read_whole)
-        if is_read and not (old in _EMPTY and new in _EMPTY):
+        # `if .Values.a` treats all empty values alike, but `toYaml .Values.a` prints `b: {}`.
+        is_nested = any(path[:length] in read_whole for length in range(1, len(path)))
+        stays_empty = old in _EMPTY and new in _EMPTY and not is_nested
+        if is_read and not stays_empty:
             depth = sum(keys[: index + 1] in named for index in range(len(keys)))
             yield ValueEdit(".".join(keys[: depth or 1]), path, old, new)
 
