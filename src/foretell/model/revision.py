@@ -61,6 +61,27 @@ def choose_revision(
     return f"refs/pull/{numbers[0]}/head" if numbers else ""
 
 
+def is_plain_commit(side: Side, head: CommitRef) -> bool:
+    """Return whether a side proposes the pull request's head and nothing else, as the webhook does.
+
+    Only for such a version does `make_merge_base_side` find an exact counterpart.
+    """
+    version = side.version
+    other_keys = version.metadata.keys() - {*COMMIT_KEYS, *_PULL_REQUEST_KEYS}
+    has_only_git_metadata = all(key.startswith(("git/", "github/")) for key in other_keys)
+    has_overrides = bool(version.config or side.request_config)
+    return version.tag == head.sha and has_only_git_metadata and not has_overrides
+
+
+def selects_revision(template: object, side: Side) -> bool:
+    """Return whether the request, and not the inventory, chooses a config's revision.
+
+    It can do so with any field, as in `{{ version.metadata.branch }}`.
+    """
+    text = str(template)
+    return "revision" in side.request_config or ("{" in text and "version" in text)
+
+
 def make_merge_base_side(proposed: Side, branch: TargetBranch, head: CommitRef) -> Side:
     """Return the side that renders a pull request's merge base in place of its head."""
     sha = branch.merge_base

@@ -12,7 +12,6 @@ from tests.support.kubernetes.gitops import CANARY, manifest
 from tests.support.server.database import dump_database
 from tests.support.server.hosted_repository import (
     NO_DELETES,
-    WEB,
     HostedRepository,
     host_repository,
     make_config_map,
@@ -43,13 +42,8 @@ async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[Hosted
     assert_absent(CANARY, dump_database(database) + str(shop.server.github.calls))
 
 
-async def conclude(shop: HostedRepository, edits: Files) -> str | None:
-    pull = await shop.open(edits)
-    return (await shop.wait_for_check(pull.sha)).conclusion
-
-
 async def test_an_unrelated_pull_request_shows_the_diff_and_passes(shop: HostedRepository) -> None:
-    assert await conclude(shop, README) == "neutral"
+    assert await shop.conclude(README) == "neutral"
 
     comment, _ = await shop.server.wait_for_report()
     assert "Foretell: No changes from this pull request" in comment
@@ -65,19 +59,19 @@ async def test_an_unrelated_pull_request_shows_the_diff_and_passes(shop: HostedR
 
 async def test_equal_renders_are_a_proof(shop: HostedRepository) -> None:
     edits = {"chart/templates/theme.yaml": "# The colors\n" + make_config_map("theme")}
-    assert await conclude(shop, edits) == "neutral"
+    assert await shop.conclude(edits) == "neutral"
 
 
 async def test_equal_inputs_are_a_proof_for_a_random_chart(shop: HostedRepository) -> None:
     random = make_config_map("theme", '"{{ randAlpha 20 }}"')
     shop.commit_to_main({"chart/templates/theme.yaml": random})
-    assert await conclude(shop, README) == "neutral"
+    assert await shop.conclude(README) == "neutral"
 
 
 async def test_an_error_on_main_blocks_only_changes_to_that_target(shop: HostedRepository) -> None:
     shop.commit_to_main({"chart/templates/theme.yaml": '{{ fail "broken" }}'})
-    assert await conclude(shop, README) == "neutral"
-    assert await conclude(shop, {"chart/templates/db.yaml": None}) == "failure"
+    assert await shop.conclude(README) == "neutral"
+    assert await shop.conclude({"chart/templates/db.yaml": None}) == "failure"
 
 
 @pytest.mark.parametrize(
@@ -91,34 +85,33 @@ async def test_an_error_on_main_blocks_only_changes_to_that_target(shop: HostedR
     ids=["plain", "random", "masked", "submodule"],
 )
 async def test_a_changed_target_is_evaluated(shop: HostedRepository, edits: Files) -> None:
-    assert await conclude(shop, edits) == "failure"
+    assert await shop.conclude(edits) == "failure"
 
 
 async def test_a_removed_submodule_is_evaluated(shop: HostedRepository) -> None:
     shop.commit_to_main({"chart/charts/redis": SUBMODULE})
     await shop.deploy()
-    assert await conclude(shop, {"chart/charts/redis": None}) == "failure"
+    assert await shop.conclude({"chart/charts/redis": None}) == "failure"
 
 
 async def test_a_config_that_follows_main_proves_nothing(shop: HostedRepository) -> None:
     await shop.apply_agent("helm", {"chart": "chart", "revision": "main"}, policies=[NO_DELETES])
     await shop.deploy()
 
-    assert await conclude(shop, {"chart/templates/db.yaml": None}) == "failure"
+    assert await shop.conclude({"chart/templates/db.yaml": None}) == "failure"
     assert (await shop.read_newest_plan())["summary"]["unknown"] == 1
 
 
 async def test_a_pull_request_is_never_compared_with_itself(shop: HostedRepository) -> None:
     revision = "pr-{{ version.metadata['github/pull-request'] }}"
     await shop.apply_agent("helm", {"chart": "chart", "revision": revision})
-    assert await conclude(shop, {"chart/templates/theme.yaml": '{{ fail "broken" }}'}) == "failure"
+    assert await shop.conclude({"chart/templates/theme.yaml": '{{ fail "broken" }}'}) == "failure"
 
 
 async def test_the_api_still_evaluates_against_the_deployed_version(shop: HostedRepository) -> None:
     pull = await shop.open(README)
-    github = {"owner": "acme", "repo": "shop", "sha": pull.sha, "prNumber": pull.number}
 
-    plan = await shop.server.plan(WEB, {"tag": pull.sha, "github": github})
+    plan = await shop.request_plan(pull)
 
     assert plan["summary"]["blocking"] == 1
 
@@ -137,11 +130,11 @@ async def test_each_application_of_a_cluster_needs_its_own_proof(shop: HostedRep
     await shop.deploy()
 
     shop.commit_to_main({"a/old.yaml": None})
-    assert await conclude(shop, {"b/config.yaml": make_config_map("b", "blue")}) == "neutral"
+    assert await shop.conclude({"b/config.yaml": make_config_map("b", "blue")}) == "neutral"
 
     await shop.deploy()
     shop.commit_to_main({"a/moved.yaml": None, "b/moved.yaml": make_config_map("moved")})
-    assert await conclude(shop, {"b/moved.yaml": None}) == "failure"
+    assert await shop.conclude({"b/moved.yaml": None}) == "failure"
 
 
 @pytest.mark.parametrize("revision", ["main", "{{ version.tag }}"])
@@ -184,7 +177,7 @@ async def test_terraform_compares_its_inputs(database: str, tmp_path: Path, real
         await shop.apply_agent("terraform", {"repository": {"url": shop.url, "path": "stack"}})
 
         for edits, matches in ((README, True), ({"queue/more.tf": "# more"}, None)):
-            assert await conclude(shop, edits) == "neutral"
+            assert await shop.conclude(edits) == "neutral"
             (target,) = (await shop.read_newest_plan())["targets"]
             assert target["hasChanges"]
             assert target["agents"][0].get("matchesTargetBranch") is matches

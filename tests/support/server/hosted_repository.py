@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -41,6 +42,20 @@ def make_config_map(name: str, color: str = "red") -> str:
     )
 
 
+class GitHost:
+    """Makes the git server fail, or hang until `responds` is set again."""
+
+    def __init__(self) -> None:
+        self.is_down = False
+        self.responds = threading.Event()
+        self.responds.set()
+
+    def admit_request(self) -> None:
+        self.responds.wait(TIMEOUT)
+        if self.is_down:
+            raise ConnectionResetError
+
+
 @dataclass
 class HostedRepository:
     """Performs a developer's actions in git and on the fake GitHub, and delivers their events."""
@@ -49,6 +64,7 @@ class HostedRepository:
     branches: Branches
     url: str
     database: str
+    git_host: GitHost
 
     async def apply(self, deployment: dict[str, Any], **inventory: Any) -> None:
         """Give the server the deployment `web` for this repository."""
@@ -97,6 +113,20 @@ class HostedRepository:
         pull = self.propose(edits, **fields)
         await self.announce(pull, "opened")
         return pull
+
+    async def conclude(self, edits: Files) -> str | None:
+        """Open a pull request, and return the conclusion of its check."""
+        pull = await self.open(edits)
+        return (await self.wait_for_check(pull.sha)).conclusion
+
+    async def request_plan(self, pull: Pull, **request: Any) -> dict[str, Any]:
+        """Plan `web` through the API, by default at the pull request's head."""
+        github = {"owner": "acme", "repo": "shop", "sha": pull.sha, "prNumber": pull.number}
+        return await self.server.plan(WEB, {"tag": pull.sha, "github": github, **request})
+
+    def read_comments(self, pull: Pull) -> list[str]:
+        comments = self.server.github.list_comments(REPOSITORY, pull.number)
+        return [comment.body for comment in comments]
 
     async def amend(self, pull: Pull, edits: Files) -> None:
         """Force-push the pull request as one commit with a new message."""
@@ -187,7 +217,11 @@ async def host_repository(
 ) -> AsyncIterator[HostedRepository]:
     """Run a server without an inventory, for a repository that has `files` on main."""
     branches = Branches(directory / "shop", files, {}, {})
-    with serve_git(directory) as address, pytest.MonkeyPatch.context() as patch:
+    git_host = GitHost()
+    with (
+        serve_git(directory, git_host.admit_request) as address,
+        pytest.MonkeyPatch.context() as patch,
+    ):
         patch.setattr(
             "foretell.server.steps.pull_request.step._compute_debounce_delay", lambda *_: None
         )
@@ -197,4 +231,4 @@ async def host_repository(
             hosted = server.github.repo(REPOSITORY)
             hosted.git = branches.git
             hosted.permissions["dora"] = "write"
-            yield HostedRepository(server, branches, f"{address}/shop/.git", database)
+            yield HostedRepository(server, branches, f"{address}/shop/.git", database, git_host)

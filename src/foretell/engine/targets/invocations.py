@@ -31,7 +31,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.inventory import AgentSpec
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, Plan
-from foretell.model.revision import make_merge_base_side
+from foretell.model.revision import is_plain_commit, make_merge_base_side, selects_revision
 from foretell.model.target import SelectorMatcher
 from foretell.system.ids import new_id
 from foretell.system.reads import Changes
@@ -169,17 +169,14 @@ class InvocationBuilder:
         branch = self._inputs.target_branch
         if branch is None or request.github is None or check.reads_live_state:
             return CurrentSide(None)
-        if check.snapshot_keys is None and not request.is_from_webhook:
-            return CurrentSide(None)
+
         proposed = self._build_proposed_side(head, spec)
         side = make_merge_base_side(proposed, branch, request.github)
-
-        # A request can select its commit with any field, as in `{{ version.metadata.branch }}`.
-        template = str(proposed.agent_config.get("revision"))
-        selects_revision = "revision" in proposed.request_config or (
-            "{" in template and "version" in template
-        )
-        if selects_revision and not request.is_from_webhook:
+        if is_plain_commit(proposed, request.github):
+            return CurrentSide(side)
+        if check.snapshot_keys is None:
+            return CurrentSide(None)
+        if selects_revision(proposed.agent_config.get("revision"), proposed):
             side = replace(side, request_config={"revision": branch.merge_base})
         return CurrentSide(side)
 

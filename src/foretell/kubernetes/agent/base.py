@@ -11,7 +11,6 @@ side. Choose a base class by how much control the agent needs:
 
 from abc import abstractmethod
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Generic, TypeVar
 
 from pydantic import BaseModel
@@ -38,6 +37,7 @@ from foretell.model.context import ComparisonMode, DispatchContext, Side, Versio
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult, Outcome, require_proof_of_no_changes
+from foretell.model.revision import is_plain_commit, is_same_commit
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
@@ -105,11 +105,7 @@ class KubernetesAgent(Agent, Generic[C]):
                 return await self._configure_and_diff(context)
             if not context.current.is_merge_base:
                 return await self._plan_against_record(context, context.current.version)
-
-            branch = context.target_branch
-            if branch is None or branch.plans_merge:
-                return await self._configure_and_diff(context)
-            return await self._plan_against_merge_base(context, branch.merge_base)
+            return await self._plan_against_merge_base(context, context.current.version.tag)
 
     async def _plan_against_record(self, context: DispatchContext, recorded: Version) -> Done:
         """Plan against the deployed version. If only that one fails, the changes are unknown."""
@@ -131,16 +127,29 @@ class KubernetesAgent(Agent, Generic[C]):
         return _make_changes_unknown(done, Diagnostic(Reason.UNUSABLE_RECORD, detail))
 
     async def _plan_against_merge_base(self, context: DispatchContext, merge_base: str) -> Done:
-        """Plan an API request, or show all objects as new if the merge base isn't a baseline.
+        """Plan a target without a record. If the merge base is no baseline, all objects are new.
 
-        Only the render shows whether the target uses the pull request's repository, because its URL
-        may be a secret. The merge base also fails if the pull request adds the chart.
+        It's a baseline if the version is just the pull request's commit, or if the target renders
+        that repository. Only the render shows the latter, because the URL may be a secret.
         """
-        with suppress(AgentRejected):  # an error of the proposed side occurs again below
+        head = context.head
+        assert head is not None, "only a pull request has a merge base"
+        is_commit = is_plain_commit(context.side, head)
+
+        cause = None
+        try:
             done = await self._configure_and_diff(context)
-            if done.compared.current_commit == merge_base:
+            if is_commit or done.compared.current_commit == merge_base:
                 return done
-        return await self._configure_and_diff(replace(context, current=None))
+        except AgentRejected as error:
+            cause = error.message.removeprefix(CURRENT_ERROR_PREFIX)
+
+        # This raises again if the proposed side has an error.
+        done = await self._configure_and_diff(replace(context, current=None))
+        if cause and (is_commit or is_same_commit(done.compared.proposed_commit, head.sha)):
+            detail = f"the target branch can't be rendered: {cause}"
+            return _make_changes_unknown(done, Diagnostic(Reason.OLD_ERROR, detail))
+        return done
 
     async def _configure_sides(self, context: DispatchContext) -> ConfiguredSides[C]:
         phases = PhaseTimer(self.tools.clock)

@@ -18,6 +18,7 @@ from pydantic import BaseModel
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.engine.agent.registry import Registry
+from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
@@ -37,7 +38,7 @@ from foretell.kubernetes.gitops.incomparable import diagnose_left_out_objects, f
 from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
-from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs
+from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.peers import OpenPeer, needs_peers, walk_with_peers
 from foretell.kubernetes.gitops.walk.loop import walk_sources
 from foretell.kubernetes.inputs import InputFinder, encode
@@ -57,7 +58,7 @@ from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.tree import is_empty_directory
+from foretell.system.tree import is_empty_directory, safe_join
 
 C = TypeVar("C", bound=BaseModel)
 _MAX_FINDERS = 4
@@ -146,6 +147,9 @@ class SourceAgent(KubernetesAgent[C]):
 
         # Render the config's sources, and those that their Flux and Argo CD objects deploy.
         opened = await self._open_sides(sides)
+        if _is_created_since_merge_base(sides, opened):
+            sides = replace(sides, base=None)
+            opened = replace(opened, base=None)
         finder = await self._make_finder(dispatch, opened)
         sources = await self.list_sources(sides, opened, finder)
         if sources is None:
@@ -155,7 +159,9 @@ class SourceAgent(KubernetesAgent[C]):
         if dispatch.searches_policies:
             return replace(UNAFFECTED, enforces_policies=pairs.enforces_policies)
         if dispatch.mode is ComparisonMode.VERSIONS:
-            _raise_error_of_root(pairs)
+            _raise_error_of_root(pairs.root.head)
+            if not sides.earliest.raw.is_merge_base:  # a pull request may repair its target branch
+                _raise_error_of_root(pairs.root.base, prefix=CURRENT_ERROR_PREFIX)
         if sides.base is None:
             pairs = await self.add_deployed(pairs, sides, context)
 
@@ -339,19 +345,32 @@ class SourceAgent(KubernetesAgent[C]):
         )
 
 
-def _raise_error_of_root(pairs: SourcePairs) -> None:
-    """Fail the plan if the path or chart in the config doesn't render on one of the sides.
+def _is_created_since_merge_base(sides: ConfiguredSides[C], opened: Sides[OpenSide]) -> bool:
+    """Return whether a target has no record, and the target branch lacks a path of its config."""
+    base = sides.earliest
+    is_unrecorded = base.raw.is_merge_base and sides.context.mode is ComparisonMode.VERSIONS
+    return is_unrecorded and _lacks_configured_path(base, opened.earliest.checkout)
+
+
+def _lacks_configured_path(side: ConfiguredSide[C], checkout: CheckoutTree) -> bool:
+    """Return whether a commit lacks the config's chart, directory or one of its values files."""
+    if not checkout.commit:
+        return False
+    rendered = replace(side.raw, agent_config=side.config.model_dump(by_alias=True))
+    return not all(
+        safe_join(checkout.root, path).exists() for path in list_required_paths(rendered)
+    )
+
+
+def _raise_error_of_root(render: Render | None, prefix: str = "") -> None:
+    """Fail the plan if the path or chart in the config doesn't render.
 
     This is only for versions. Between revisions, an error may be reported as pre-existing instead.
     """
-    root = pairs.root
-    for render, prefix in ((root.head, ""), (root.base, CURRENT_ERROR_PREFIX)):
-        if render is None:
-            continue
-        for problem in render.problems:
-            if isinstance(problem.cause, RaisedError) and problem.is_error:
-                with mask_errors(prefix=prefix):
-                    raise problem.cause.error
+    for problem in render.problems if render else ():
+        if isinstance(problem.cause, RaisedError) and problem.is_error:
+            with mask_errors(prefix=prefix):
+                raise problem.cause.error
 
 
 def _diagnose_sources(

@@ -81,9 +81,10 @@ def diagnose_revision(
 def _ignores_pull_request(
     config: DirectoryConfig, checkout: CheckoutTree, context: DispatchContext
 ) -> bool:
-    """Return whether the webhook's plan renders the target branch as it is before the merge."""
+    """Return whether a plan of the pull request renders its target branch instead."""
     branch = context.target_branch
-    if not (branch and branch.plans_merge):
+    is_unrecorded = context.current is not None and context.current.is_merge_base
+    if not (branch and (branch.plans_merge or is_unrecorded)):
         return False
     follows_branch = config.revision in (None, "HEAD", branch.name, f"refs/heads/{branch.name}")
     return follows_branch and is_same_commit(checkout.commit, branch.tip)

@@ -1,0 +1,90 @@
+"""The webhook's check through a team's ordinary week: new services, typos and outages.
+
+The chart `web` has the git tag v1, and a mandatory rule denies deletions.
+"""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from tests.support.git import Files
+from tests.support.server.hosted_repository import (
+    NO_DELETES,
+    HostedRepository,
+    host_repository,
+    make_config_map,
+)
+
+README = {"README.md": "Shop"}
+DELETION = {"charts/web/templates/flags.yaml": None}
+RECOLORING = {"charts/web/templates/theme.yaml": make_config_map("theme", "blue")}
+BREAKAGE = {"charts/web/templates/theme.yaml": '{{ fail "broken" }}'}
+
+
+def make_chart(name: str) -> dict[str, str]:
+    return {
+        f"charts/{name}/Chart.yaml": f"{{apiVersion: v2, name: {name}, version: 1.0.0}}",
+        f"charts/{name}/templates/flags.yaml": make_config_map("flags"),
+        f"charts/{name}/templates/theme.yaml": make_config_map("theme"),
+    }
+
+
+@pytest.fixture
+async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[HostedRepository]:
+    tools = {
+        "helm": real_tool("helm4"),
+        "kustomize": real_tool("kustomize"),
+        "opa": real_tool("opa"),
+    }
+    async with host_repository(database, tmp_path, make_chart("web"), **tools) as shop:
+        shop.branches.git("tag", "v1", "main")
+        await configure(shop)
+        yield shop
+
+
+async def configure(shop: HostedRepository, **config: object) -> None:
+    await shop.apply_agent("helm", {"chart": "charts/web", **config}, policies=[NO_DELETES])
+
+
+@pytest.mark.parametrize(
+    ("agent", "config", "edits"),
+    [
+        ("helm", {"chart": "charts/cart"}, make_chart("cart")),
+        ("helm", {"chart": "charts/web", "valuesFiles": ["eu.yaml"]}, {"eu.yaml": "replicas: 1"}),
+        ("manifests", {"path": "cart"}, {"cart/theme.yaml": make_config_map("theme")}),
+    ],
+    ids=["chart", "values", "directory"],
+)
+async def test_a_new_path_is_a_creation_for_the_webhook_and_the_api(
+    shop: HostedRepository, agent: str, config: dict[str, object], edits: Files
+) -> None:
+    await shop.apply_agent(agent, config, policies=[NO_DELETES])
+    pull = await shop.open(edits)
+
+    assert (await shop.wait_for_check(pull.sha)).conclusion == "neutral"
+    plans = [await shop.read_newest_plan()]
+    plans += [await shop.request_plan(pull, tag=tag) for tag in (pull.sha, "pr-1")]
+    for plan in plans:
+        assert plan["conclusion"] == "neutral"
+        assert {change["action"] for change in plan["targets"][0]["diff"]["resources"]} == {"add"}
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+async def test_a_repair_passes(shop: HostedRepository, is_recorded: bool) -> None:
+    if is_recorded:
+        await shop.deploy()
+    shop.commit_to_main(BREAKAGE)
+
+    assert await shop.conclude(RECOLORING) == "neutral"
+
+
+async def test_a_config_that_fails_at_the_merge_base_hides_no_deletion(
+    shop: HostedRepository,
+) -> None:
+    await configure(shop, values={"number": "{{ version.metadata.pr }}"})
+    pull = await shop.open(DELETION)
+
+    plan = await shop.request_plan(pull, tag="pr-1", metadata={"pr": "1"})
+
+    assert plan["conclusion"] == "failure"
