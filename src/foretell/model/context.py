@@ -116,6 +116,7 @@ class TargetBranch:
             outdated pull request appears to undo the branch's newer commits (ADR 49).
         change_digest: A hash of the paths and contents of the changed files, which survives a
             squash. None if GitHub didn't list all of the files.
+        may_change_input: False if the pull request only changes files such as documentation.
     """
 
     name: str
@@ -123,6 +124,7 @@ class TargetBranch:
     tip: str = ""
     plans_merge: bool = False
     change_digest: str | None = None
+    may_change_input: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -96,6 +96,7 @@ class WebhookContext:
         is_untouched: Whether the pull request changes none of the deployment's files.
         queued_heads: For a merge queue's group, maps each pull request's key to its head commit.
         change_digest: A hash of the changed files' contents, or None if they're unknown.
+        may_change_input: False if the pull request only changes files such as documentation.
         refresh: Set if the server started the plan on its own, to keep the check up to date.
     """
 
@@ -108,6 +109,7 @@ class WebhookContext:
     is_untouched: bool = False
     queued_heads: Mapping[str, str] = field(default_factory=dict, hash=False)
     change_digest: str | None = None
+    may_change_input: bool = True
     refresh: Refresh | None = None
 
     @property

@@ -88,3 +88,29 @@ async def test_a_config_that_fails_at_the_merge_base_hides_no_deletion(
     plan = await shop.request_plan(pull, tag="pr-1", metadata={"pr": "1"})
 
     assert plan["conclusion"] == "failure"
+
+
+@pytest.mark.parametrize(
+    "typo", [{"chart": "chart/web"}, {"revision": "{ version.tag }"}], ids=["path", "revision"]
+)
+async def test_a_typo_blocks_only_changes_of_deployment_input(
+    shop: HostedRepository, typo: dict[str, str]
+) -> None:
+    await shop.deploy()
+    await configure(shop, **typo)
+
+    assert await shop.conclude(DELETION) == "failure"
+    assert (await shop.read_newest_plan())["summary"]["errored"] == 1
+    assert await shop.conclude(README) == "neutral"
+
+
+async def test_a_target_without_an_agent_does_not_pass_a_rule(shop: HostedRepository) -> None:
+    await shop.apply(
+        {"jobAgentSelector": 'jobAgent.name == "hlem"'},
+        environments=[{"name": "production"}],
+        resources=[{"identifier": "eu"}],
+        policies=[NO_DELETES],
+    )
+
+    assert await shop.conclude(DELETION) == "failure"
+    assert await shop.conclude(README) == "skipped"

@@ -29,8 +29,10 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.rate_limit import RateLimiter
 from foretell.system.toolchain import Toolchain
 
-EQUAL_INPUTS = Done((), is_affected=False)
+EQUAL_INPUTS = Done((), is_affected=False, changed_files=())
 """The result of `compare_with_target_branch` if both revisions provably have the same inputs."""
+EQUAL_CONFIG = Done((), is_affected=False)
+"""Its result if the config is the same for both, so that the agent hasn't read any file."""
 
 
 class Agent(ABC):
@@ -124,7 +126,7 @@ class Agent(ABC):
         (see `engine/outcomes/undeployed.py`). It must not start a run that costs money.
 
         Returns:
-            `EQUAL_INPUTS`, the comparison of both renders, or None if the agent has neither.
+            `EQUAL_INPUTS`, `EQUAL_CONFIG`, the comparison of both renders, or else None.
         """
         return None
 

@@ -134,6 +134,23 @@ def classify_file(path: str, files: ComparedFiles) -> FileType | None:
     return nearby_tool or _classify_standalone_file(path, files)
 
 
+def may_be_input(path: str) -> bool:
+    """Return whether a file can be deployment input, judging only by its path.
+
+    >>> list(filter(may_be_input, ["README.md", "src/app.go", ".gitignore", "web/nginx.conf"]))
+    ['web/nginx.conf']
+    """
+    name = posixpath.basename(path)
+    if _TEST_OR_EDITOR_FILE.fullmatch(path) or _NO_INPUT_NAME.fullmatch(name):
+        return False
+    if _DOCS_OR_CI_FILE.fullmatch(path):
+        is_documentation = path.startswith(("doc/", "docs/"))
+        return _is_values_name(name) or (is_documentation and name.endswith((".yaml", ".yml")))
+    if _is_settings_dotfile(path):
+        return bool(_ENV_FILE.fullmatch(name))
+    return not _SOURCE_CODE.fullmatch(name)
+
+
 def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:
     """Return the type of a file that can make the deployed checkout differ from Foretell's.
 

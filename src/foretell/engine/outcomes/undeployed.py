@@ -43,6 +43,9 @@ async def exempt_undeployed_changes(
     if vs_branch is None or not all(map(_is_conclusive, _list_outcomes(vs_branch))):
         return response
 
+    if _may_hide_change(response, vs_branch, invocation.context):
+        return response
+
     if isinstance(response, Done):
         return _exempt_unchanged_applications(vs_deployed=response, vs_branch=vs_branch)
 
@@ -69,6 +72,18 @@ def _needs_comparison(invocation: Invocation, response: Done | FinalStatus) -> b
     if invocation.has_policies:
         return True
     return any(outcome.failure or _may_change(outcome) for outcome in _list_outcomes(response))
+
+
+def _may_hide_change(
+    response: Done | FinalStatus, vs_branch: Done, context: DispatchContext
+) -> bool:
+    """Return whether the plan has failed, and may have missed the files that really change.
+
+    With `chart: chart/web` in place of `charts/web`, both revisions have the same inputs: none.
+    """
+    assert context.target_branch is not None
+    has_failed = isinstance(response, FinalStatus) or bool(response.failure)
+    return has_failed and vs_branch.changed_files is None and context.target_branch.may_change_input
 
 
 async def _compare_with_target_branch(agents: Agents, context: DispatchContext) -> Done | None:

@@ -205,6 +205,17 @@ class InvocationBuilder:
 
         Policies select a target by its *identity*, its names and metadata, in either revision.
         """
+        # After a typo in an agent selector, nothing shows whether the target changes.
+        branch = self._inputs.target_branch
+        if (
+            invocation.agent is _NO_AGENT
+            and branch
+            and branch.plans_merge
+            and branch.may_change_input
+        ):
+            identity = self._identities.make_head_identity(pair.target, invocation.agent)
+            return replace(invocation, skipped_as=(identity,))
+
         changes = self._inputs.changes
         if not changes or invocation.status is Status.ERRORED:
             return invocation

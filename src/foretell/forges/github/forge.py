@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import Any, Protocol
 from urllib.parse import quote
 
+from foretell.engine.coverage.inputs import may_be_input
 from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
@@ -117,11 +118,13 @@ class GithubForge:
         if comparison is None:
             return None
         tip = comparison.get("base_commit", {}).get("sha", "")
+        files = _get_all_files(comparison)
         return TargetBranch(
             branch,
             comparison["merge_base_commit"]["sha"],
             tip,
             change_digest=_digest_changed_files(comparison),
+            may_change_input=files is None or any(map(may_be_input, _list_paths(files))),
         )
 
     async def list_merge_queue(

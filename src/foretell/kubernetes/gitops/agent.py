@@ -16,7 +16,7 @@ from typing import TypeVar
 from pydantic import BaseModel
 
 from foretell.engine.agent.errors import mask_errors
-from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
+from foretell.engine.agent.interface import EQUAL_CONFIG, AgentTools
 from foretell.engine.agent.registry import Registry
 from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.errors import AgentRejected
@@ -270,7 +270,7 @@ class SourceAgent(KubernetesAgent[C]):
         """Compare a pull request with its target branch, or return None if that's inconclusive."""
         sides = await self._configure_sides(context)
         if sides.have_same_config:  # including the revision
-            return EQUAL_INPUTS
+            return EQUAL_CONFIG
 
         base, head = [side.checkout for side in await self._open_sides(sides)]
         if base.commit and head.commit:
@@ -284,6 +284,8 @@ class SourceAgent(KubernetesAgent[C]):
             for path in outcome.changed_files or ():
                 if is_empty_directory(base.root / path) or is_empty_directory(head.root / path):
                     return None
+        if _lacks_configured_path(sides.latest, head):
+            return replace(compared, changed_files=None)  # a mistyped path can stand for any file
         return compared
 
     async def _open_sides(self, sides: ConfiguredSides[C]) -> Sides[OpenSide]:

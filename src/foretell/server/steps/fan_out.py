@@ -152,7 +152,9 @@ async def _find_target_branch(forge: Forge | None, request: PlanRequest) -> Targ
         except ForetellError as error:
             get_log().warning("target_branch.unknown", error=error.message)
     if branch is None and webhook.merge_base:
-        branch = TargetBranch(webhook.base_branch, webhook.merge_base)
+        branch = TargetBranch(
+            webhook.base_branch, webhook.merge_base, may_change_input=webhook.may_change_input
+        )
     if branch is None:
         return None
 

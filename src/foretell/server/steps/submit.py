@@ -134,7 +134,8 @@ async def check_selectors(selectors: Selectors, request: PlanRequest) -> None:
 def _digest_body(request: PlanRequest) -> str:
     """Return a digest of the caller's input, without `webhook`, which the server sets."""
     fields = asdict(replace(request, webhook=WebhookContext()))
-    del fields["webhook"]["refresh"]  # stored digests are older than this field
+    for name in ("refresh", "may_change_input"):
+        del fields["webhook"][name]  # stored digests are older than this field
     return digest("body1", fields)
 
 

@@ -17,7 +17,7 @@ import re
 from collections.abc import Sequence
 
 from foretell.engine.agent.errors import mask_quoted_secrets
-from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
+from foretell.engine.agent.interface import EQUAL_CONFIG, AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import compare_manifests
@@ -166,7 +166,7 @@ class ApplicationPlanner:
         if not differ_only_in_revisions(base.application, head.application):
             return None
         if base.application.pinned_sources == head.application.pinned_sources:
-            return EQUAL_INPUTS
+            return EQUAL_CONFIG
 
         with translate_errors():
             head_target = await find_target(context, head, server, self._tools)

@@ -57,6 +57,7 @@ async def build_plan_request(
         pull_request_key=pull_request.key,
         merge_base=branch.merge_base if branch else "",
         change_digest=branch.change_digest if branch else None,
+        may_change_input=branch is None or branch.may_change_input,
         base_branch=pull_request.base,
         default_branch=pull_request.default_branch,
         queued_heads={member.key: member.sha for member in queued},
