@@ -40,10 +40,10 @@ async def server(database: str) -> AsyncIterator[SteppedServer]:
         yield server
 
 
-async def open_pull(server: SteppedServer, **fields: Any) -> Pull:
+async def open_pull(server: SteppedServer, file: str = "web/values.yaml", **fields: Any) -> Pull:
     """Open and plan a pull request that changes `web`."""
     pull = Pull(labels=("plan",), **fields)
-    server.update_pull(pull, ("web/values.yaml",))
+    server.update_pull(pull, (file,))
     await send_event(server.client, pull.event("labeled", label={"name": "plan"}))
     await server.drain()
     return pull
@@ -269,6 +269,20 @@ async def test_a_requested_plan_says_that_it_is_outdated(server: SteppedServer) 
         assert ("outdated" in read_comment(server)) is is_outdated
 
 
+async def test_a_restored_terraform_target_needs_a_plan(server: SteppedServer) -> None:
+    await server.call("DELETE", "policies/gate")
+    get_agent(server).detects_drift = True
+    await open_pull(server)
+
+    await server.call("DELETE", "environments/production")
+    await server.drain()
+    await server.call("PUT", "environments/production", {})
+    await server.drain()
+
+    assert read_check(server) == "failure"
+    assert "comment `foretell plan`" in read_comment(server)
+
+
 @pytest.mark.parametrize(
     ("entry", "expected"), [(CHANGED, "skipped"), (AgentRejected("invalid"), "failure")]
 )
@@ -278,7 +292,7 @@ async def test_renaming_a_terraform_agent_does_not_lose_a_failure(
     await server.call("DELETE", "policies/gate")
     get_agent(server).detects_drift = True
     get_agent(server).script = [entry]
-    await open_pull(server)
+    await open_pull(server, "web/README.md")
 
     await server.call("DELETE", f"job-agents/{server.engine.specs[0].name}")
     await server.call("PUT", "job-agents/renamed", {"type": "scripted"})

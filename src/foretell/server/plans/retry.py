@@ -163,15 +163,18 @@ async def keep_costly_results(  # noqa: PLR0913 - the arguments of `reuse_result
         if id in costly and has_run and await _copy_outcome(tx, candidate, now):
             del missing[id]
 
-    # Skipping passes the check. That would be wrong if a rule applies, or if a failure may be lost
-    # because the previous plan has expired, or had the target under another name.
-    has_expired = not previous_targets and plan.request.webhook.refresh is Refresh.REPEAT
-    is_result_lost = has_expired or any(map(_fails_check, previous_targets))
+    # Skipping passes the check. That would be wrong if a rule applies, if the pull request may
+    # change the target, or if the previous plan has expired or failed under another target's name.
+    webhook = plan.request.webhook
+    has_expired = not previous_targets and webhook.refresh is Refresh.REPEAT
+    needs_result = (
+        webhook.may_change_input or has_expired or any(map(_fails_check, previous_targets))
+    )
     policies = await tx.list_policies(plan.workspace_id)
     identities = [context.identity for context in missing.values()]
     for id, rules in zip(missing, await select_rules(selectors, policies, identities), strict=True):
         status = FinalStatus(Status.UNSUPPORTED, message=_NOT_RUN_MESSAGE)
-        if is_result_lost or any(rule.mandatory for rule in rules):
+        if needs_result or any(rule.mandatory for rule in rules):
             status = FinalStatus(Status.ERRORED, AgentRejected.reason, _NOT_RUN_MESSAGE)
         await tx.save_final_status(id, status, now)
     return costly.keys()
