@@ -119,9 +119,11 @@ def explain_missing_result(target: TargetRollup) -> str:
 
 
 def format_denial_note(verdict: Verdict) -> str:
-    """Return the note for a denial: `advisory`, a description of its overrides, or ""."""
+    """Return the note for a denial: why it doesn't block, a description of its overrides, or ""."""
     if not verdict.mandatory:
         return "advisory"
+    if verdict.is_preexisting:
+        return "merged, not yet deployed: doesn't block this pull request"
     return describe_overrides(verdict) if verdict.overrides else ""
 
 

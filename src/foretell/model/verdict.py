@@ -107,6 +107,8 @@ class Verdict:
         message: The error, if the rule couldn't be evaluated.
         overrides: All recorded overrides, even if they don't yet meet `override_requirement`.
         rule_digest: The rule's version. A retry reuses the verdict only if this still matches.
+        is_preexisting: The denial is for changes that are merged but not deployed, and not for the
+            pull request's own.
     """
 
     policy: str
@@ -119,6 +121,7 @@ class Verdict:
     override_requirement: OverrideRequirement = NOT_OVERRIDABLE
     overrides: tuple[Override, ...] = ()
     rule_digest: str = field(default="", compare=False)
+    is_preexisting: bool = False
 
     @property
     def is_finding(self) -> bool:
@@ -129,6 +132,11 @@ class Verdict:
     def only_lacks_input(self) -> bool:
         """Whether the rule found no violation, and denies only because its input was partial."""
         return self.denials == (Denial(_INCOMPLETE_DENIAL),)
+
+    @property
+    def needs_override(self) -> bool:
+        """Whether this is a denial that blocks the change unless it's overridden."""
+        return self.status is VerdictStatus.DENIED and self.mandatory and not self.is_preexisting
 
     @property
     def overridden_by(self) -> tuple[str, ...]:
@@ -143,7 +151,7 @@ class Verdict:
         """Whether this blocks the change: an error, or a mandatory denial without override."""
         if self.status is VerdictStatus.ERRORED:
             return True
-        return self.status is VerdictStatus.DENIED and self.mandatory and not self.overridden_by
+        return self.needs_override and not self.overridden_by
 
     def list_digests(self) -> frozenset[str]:
         """Return a digest of each denial, or a single digest if there are none.

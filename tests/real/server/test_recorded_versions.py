@@ -283,8 +283,9 @@ async def test_the_page_of_an_outdated_plan_says_so(shop: HostedRepository) -> N
 async def test_a_denial_ends_when_production_catches_up(shop: HostedRepository) -> None:
     await apply_color(shop, "green")
     await record(shop)
-    shop.commit_to_main({"web/templates/menu.yaml": None})
-    pull = await shop.open({"web/templates/hours.yaml": make_config_map("hours")})
+    hours = "web/templates/hours.yaml"
+    shop.commit_to_main({"web/templates/menu.yaml": None, hours: make_config_map("hours")})
+    pull = await shop.open({hours: make_config_map("hours", "blue")})
     denied = await shop.wait_for_check(pull.sha)
     assert denied.conclusion == "failure"
     comment, _ = await shop.server.wait_for_report()

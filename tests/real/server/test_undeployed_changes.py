@@ -19,6 +19,7 @@ from tests.support.server.hosted_repository import (
 from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
 README = {"README.md": "Shop"}
+RECOLORING = {"chart/templates/theme.yaml": make_config_map("theme", "blue")}
 FILES = {
     "chart/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
     "chart/templates/flags.yaml": make_config_map("flags"),
@@ -85,7 +86,56 @@ async def test_an_error_on_main_blocks_only_changes_to_that_target(shop: HostedR
     ids=["plain", "random", "masked", "submodule"],
 )
 async def test_a_changed_target_is_evaluated(shop: HostedRepository, edits: Files) -> None:
-    assert await shop.conclude(edits) == "failure"
+    await shop.conclude(edits)
+    assert (await shop.read_newest_plan())["summary"]["violations"] == 1
+
+
+async def test_a_denial_of_the_target_branch_is_shown_and_passes(shop: HostedRepository) -> None:
+    pull = await shop.open(RECOLORING)
+
+    assert (await shop.wait_for_check(pull.sha)).conclusion == "neutral"
+    assert "deletes flags (merged, not yet deployed" in shop.read_comments(pull)[0]
+    assert (await shop.request_plan(pull))["conclusion"] == "failure"
+
+
+async def test_a_finding_of_the_target_branch_passes(shop: HostedRepository) -> None:
+    def make_service(address: str) -> Files:
+        service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}}
+        spec = {"clusterIP": address, "ports": [{"port": 80}]}
+        return {"chart/templates/service.yaml": yaml.safe_dump({**service, "spec": spec})}
+
+    shop.commit_to_main(make_service("10.0.0.1"))
+    await shop.deploy()
+    shop.commit_to_main(make_service("10.0.0.2"))
+
+    assert await shop.conclude(RECOLORING) == "neutral"
+    assert await shop.conclude(make_service("10.0.0.3")) == "failure"
+
+
+async def test_editing_an_object_with_undeployed_changes_is_not_exempt(
+    shop: HostedRepository,
+) -> None:
+    shop.commit_to_main({"chart/templates/theme.yaml": make_config_map("theme", "green")})
+    assert await shop.conclude(RECOLORING) == "failure"
+
+
+async def test_an_incomplete_comparison_exempts_nothing(shop: HostedRepository) -> None:
+    assert await shop.conclude({"chart/charts/redis": SUBMODULE, ".gitmodules": ""}) == "failure"
+
+
+@pytest.mark.parametrize(
+    "condition",
+    ['input.manifest.changes[_].action == "delete"', "count(input.manifest.changes) > 1"],
+    ids=["each-part-is-denied", "only-both-are-denied"],
+)
+async def test_a_constant_message_hides_no_own_violation(
+    shop: HostedRepository, condition: str
+) -> None:
+    rule = {"name": "vague", "rego": f'package guard\ndeny contains "no" if {condition}'}
+    policy = {"name": "guard", "rules": [{"planValidationOpa": rule}]}
+    await shop.apply_agent("helm", {"chart": "chart"}, policies=[policy])
+
+    assert await shop.conclude({"chart/templates/theme.yaml": None}) == "failure"
 
 
 async def test_a_removed_submodule_is_evaluated(shop: HostedRepository) -> None:
@@ -159,8 +209,12 @@ async def test_argo_cd_compares_with_the_merge_base(
         config = {"serverUrl": address, "apiKey": {"env": "ARGOCD_TOKEN"}, "template": template}
         await shop.apply_agent("argo-cd", config, policies=[NO_DELETES])
 
-        for names, conclusion in ((["theme", "menu"], "neutral"), (["theme"], "failure")):
-            pull = shop.propose({"README.md": conclusion})
+        for names, conclusion in (
+            (["theme", "menu"], "neutral"),
+            (["theme", "menu", "new"], "neutral"),
+            (["theme"], "failure"),
+        ):
+            pull = shop.propose({"README.md": str(names)})
             publish(pull.sha, *names)
             await shop.announce(pull, "opened")
             assert (await shop.wait_for_check(pull.sha)).conclusion == conclusion

@@ -7,7 +7,9 @@ main, then every pull request shows main's changes, even one that only edits the
 
 So for the webhook's plans, the agent also compares the pull request with its target branch. If the
 two are provably equal for a cluster or application, it's *exempt*: it keeps its diff, but none of
-its rules, findings or errors block the check. Without a proof, it's evaluated as usual.
+its rules, findings or errors block the check. Without a proof, it's evaluated as usual, and
+`preexisting_denials.py` may still exempt single rules.
+
 Below, `vs_deployed` and `vs_branch` are the outcomes of these two comparisons.
 """
 
@@ -39,8 +41,8 @@ async def exempt_undeployed_changes(
     if not _needs_comparison(invocation, response):
         return response
 
-    vs_branch = await _compare_with_target_branch(agents, invocation.context)
-    if vs_branch is None or not all(map(_is_conclusive, _list_outcomes(vs_branch))):
+    vs_branch = await compare_with_target_branch(agents, invocation.context)
+    if vs_branch is None or not all(map(is_conclusive, list_outcomes(vs_branch))):
         return response
 
     if _may_hide_change(response, vs_branch, invocation.context):
@@ -50,7 +52,7 @@ async def exempt_undeployed_changes(
         return _exempt_unchanged_applications(vs_deployed=response, vs_branch=vs_branch)
 
     # The plan has failed, which isn't the pull request's fault if it changes nothing here.
-    if all(map(_is_unchanged, _list_outcomes(vs_branch))):
+    if all(map(_is_unchanged, list_outcomes(vs_branch))):
         unknown = KindResult(UNRENDERED, current="", proposed="", has_changes=None)
         return _exempt(Done((unknown,), failure=response.message))
     return response
@@ -71,7 +73,7 @@ def _needs_comparison(invocation: Invocation, response: Done | FinalStatus) -> b
     # A rule can also deny objects that don't change.
     if invocation.has_policies:
         return True
-    return any(outcome.failure or _may_change(outcome) for outcome in _list_outcomes(response))
+    return any(outcome.failure or _may_change(outcome) for outcome in list_outcomes(response))
 
 
 def _may_hide_change(
@@ -86,14 +88,14 @@ def _may_hide_change(
     return has_failed and vs_branch.changed_files is None and context.target_branch.may_change_input
 
 
-async def _compare_with_target_branch(agents: Agents, context: DispatchContext) -> Done | None:
+async def compare_with_target_branch(agents: Agents, context: DispatchContext) -> Done | None:
     """Return the agent's comparison, or None if it fails. Raising would retry the whole plan."""
     agent = agents.find(context.agent.type)
     assert agent is not None, "the agent has responded"
     try:
         async with asyncio.timeout(_COMPARISON_TIMEOUT_SECONDS):
             with collect_target_secrets():
-                return await agent.compare_with_target_branch(_make_branch_context(context))
+                return await agent.compare_with_target_branch(make_branch_context(context))
     except (ForetellError, TimeoutError) as error:
         # Log only the type, because the message may quote a secret.
         get_log().info("target_branch.not_compared", error=type(error).__name__)
@@ -102,7 +104,7 @@ async def _compare_with_target_branch(agents: Agents, context: DispatchContext) 
     return None
 
 
-def _make_branch_context(context: DispatchContext) -> DispatchContext:
+def make_branch_context(context: DispatchContext) -> DispatchContext:
     """Return the context with the target branch in place of the deployed version."""
     assert context.target_branch is not None
     assert context.head is not None
@@ -115,11 +117,11 @@ def _exempt_unchanged_applications(*, vs_deployed: Done, vs_branch: Done) -> Don
     # The target branch may have moved an object to another application. The two comparisons then
     # list it under different names, so the objects are matched too.
     changed_by_pull_request = set[str]()
-    for outcome in _list_outcomes(vs_branch):
-        changed_by_pull_request |= _list_changed_objects(outcome)
+    for outcome in list_outcomes(vs_branch):
+        changed_by_pull_request |= list_changed_objects(outcome)
 
     def reconcile(*, vs_deployed: Done, vs_branch: Done) -> Done:
-        objects = _list_changed_objects(vs_deployed)
+        objects = list_changed_objects(vs_deployed)
         if _is_unchanged(vs_branch) and changed_by_pull_request.isdisjoint(objects):
             return _exempt(vs_deployed)
         return _accept_unreachable_sources(vs_deployed=vs_deployed, vs_branch=vs_branch)
@@ -148,8 +150,8 @@ def _accept_unreachable_sources(*, vs_deployed: Done, vs_branch: Done) -> Done:
         return vs_deployed
 
     # The rules evaluate `vs_deployed`, so it must have every object that the pull request changes.
-    changed_objects = _list_changed_objects(vs_branch)
-    if not changed_objects or not changed_objects.issubset(_list_changed_objects(vs_deployed)):
+    changed_objects = list_changed_objects(vs_branch)
+    if not changed_objects or not changed_objects.issubset(list_changed_objects(vs_deployed)):
         return vs_deployed
 
     diagnostics = [
@@ -183,7 +185,7 @@ def _exempt(outcome: Done) -> Done:
     )
 
 
-def _is_conclusive(vs_branch: Done) -> bool:
+def is_conclusive(vs_branch: Done) -> bool:
     """Return whether a comparison with the target branch covers every affected object."""
     if not vs_branch.is_affected:
         return True
@@ -221,9 +223,11 @@ def _may_change(outcome: Done) -> bool:
     return any(result.has_changes is not False for result in outcome.results)
 
 
-def _list_outcomes(done: Done) -> list[Done]:
+def list_outcomes(done: Done) -> list[Done]:
+    """Return the target's own outcome, and those of its applications."""
     return [done, *done.applications.values()]
 
 
-def _list_changed_objects(outcome: Done) -> set[str]:
+def list_changed_objects(outcome: Done) -> set[str]:
+    """Return titles such as `ConfigMap/shop/menu`."""
     return {change.title for result in outcome.results for change in result.resources}

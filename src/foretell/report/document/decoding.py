@@ -232,4 +232,5 @@ def _read_verdict(document: VerdictDocument) -> Verdict:
         message=document.message or "",
         override_requirement=document.overridable or NOT_OVERRIDABLE,
         overrides=document.overrides,
+        is_preexisting=document.preexisting is True,
     )

@@ -351,6 +351,7 @@ def _make_verdict_document(verdict: Verdict) -> VerdictDocument:
         overridable=verdict.override_requirement if verdict.override_requirement.role else None,
         overridden_by=verdict.overridden_by,
         overrides=verdict.overrides,
+        preexisting=verdict.is_preexisting or msgspec.UNSET,
     )
 
 

@@ -164,7 +164,8 @@ class VerdictDocument(Document, kw_only=True):
     """The result of one rule.
 
     `blocks` is true if it fails the check. `overriddenBy` is empty until enough people have
-    overridden the denial.
+    overridden the denial. `preexisting` is set if only undeployed changes of the target branch are
+    denied, which doesn't block the pull request.
     """
 
     policy: str
@@ -178,6 +179,7 @@ class VerdictDocument(Document, kw_only=True):
     overridable: OverrideRequirement | None = None
     overridden_by: tuple[str, ...] = ()
     overrides: tuple[Override, ...] = ()
+    preexisting: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class DiagnosticDocument(Document, kw_only=True):

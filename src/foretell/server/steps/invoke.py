@@ -8,10 +8,12 @@ saved state. If two workers finish the same invocation, the store accepts only t
 
 from collections.abc import Sequence
 from datetime import datetime
+from functools import partial
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.attempts import Requeue, abandon_invocation, run_attempt
 from foretell.engine.outcomes.evaluation import EvaluatedResponse, evaluate_response
+from foretell.engine.outcomes.preexisting_denials import exempt_preexisting_denials
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.outcomes.undeployed import exempt_undeployed_changes
 from foretell.model.inventory import Policy
@@ -45,7 +47,11 @@ async def invoke(
                 policies = await tx.list_policies(invocation.context.workspace_id)
 
         # Evaluate before saving: rules need the unmasked values, which are never stored (ADR 16).
-        evaluation = await evaluate_response(gate, policies, invocation.context, response)
+        evaluate = partial(evaluate_response, gate, policies)
+        evaluation = await evaluate(invocation.context, response)
+        evaluation = await exempt_preexisting_denials(
+            agents, invocation, evaluation, evaluate=evaluate, clock=clock
+        )
         async with store.begin() as tx:
             is_saved = await _save_evaluation(tx, invocation, evaluation, clock.now())
 

@@ -173,14 +173,10 @@ def _find_denials(report: PlanReport, request: OverrideRequest) -> list[_TargetV
             "policy", f"several policies have this rule, select one of them: {names}"
         )
 
-    denials = [entry for entry in verdicts if _can_be_overridden(entry.verdict)]
+    denials = [entry for entry in verdicts if entry.verdict.needs_override]
     if not denials:
         raise Conflict(_explain_nothing_to_override([entry.verdict for entry in verdicts]))
     return denials
-
-
-def _can_be_overridden(verdict: Verdict) -> bool:
-    return verdict.status is VerdictStatus.DENIED and verdict.mandatory
 
 
 def _explain_nothing_to_override(verdicts: Sequence[Verdict]) -> str:
@@ -190,6 +186,8 @@ def _explain_nothing_to_override(verdicts: Sequence[Verdict]) -> str:
             f"rule {rule!r} failed to evaluate. Errors can't be overridden: fix the rule and plan "
             "again"
         )
+    if any(verdict.is_preexisting for verdict in verdicts):
+        return f"rule {rule!r} only denies changes that are already merged: it blocks nothing"
     if any(verdict.status is VerdictStatus.DENIED for verdict in verdicts):
         return f"rule {rule!r} is advisory: its denial blocks nothing"
     return f"rule {rule!r} denied nothing"
@@ -255,7 +253,7 @@ def _summarize_override(
         for rollup in report.targets
         if rollup.target.id in target_ids
         for verdict in rollup.verdicts
-        if (verdict.policy, verdict.rule) == policy_and_rule and _can_be_overridden(verdict)
+        if (verdict.policy, verdict.rule) == policy_and_rule and verdict.needs_override
     ]
 
     def count_missing_overrides(verdict: Verdict) -> int:

@@ -16,7 +16,6 @@ from foretell.engine.agent.config import is_template_or_reference
 from foretell.engine.agent.errors import mask_errors, mask_outcome, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.frozen import replace
 from foretell.inventory.validation import FieldError
 from foretell.kubernetes.argocd.server.config import CONFIG, DEFAULT_TIMEOUT, ArgoCdConfig
 from foretell.kubernetes.argocd.server.errors import translate_errors
@@ -92,10 +91,9 @@ class ArgoCdAgent(Agent):
         if context.current is None or context.head is None:
             return None
 
-        merge_base = replace(context.head, sha=context.current.version.tag)
         workspace_id = context.workspace_id
         async with self._config_semaphore:
-            base = await configure_side(context.current, self._tools, workspace_id, merge_base)
+            base = await configure_side(context.current, self._tools, workspace_id, context.head)
             head = await configure_side(context.side, self._tools, workspace_id, context.head)
 
         server = self._servers.get_or_create(head.config)

@@ -49,6 +49,8 @@ async def configure_side(
     if not tools.settings.is_local:
         await check_template_fields(application.document, side, tools, workspace_id)
 
+    if head and side.is_merge_base:
+        head = replace(head, sha=side.version.tag)
     commits = _list_proposed_commits(unchecked.config, side, head)
     revisions = await _resolve_version_tag(application, side, tools, workspace_id, head=head)
 
