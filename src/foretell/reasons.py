@@ -151,11 +151,18 @@ class Reason(StrEnum):
     Pass a fixed value to the template."""
     NOT_COMPARABLE = "not-comparable"
     """Foretell can't compare the old and new versions of an object. For example, a changed field
-    also has a random part, or Argo CD hides the values of a Secret.
+    also has a random part.
 
     `it is unknown whether Secret/db changes: it has a random part in data.url`
 
     Compare that object yourself."""
+    HIDDEN_SECRET = "hidden-secret"
+    """An Argo CD server hides the values of Secrets, so they may have changed. Rules get each such
+    Secret as a modification with unknown values.
+
+    `it is unknown whether Secret/db changes: Argo CD hides its values`
+
+    Review changes of the Secret's source yourself."""
     SEVERAL_DEFINITIONS = "several-definitions"
     """Several files or applications define the same object, and the diff can show only one
     definition.

@@ -76,6 +76,8 @@ CONSEQUENCES: Mapping[Reason, Consequence] = {
     Reason.NEW_ERROR: _HIDDEN,
     # Rules get everything that a repair deploys. Blocking it would keep the base broken.
     Reason.UNREADABLE_BASE: Consequence.UNKNOWN,
+    # Rules get the Secret as modified, with its hidden paths marked.
+    Reason.HIDDEN_SECRET: Consequence.UNKNOWN,
     Reason.REPAIRED: _ASSUMED | Consequence.UNKNOWN_IF_EMPTY,
     Reason.ASSUMED_INVENTORY: _ASSUMED | Consequence.UNPROVEN_BASELINE,
     # Findings still block, or else adding a `--set` to any script would lift them.
@@ -273,7 +275,7 @@ def _format_sentence(diagnostic: Diagnostic, names: str) -> str:
 
     if reason is Reason.NEW_ERROR:
         return f"cannot render {names}: {detail}" if names else detail
-    if reason is Reason.NOT_COMPARABLE:
+    if reason in (Reason.NOT_COMPARABLE, Reason.HIDDEN_SECRET):
         return f"it is unknown whether {names} changes: {detail}"
     if diagnostic.is_preexisting:
         objects = f"some objects of {names}" if names else "some objects"

@@ -70,6 +70,7 @@ class ChangeValues:
 
     Attributes:
         has_implicit_namespace: The namespace in `after` is a default, which the render lacks.
+        hidden_keys: The keys of a Secret's `data` for which `after` has only Argo CD's mask.
     """
 
     name: str
@@ -78,6 +79,7 @@ class ChangeValues:
     after: Any
     fields: tuple[FieldChange, ...] = ()
     has_implicit_namespace: bool = False
+    hidden_keys: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, repr=False)

@@ -24,8 +24,9 @@ from foretell.model.impact import get_impact
 from foretell.model.plan import JsonObject
 from foretell.model.result import ChangeValues, KindResult
 from foretell.model.rule_input import KindDocument, build_rule_input
-from foretell.secrets.masking import Secrets
+from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames
+from foretell.text.diff.fields import FieldAction, FieldChange, append_key
 from foretell.text.yaml import load_documents
 
 MANIFEST_KINDS: Final = frozenset({"manifest", "cr", "values"})
@@ -82,8 +83,7 @@ def _parse_result(result: KindResult) -> KindDocument:
     """Parse both sides and all changes of a result for the policy input."""
     try:
         current, proposed = _parse_sides(result)
-        pairs = zip(result.resources, _parse_change_values(result), strict=True)
-        changes = tuple(_format_change(change, values) for change, values in pairs)
+        pairs = list(zip(result.resources, _parse_change_values(result), strict=True))
     except InvalidRequest as error:
         raise InvalidRequest(
             f"cannot evaluate rules: the {result.kind!r} text can't be parsed as Kubernetes "
@@ -92,11 +92,36 @@ def _parse_result(result: KindResult) -> KindDocument:
 
     # Variants are objects that the change can deploy, but that aren't in the diff (ADR 30).
     variants = result.unmasked.variants if result.unmasked else ()
+    pairs += [(variant.change, variant.values) for variant in variants]
     if variants:
-        changes += tuple(_format_change(variant.change, variant.values) for variant in variants)
-        variant_objects = [obj for variant in variants for obj in variant.values.after]
-        proposed = [*proposed, *variant_objects]
+        proposed = [*proposed, *(obj for variant in variants for obj in variant.values.after)]
+
+    for _, values in pairs:
+        if values.hidden_keys:
+            proposed = [obj for obj in proposed if obj not in values.after]
+            proposed += _make_hidden_values_unknown(values).after
+
+    changes = tuple(_format_change(change, values) for change, values in pairs)
     return KindDocument(current, proposed, result.has_changes, changes)
+
+
+def _make_hidden_values_unknown(values: ChangeValues) -> ChangeValues:
+    """List a Secret's hidden values as modified, and make the new ones null.
+
+    Both sides have the same mask, so a rule that compares them would find no change.
+    """
+    (secret,) = values.after
+    after = {**secret, "data": secret["data"] | dict.fromkeys(values.hidden_keys)}
+
+    fields = {field.path: field for field in values.fields}
+    if values.before:
+        for path in _list_unknown_paths(values):
+            fields.setdefault(path, FieldChange(path, FieldAction.MODIFY, old=MASK))
+    return replace(values, after=[after], fields=tuple(fields.values()))
+
+
+def _list_unknown_paths(values: ChangeValues) -> list[str]:
+    return [append_key("data", key) for key in values.hidden_keys]
 
 
 def _parse_sides(result: KindResult) -> tuple[Any, Any]:
@@ -127,6 +152,9 @@ def _parse_change_values(result: KindResult) -> Sequence[ChangeValues]:
 
 def _format_change(change: ResourceChange, values: ChangeValues) -> JsonObject:
     """Return one element of `input.KIND.changes`."""
+    if values.hidden_keys:
+        values = _make_hidden_values_unknown(values)
+
     action = change.action
     # If ignore rules hide all differences of an object, policy rules still see it as modified.
     if action is Action.NO_OP and change.is_suppressed and values.fields:
@@ -140,6 +168,7 @@ def _format_change(change: ResourceChange, values: ChangeValues) -> JsonObject:
         "file": change.file or None,
         "before": values.before,
         "after": values.after,
+        "after_unknown": _list_unknown_paths(values),
         "impact": get_impact(change).value,
         "fields": [
             {

@@ -319,4 +319,6 @@ def _make_example_input() -> dict[str, Any]:
         )
         for kind in kinds
     ]
-    return dict(make_policy_input(context, results))
+    document = dict(make_policy_input(context, results))
+    document["manifest"]["changes"][0]["after_unknown"].append("p")
+    return document

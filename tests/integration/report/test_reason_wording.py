@@ -465,6 +465,7 @@ WITHOUT_SCENARIO = {
     Reason.OVERRIDDEN_VALUE: "it needs a workflow: see test_ci_values.py",
     Reason.ASSUMED_INVENTORY: "it needs a server: see test_recorded_versions.py",
     Reason.UNUSABLE_RECORD: "it needs a server: see test_recorded_versions.py",
+    Reason.HIDDEN_SECRET: "it needs Argo CD: see test_required_results.py",
     Reason.NOT_RECORDED: "it needs a server: see test_recorded_versions.py",
 }
 CASES = [(reason, name) for reason, scenarios in SCENARIOS.items() for name in scenarios]

@@ -7,14 +7,19 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+import yaml
 
+from tests.support.canary import assert_absent
 from tests.support.git import Files
+from tests.support.kubernetes.gitops import CANARY, manifest
 from tests.support.server.hosted_repository import (
     NO_DELETES,
+    WEB,
     HostedRepository,
     host_repository,
     make_config_map,
 )
+from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
 README = {"README.md": "Shop"}
 DELETION = {"charts/web/templates/flags.yaml": None}
@@ -114,3 +119,42 @@ async def test_a_target_without_an_agent_does_not_pass_a_rule(shop: HostedReposi
 
     assert await shop.conclude(DELETION) == "failure"
     assert await shop.conclude(README) == "skipped"
+
+
+@pytest.mark.parametrize(
+    ("condition", "conclusion"),
+    [
+        ('change.action == "delete"', "neutral"),
+        ('change.action == "modify"', "failure"),
+        ('change.impact == "configuration"', "failure"),
+        ('change.fields[_].path == "data.password"', "failure"),
+        ('change.after_unknown[_] == "data.password"', "failure"),
+        ("change.before != change.after", "failure"),
+        ("not change.before[0] in input.manifest.proposed", "failure"),
+    ],
+)
+async def test_rules_get_a_hidden_secret_as_modified(
+    shop: HostedRepository, condition: str, conclusion: str, monkeypatch
+) -> None:
+    monkeypatch.setenv("ARGOCD_TOKEN", "token")
+    url = "https://git.example.com/shop.git"
+    argocd = FakeArgoCD({"token": ADMIN})
+    secret = yaml.safe_load(manifest("Secret", "db", stringData={"password": CANARY}))
+    for tag, color in (("v1.0.0", "red"), ("v2.0.0", "blue")):
+        objects = [secret, yaml.safe_load(make_config_map("theme", color))]
+        argocd.repository(url).release(tag, {"app": Directory(objects)})
+    source = {"repoURL": url, "path": "app", "targetRevision": "v1.0.0"}
+    await argocd.deploy(make_application("web", source))
+
+    body = f'some change in input.manifest.changes; change.kind == "Secret"; {condition}'
+    rule = {"name": "secrets", "rego": f'package guard\ndeny contains "no" if {{ {body} }}'}
+    policy = {"name": "guard", "rules": [{"planValidationOpa": rule}]}
+    async with argocd.serve() as address:
+        template = make_application("web", source | {"targetRevision": "{{ version.tag }}"})
+        config = {"serverUrl": address, "apiKey": {"env": "ARGOCD_TOKEN"}, "template": template}
+        await shop.apply_agent("argo-cd", config, policies=[policy])
+        plans = [await shop.server.plan(WEB, {"tag": tag}) for tag in ("v1.0.0", "v2.0.0")]
+
+    assert [plan["conclusion"] for plan in plans] == [conclusion, conclusion]
+    assert [plan["targets"][0]["hasChanges"] for plan in plans] == [None, True]
+    assert_absent(CANARY, str(plans))

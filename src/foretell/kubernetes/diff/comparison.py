@@ -14,7 +14,7 @@ from foretell.kubernetes.diff.deployers import Deployers
 from foretell.kubernetes.diff.identity import KubeObject, summarize_titles
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
 from foretell.kubernetes.diff.pairing import Pair, pair_objects
-from foretell.kubernetes.diff.secret_values import is_redacted_by_server
+from foretell.kubernetes.diff.secret_values import list_hidden_keys
 from foretell.kubernetes.diff.sides import PreparedObjects, read_sides
 from foretell.kubernetes.diff.variants import make_variant
 from foretell.model.change import DELETES_EVERYTHING, Action, Effect, ResourceChange
@@ -24,7 +24,6 @@ from foretell.model.impact import raise_impact
 from foretell.model.result import ChangeValues, Kind, KindResult, Unmasked
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
-from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.wording import pluralize
 
@@ -122,7 +121,7 @@ def compare(
 
     redacted_titles = _find_redacted_secrets(sides)
     redacted = [
-        Diagnostic(Reason.NOT_COMPARABLE, "Argo CD hides its values", secrets.mask_title(title))
+        Diagnostic(Reason.HIDDEN_SECRET, "Argo CD hides its values", secrets.mask_title(title))
         for title in redacted_titles
     ]
     uncertain = [
@@ -177,6 +176,12 @@ def _collect_changes(
         is_implicit = diff.identity in sides.implicit_namespaces
         change_values.append(replace(deployed, has_implicit_namespace=is_implicit))
 
+    # A Secret with hidden values may change although it has no diff.
+    hidden_secrets = [
+        (diff.identity, diff.deployed.new)
+        for diff in diffs
+        if diff.change is None and diff.deployed.new and list_hidden_keys(diff.deployed.new)
+    ]
     unmasked = Unmasked(
         current=[diff.deployed.old for diff in diffs if diff.is_in_base],
         proposed=[diff.deployed.new for diff in diffs if diff.is_in_head],
@@ -189,7 +194,7 @@ def _collect_changes(
                 manifest,
                 has_implicit_namespace=identity in sides.implicit_namespaces,
             )
-            for identity, manifest in sides.variants
+            for identity, manifest in (*sides.variants, *hidden_secrets)
         ),
     )
     return tuple(changes), unmasked
@@ -206,6 +211,7 @@ def _make_change_values(pair: Pair, change: ResourceChange) -> ChangeValues:
         before=[pair.old] if pair.old else [],
         after=[pair.new] if pair.new else [],
         fields=fields,
+        hidden_keys=list_hidden_keys(pair.new) if pair.new else (),
     )
 
 
@@ -228,7 +234,7 @@ def _find_redacted_secrets(sides: PreparedObjects) -> list[str]:
         identity
         for side in (sides.old, sides.new)
         for identity, value in side.items()
-        if is_secret_manifest(value) and is_redacted_by_server(value)
+        if list_hidden_keys(value)
     }
     return [identity.title for identity in sorted(identities)]
 

@@ -22,7 +22,7 @@ from itertools import pairwise
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.random_text import PEM_BLOCK, have_same_words, is_shuffled_list
-from foretell.kubernetes.diff.secret_values import is_redacted_by_server
+from foretell.kubernetes.diff.secret_values import list_hidden_keys
 from foretell.kubernetes.diff.timestamps import DATE_OR_TIME, DATE_WITH_TIME, DAY_OR_MONTH
 from foretell.kubernetes.diff.unstable import NAME_PATH
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -46,7 +46,7 @@ def find_hidden_change(
     random_paths: Set[FieldPath], base: _ObjectRenders, head: _ObjectRenders
 ) -> FieldPath | None:
     """Return the first of an object's random fields that may also contain an edit, or None."""
-    if base[0] and is_secret_manifest(base[0]) and is_redacted_by_server(base[0]):
+    if base[0] and list_hidden_keys(base[0]):
         return None  # Argo CD hides its values, which comparison.py already reports
 
     checked_maps: set[FieldPath] = set()

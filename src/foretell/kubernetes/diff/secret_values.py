@@ -10,6 +10,7 @@ from typing import Any
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.secrets.masking import Secrets
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import get_map
 from foretell.text.yaml import ParsedDocument, load_documents
 
@@ -54,10 +55,10 @@ def normalize_secret(secret: KubeObject) -> KubeObject:
     return normalized
 
 
-def is_redacted_by_server(secret: KubeObject) -> bool:
-    """Return whether any value is masked with `+++`, as in responses from Argo CD's API."""
-    values = get_map(secret, "data").values()
-    return any(isinstance(value, str) and _SERVER_MASK.fullmatch(value) for value in values)
+def list_hidden_keys(manifest: KubeObject) -> tuple[str, ...]:
+    """Return a Secret's keys whose value is `+++`, as in responses from Argo CD's API."""
+    data = get_map(manifest, "data") if is_secret_manifest(manifest) else {}
+    return tuple(key for key, value in data.items() if _SERVER_MASK.fullmatch(str(value)))
 
 
 def decode_secret_value(value: Any) -> Any:

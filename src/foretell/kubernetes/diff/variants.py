@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import Identity, KubeObject, Objects, read_hook_phases
+from foretell.kubernetes.diff.secret_values import list_hidden_keys
 from foretell.kubernetes.diff.unstable import find_unstable_values
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
@@ -69,5 +70,6 @@ def make_variant(
         after=[new],
         fields=fields,
         has_implicit_namespace=has_implicit_namespace,
+        hidden_keys=list_hidden_keys(new),
     )
     return ObjectVariant(assess_change(change), values)

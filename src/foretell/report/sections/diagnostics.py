@@ -55,6 +55,7 @@ _EXPLANATIONS: Mapping[Reason, Explanation] = {
     Reason.NEW_USE: Explanation("it uses a value that the plan lacks", _REVIEW),
     Reason.RANDOM: Explanation("it renders random values", "Pass a fixed value to the template"),
     Reason.NOT_COMPARABLE: Explanation("an object can't be compared", _REVIEW),
+    Reason.HIDDEN_SECRET: Explanation("Argo CD hides the values of a Secret", _REVIEW),
     Reason.SEVERAL_DEFINITIONS: Explanation("an object is defined twice", "Keep one definition"),
     Reason.ONE_SIDE: Explanation("only one of the two revisions can be rendered", _REVIEW),
     Reason.UNREADABLE_BASE: Explanation("its old version can't be read", _REVIEW),

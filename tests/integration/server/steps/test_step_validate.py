@@ -155,6 +155,7 @@ async def test_rules_see_parsed_sides_and_changes(harness: EngineHarness) -> Non
                 "file": None,
                 "before": {"n": 1},
                 "after": "text",
+                "after_unknown": [],
                 "impact": "workload",
                 "fields": [],
                 "immutable_fields": [],

@@ -67,10 +67,12 @@ from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.change import Action
 from foretell.model.change_summary import assess_change
 from foretell.model.context import DispatchContext, Version
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.plan import CommitRef
 from foretell.model.result import Done, KindResult, Unsupported
 from foretell.model.revision import COMMIT_KEYS, is_commit_id, is_same_commit
 from foretell.model.sides import Sides
+from foretell.reasons import Reason
 from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
@@ -388,9 +390,13 @@ def _make_outcome(
     current = renders.base
     proposed = renders.head
     manifest_result = attach_source_file(manifest_diff.result, target, proposed_query)
+    diagnostics = [*manifest_diff.diagnostics, *application_diff.diagnostics]
     if current is not None and current.error and not manifest_result.has_changes:
         # Without the current manifests, an empty diff proves nothing. None means unknown.
         manifest_result = replace(manifest_result, has_changes=None)
+        diagnostics.append(
+            Diagnostic(Reason.OLD_ERROR, "Argo CD can't render the deployed version")
+        )
     version = target.context.side.version
     application_result = _discount_planned_revision(application_diff.result, version)
 
@@ -409,7 +415,7 @@ def _make_outcome(
             *application_diff.warnings,
             *describe_side_effects(target, current),
         ),
-        diagnostics=(*manifest_diff.diagnostics, *application_diff.diagnostics),
+        diagnostics=tuple(diagnostics),
         compared=compared,
         observed_version=compared.version if target.is_synced else None,
     )
