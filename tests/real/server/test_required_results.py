@@ -158,3 +158,11 @@ async def test_rules_get_a_hidden_secret_as_modified(
     assert [plan["conclusion"] for plan in plans] == [conclusion, conclusion]
     assert [plan["targets"][0]["hasChanges"] for plan in plans] == [None, True]
     assert_absent(CANARY, str(plans))
+
+
+async def test_the_headline_blames_no_rule_for_incomplete_input(shop: HostedRepository) -> None:
+    await shop.server.client.put(f"{WEB}/current", json={"tag": "typo"})
+
+    plan = await shop.server.plan(WEB, {"tag": "v1"})
+
+    assert plan["headline"].startswith("Incomplete input for mandatory rules blocks web")

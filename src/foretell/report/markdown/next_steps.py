@@ -55,8 +55,9 @@ def explain_why_no_override_helps(report: CommitReport, retry: str) -> str:
         )
     for verdict in list_blocking_verdicts(report.targets):
         if not verdict.override_requirement.role:
+            verb = "can't see" if verdict.only_lacks_input else "denies"
             return (
-                f"Fix what {format_code(verdict.rule)} denies, and push. Nobody can override it, "
+                f"Fix what {format_code(verdict.rule)} {verb}, and push. Nobody can override it, "
                 f"because the policy {format_code(verdict.policy)} has no `overrides`, such as "
                 "`overrides: {role: planner}`. A pull request can't change its own policies."
             )

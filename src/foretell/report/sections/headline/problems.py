@@ -14,7 +14,7 @@ from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import qualify_kind
 from foretell.model.invocation import Status
-from foretell.model.rollup import TargetRollup, fails_on_assumption
+from foretell.model.rollup import TargetRollup, fails_on_assumption, list_blocking_verdicts
 from foretell.model.verdict import VerdictStatus
 from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.applications import ApplicationChange
@@ -107,18 +107,24 @@ def _collect_findings(
 
 def _list_rule_failures(context: HeadlineContext) -> Iterator[HeadlineProblem]:
     targets_by_failure: dict[tuple[str, VerdictStatus], list[TargetRollup]] = {}
+    incomplete = []
     for rollup in context.targets:
-        for verdict in rollup.verdicts:
-            has_failed = verdict.blocks or verdict.status is VerdictStatus.ERRORED
-            if has_failed and not verdict.is_finding:
+        for verdict in list_blocking_verdicts([rollup]):
+            if verdict.only_lacks_input:
+                incomplete.append(rollup)
+            elif not verdict.is_finding:
                 targets_by_failure.setdefault((verdict.rule, verdict.status), []).append(rollup)
+
+    def describe(beginning: str, targets: Sequence[TargetRollup]) -> HeadlineProblem:
+        applications = context.name_subject([Occurrence(rollup) for rollup in targets]).text
+        headline = Headline(f"{beginning} {applications}", DisplayStatus.BLOCKED)
+        return HeadlineProblem(context.add_destination(headline, targets))
 
     for (rule, status), targets in targets_by_failure.items():
         verb = "can't evaluate" if status is VerdictStatus.ERRORED else "denies"
-        applications = context.name_subject([Occurrence(rollup) for rollup in targets]).text
-        text = f"The rule {quote_name(rule)} {verb} {applications}"
-        headline = Headline(text, DisplayStatus.BLOCKED)
-        yield HeadlineProblem(context.add_destination(headline, targets))
+        yield describe(f"The rule {quote_name(rule)} {verb}", targets)
+    if incomplete:
+        yield describe("Incomplete input for mandatory rules blocks", incomplete)
 
 
 def _list_planning_failures(context: HeadlineContext) -> Iterator[HeadlineProblem]:
