@@ -328,6 +328,22 @@ async def test_saves_marks_on_a_page_opened_while_computing(fleet: Fleet, page: 
     await expect(page.get_by_text("2 of 4 reviewed")).to_be_visible()
 
 
+async def test_a_plan_can_be_canceled_until_it_ends(fleet: Fleet, page: Page) -> None:
+    button = page.get_by_role("button", name="Cancel")
+    await page.goto(get_page_path(await fleet.submit()))
+    await button.click()
+    await expect(page.locator("h1")).to_contain_text("canceled")
+
+    plan = await fleet.submit()
+    await fleet.advance(plan, 0)
+    await page.goto(get_page_path(plan))
+    await fleet.advance(plan, 4)
+    await expect(page.locator("h1")).to_have_text("4 of 9 planned")
+    await expect(button).to_be_visible()
+    await fleet.advance(plan)
+    await expect(button).to_be_hidden()
+
+
 async def test_a_plan_is_superseded_while_its_page_is_open(fleet: Fleet, page: Page) -> None:
     plan = await fleet.submit(github=PULL_REQUEST)
     await fleet.advance(plan, 0)

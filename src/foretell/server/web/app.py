@@ -17,6 +17,7 @@ _ROUTES = (
     PageRoute("POST", f"{_PLAN}/reviews", plan.save_review),
     PageRoute("POST", f"{_PLAN}/overrides", plan.override_rule),
     PageRoute("POST", f"{_PLAN}/retries", plan.retry_plan),
+    PageRoute("POST", f"{_PLAN}/cancel", plan.cancel_plan),
     PageRoute("GET", "/", home.show_home),
     PageRoute("GET", "/w/{workspace}", workspace.show_workspace),
     PageRoute("GET", "/w/{workspace}/{deployment}", lists.show_deployment),

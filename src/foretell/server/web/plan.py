@@ -1,4 +1,4 @@
-"""The page of a plan, its dialog, and its forms: review, override and plan again.
+"""The page of a plan, its dialog, and its forms: review, override, plan again and cancel.
 
 The dialog shows one change group, which the parameter `group` selects by the id of one of its
 targets.
@@ -34,7 +34,7 @@ from foretell.server.api.services import Services, get_services
 from foretell.server.auth.dependencies import Access
 from foretell.server.plans.retry import make_retry_key
 from foretell.server.steps.override import OverrideRequest, override
-from foretell.server.steps.submit import Submission
+from foretell.server.steps.submit import Submission, cancel
 from foretell.server.web.base import read_form, redirect
 from foretell.server.web.plan_views import authorize_plan, load_view
 from foretell.server.web.render import render
@@ -141,6 +141,14 @@ async def retry_plan(request: Request) -> Response:
     submission = Submission(plan.workspace_id, plan.deployment_id, retry, idempotency_key)
     new_plan = await services.submit(submission)
     return redirect(_make_path(access, new_plan))
+
+
+async def cancel_plan(request: Request) -> Response:
+    """Cancel the plan unless it has already ended, and return to its page."""
+    services = get_services(request)
+    access, plan = await authorize_plan(request, Role.PLANNER)
+    await cancel(services.store, services.clock, plan.id)
+    return redirect(_make_path(access, plan))
 
 
 async def _render_plan(request: Request, template: str, *, is_page: bool) -> Response:

@@ -107,7 +107,7 @@ async def test_cross_site_forms_are_rejected(fleet: Fleet) -> None:
     same_origin = {"Origin": "http://foretell.test"}
     foreign = [{"Origin": origin} for origin in ("http://evil.test", "null", "")]
     for headers in ({}, *foreign, same_origin | {"Sec-Fetch-Site": "same-site"}):
-        for action in ("/login", "/logout", f"{path}/overrides"):
+        for action in ("/login", "/logout", f"{path}/overrides", f"{path}/cancel"):
             assert "another site" in (await client.post(action, headers=headers)).text
     assert (await client.post("/logout", headers=same_origin)).is_redirect
 

@@ -61,6 +61,27 @@ async def test_a_finished_target_shows_its_diff_and_verdict_at_once(fleet: Fleet
     assert b"".join([event async for event in events]).count(b"event: target") == 4
 
 
+async def test_only_a_planner_can_cancel(fleet: Fleet) -> None:
+    path = get_page_path(await fleet.submit())
+    viewer = await fleet.sign_in("viewer")
+    planner = await fleet.sign_in("planner")
+
+    assert f"{path}/cancel" not in (await viewer.get(path)).text
+    assert (await viewer.post(f"{path}/cancel")).status_code == 403
+    assert f"{path}/cancel" in (await planner.get(path)).text
+
+    page = await planner.post(f"{path}/cancel", follow_redirects=True)
+    assert "canceled" in page.text
+    assert f"{path}/cancel" not in page.text
+
+
+async def test_canceling_too_late_shows_the_result(fleet: Fleet) -> None:
+    path = await fleet.plan()
+    page = await (await fleet.sign_in()).post(f"{path}/cancel", follow_redirects=True)
+    assert page.status_code == 200
+    assert "canceled" not in page.text
+
+
 async def test_no_report_says_that_a_canceled_plan_is_computing(
     fleet: Fleet, capsys: pytest.CaptureFixture[str]
 ) -> None:
