@@ -20,6 +20,7 @@ from foretell.model.plan import (
     WorkspaceId,
     make_supersede_key,
 )
+from foretell.model.pull_request import PullRequest
 from foretell.model.summary import Summary
 from foretell.report.document.decoding import read_summary
 from foretell.report.sections.headline.model import Headline
@@ -201,6 +202,14 @@ class Pages(Session):
         pulls = [_decode_pull(row, plan_rows[row["workspace_id"], row["name"]]) for row in rows]
         # A deployment can be deleted with its plans between the two statements.
         return [pull for pull in pulls if pull.state or pull.requested_plans]
+
+    async def find_pull_request(self, workspace_id: WorkspaceId, name: str) -> PullRequest | None:
+        """Return `OWNER/REPO#NUMBER`, if the webhook has announced it to this workspace."""
+        for row in await self.fetch_rows("pull_requests_by_name", {"name": name}):
+            state = decode(PullRequestState, row["body"])
+            if state.workspace_id == workspace_id:
+                return state.pull_request
+        return None
 
     async def list_newest_plans_of_pull_request(
         self, workspace_id: WorkspaceId, owner: str, repo: str, number: int

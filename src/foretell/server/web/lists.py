@@ -99,17 +99,20 @@ async def show_pull_request(request: Request) -> Response:
 
     services = get_services(request)
     workspace = (await authorize(request)).workspace
+    name = f"{owner}/{repo}#{number}"
     async with services.store.begin() as tx:
+        pull = await tx.find_pull_request(workspace.id, name)
         plans = await tx.list_newest_plans_of_pull_request(workspace.id, owner, repo, int(number))
         rows = await load_plan_rows(tx, plans, services.clock.now())
 
-    host = services.github_host
+    host = pull.host if pull else services.github_host
     return render_response(
         request,
         "pull_request.html",
         workspace=workspace,
         rows=sorted(rows, key=lambda row: row.headline.status.rank),
-        name=f"{owner}/{repo}#{number}",
+        name=name,
+        title=pull and pull.title,
         github_url=host and f"https://{host}/{owner}/{repo}/pull/{number}",
     )
 

@@ -143,6 +143,9 @@ WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
     AND request #>> '{webhook,pull_request_key}' <> '' AND NOT is_retired
 ORDER BY created_at DESC, id DESC
 
+-- name: pull_requests_by_name
+SELECT body FROM pull_request WHERE substr(subject, strpos(subject, '/') + 1) = lower(%(name)s)
+
 -- name: newest_plans_of_pull_request
 SELECT deployment.slug, deployment.name, plan.*
 FROM (
