@@ -31,6 +31,7 @@ from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.reporting.plan_writer import ReporterOptions
 from foretell.server.reporting.reporter import GithubReporter
 from foretell.server.store.queue import Job, Step
+from foretell.server.web.app import add_pages
 from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.testing.clock import ManualClock
@@ -235,8 +236,10 @@ async def _make_api_client(tasks: Tasks) -> httpx.AsyncClient:
         github_host="github.com",
     )
     token, _ = await create_token(tasks.store, tasks.clock, Grant("root", Role.ADMIN, None))
+    app = create_app(services)
+    add_pages(app)
     return httpx.AsyncClient(
-        transport=httpx.ASGITransport(create_app(services)),
+        transport=httpx.ASGITransport(app),
         base_url="http://foretell.test",
         headers={"Authorization": f"Bearer {token}", "Prefer": "wait=0"},
     )

@@ -153,7 +153,8 @@ class Pages(Session):
         Args:
             before: The last id of the previous page, or "" for the first page.
             words: Case-insensitive search terms. Each must occur in the plan's headline, tag,
-                commit or `OWNER/REPO#NUMBER`.
+                commit, `OWNER/REPO#NUMBER` or the label `refresh`. Without any terms, only the
+                newest refresh of each pull request is included.
         """
         params = {
             "deployment_id": deployment_id,

@@ -49,8 +49,16 @@ WHERE deployment_id = %(deployment_id)s
         WHERE strpos(lower(concat(
             headline ->> 0, ' ', request ->> 'tag', ' ', request #>> '{github,sha}', ' ',
             request #>> '{github,owner}', '/', request #>> '{github,repo}',
-            '#', request #>> '{github,pr_number}'
+            '#', request #>> '{github,pr_number}',
+            CASE WHEN request #>> '{webhook,refresh}' IS NOT NULL THEN ' refresh' END
         )), lower(word)) = 0
+    )
+    AND (
+        cardinality(%(words)s::text[]) > 0 OR request #>> '{webhook,refresh}' IS NULL OR id IN (
+            SELECT DISTINCT ON (supersedes_key) id FROM @listed_plans
+            WHERE deployment_id = %(deployment_id)s AND request #>> '{webhook,refresh}' IS NOT NULL
+            ORDER BY supersedes_key, created_at DESC, id DESC
+        )
     )
     AND (
         %(before)s::uuid IS NULL
