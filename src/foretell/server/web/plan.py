@@ -5,6 +5,8 @@ targets.
 """
 
 import asyncio
+from operator import attrgetter
+from urllib.parse import urlencode
 from uuid import UUID
 
 from fastapi import Request, Response
@@ -32,9 +34,11 @@ from foretell.server.api.requests import validate
 from foretell.server.api.routes.overrides import require_person
 from foretell.server.api.services import Services, get_services
 from foretell.server.auth.dependencies import Access
+from foretell.server.plans.commit_report import list_current_plans
 from foretell.server.plans.retry import make_retry_key
 from foretell.server.steps.override import OverrideRequest, override
 from foretell.server.steps.submit import Submission, cancel
+from foretell.server.store.postgres import Tx
 from foretell.server.web.base import read_form, redirect
 from foretell.server.web.plan_views import authorize_plan, load_view
 from foretell.server.web.render import render
@@ -50,7 +54,11 @@ class _LinesQuery(BaseModel):
 
 
 async def show_plan(request: Request) -> Response:
-    """Show a plan's page. The query parameter `group` opens the dialog."""
+    """Show a plan's page. The query parameter `group` opens the dialog.
+
+    After a refresh with an equal result, GitHub still links to the earlier plan (ADR 63). That
+    plan's page redirects to the refresh.
+    """
     return await _render_plan(request, "plan.html", is_page=True)
 
 
@@ -163,6 +171,10 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
     async with services.store.begin() as tx:
         reviewed = await tx.list_reviewed_groups(plan.deployment_id, person)
         newer_plan = await tx.find_newer_plan(plan)
+        current = await _find_current_plan(tx, plan) if newer_plan else plan
+    if is_page and current and current.id != plan.id:
+        return await _redirect_to_refresh(request, access, plan, current)
+
     query = Query.parse(request.query_params)
     view = await load_view(request, access, plan)
 
@@ -192,6 +204,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
             colors=ColorBudget(),
             reviewed=reviewed & view.reviewable_digests,
             newer_plan=newer_plan,
+            can_override=current is not None,
             outdated_note=OUTDATED_NOTE if plan.is_outdated else None,
             approvals=terraform_plans,
             empty_reason=empty_reason,
@@ -202,6 +215,27 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
         )
 
     return HTMLResponse(await asyncio.to_thread(render_page))
+
+
+async def _find_current_plan(tx: Tx, plan: Plan) -> Plan | None:
+    """Return the plan or its equal refresh, if either decides the webhook's check."""
+    state = await tx.get_pull_request_state(plan.request.webhook.pull_request_key)
+    plans = await list_current_plans(tx, state) if state else []
+    return next((current for current in plans if plan.id in (current.id, current.shown_as)), None)
+
+
+async def _redirect_to_refresh(
+    request: Request, access: Access, plan: Plan, refresh: Plan
+) -> Response:
+    """Redirect with the same filters and dialog. A target has a different id in each plan."""
+    params = dict(request.query_params)
+    if old_id := params.pop("group", None):
+        old_row = _find_target(await load_view(request, access, plan), old_id)
+        identify = attrgetter("deployment", "ref", "is_base_config")
+        for row in (await load_view(request, access, refresh)).targets.values():
+            if identify(row.rollup.target) == identify(old_row.rollup.target):
+                params["group"] = row.id
+    return redirect(f"{_make_path(access, refresh)}?{urlencode(params)}".rstrip("?"))
 
 
 async def _load_listing(services: Services, plan: Plan, ref: TextRef) -> Listing:

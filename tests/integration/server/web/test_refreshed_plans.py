@@ -8,7 +8,8 @@ import pytest
 from foretell.server.web import lists
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.fleet import SAME_ORIGIN
-from tests.support.server.stepped_server import SteppedServer, open_stepped_server
+from tests.support.server.pages import find_target
+from tests.support.server.stepped_server import REPOSITORY, SteppedServer, open_stepped_server
 
 SHA = Pull().sha
 
@@ -55,3 +56,58 @@ async def test_refreshes_do_not_fill_the_list_of_plans(
     (link,) = re.findall(r'href="([^"]+)">Show all refreshes', page)
     page = (await server.client.get(f"/w/team/web{link}")).text
     assert re.findall(r'/plans/([^"]+)', page) == ids[:6]
+
+
+def read_linked_path(server: SteppedServer) -> str:
+    """Return the page of the plan that GitHub shows."""
+    (comment,) = server.github.list_comments(REPOSITORY, Pull().number)
+    (plan_id,) = re.findall(r"policy override (\S+)", comment.body)
+    return f"/w/team/web/plans/{plan_id}"
+
+
+async def find_denial(server: SteppedServer) -> str:
+    """Return the URL of the denied target's dialog."""
+    path = read_linked_path(server)
+    return f"{path}?group={await find_target(server.client, f'{path}?show=blocked', 'r00')}"
+
+
+async def submit_override(server: SteppedServer, page: str) -> None:
+    (action,) = re.findall(r'action="([^"]+/overrides[^"]*)"', page)
+    (target,) = re.findall(r'<option value="([^"]+)">On ', page)
+    form = {"rule": "list", "reason": "intended", "target": target}
+    (await server.client.post(action, data=form)).raise_for_status()
+    await server.drain()
+
+
+async def test_the_link_on_github_opens_an_equal_refresh(server: SteppedServer) -> None:
+    denial_url = await find_denial(server)
+    await refresh(server, 2)
+
+    page = (await server.client.get(read_linked_path(server))).raise_for_status()
+    assert not re.search("out of date|outdated", page.text)
+
+    page = await server.client.get(f"{denial_url}&layout=split")
+    assert page.url.params["layout"] == "split"
+    await submit_override(server, page.text)
+    assert server.read_checks(SHA)["foretell / plan"] == "neutral"
+
+
+async def test_a_denial_can_be_overridden_during_a_refresh(server: SteppedServer) -> None:
+    await server.call("PUT", "environments/lab", {"metadata": {"rack": "1"}})
+    while len(await server.list_webhook_plans()) == 1:
+        assert await server.run_job()
+
+    page = await server.client.get(await find_denial(server))
+    await submit_override(server, page.text)
+    assert server.read_checks(SHA)["foretell / plan"] == "neutral"
+
+
+async def test_a_plan_keeps_its_page_once_the_result_differs(server: SteppedServer) -> None:
+    denial_url = await find_denial(server)
+    await refresh(server, 1)
+    await server.put_policy([])
+    await server.drain()
+
+    page = await server.client.get(denial_url, follow_redirects=False)
+    assert "out of date" in page.text
+    assert "/overrides" not in page.text
