@@ -83,12 +83,14 @@ class CommitRef:
 class WebhookContext:
     """Details for reporting a plan on GitHub. The server sets them; a client can't.
 
-    A plan from the API has only `other_deployment_count`. `server/steps/pull_request/` sets the
-    other fields for plans that a webhook starts.
+    A plan from the API has only `other_deployment_count` and `is_detached`.
+    `server/steps/pull_request/` sets the other fields for plans that a webhook starts.
 
     Attributes:
         other_deployment_count: The number of other deployments that use the repository. None if
             the repository isn't verified to belong to the workspace: then nothing is reported.
+        is_detached: The version is, or may be, another commit than the one to report on. See
+            `server/plans/other_versions.py`.
         pull_request_key: `PullRequest.key`, such as `github.com/acme/shop#7`. Plans with the same
             key and commit share one comment and one check.
         merge_base: The commit at which the head left `base_branch`, or "" if it's unknown.
@@ -111,6 +113,7 @@ class WebhookContext:
     change_digest: str | None = None
     may_change_input: bool = True
     refresh: Refresh | None = None
+    is_detached: bool = False
 
     @property
     def repository_url(self) -> str:
@@ -238,7 +241,7 @@ def make_supersede_key(deployment_id: DeploymentId, request: PlanRequest) -> str
     '["web","acme","shop",7,"",""]'
     """
     github = request.github
-    if github is None or github.pr_number is None:
+    if github is None or github.pr_number is None or request.webhook.is_detached:
         return None
 
     parts = [deployment_id, github.owner.lower(), github.repo.lower(), github.pr_number]

@@ -21,11 +21,17 @@ from typing import overload
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
 from foretell.model.context import Checkout, DispatchContext, Side
+from foretell.model.revision import selects_revision
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.cache import CacheLimit
 from foretell.system.git import Checkouts
-from foretell.system.git.versions import asks_for_version, check_out_version, find_version_revision
+from foretell.system.git.versions import (
+    GitSource,
+    asks_for_version,
+    check_out_version,
+    find_version_revision,
+)
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.tree import safe_join, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
@@ -124,6 +130,18 @@ class CheckoutProvider:
         return CheckoutTree(
             files.root, path, revision, commit=files.commit, merged_into=files.merged_into
         )
+
+    async def find_source(
+        self, repo_url: str, revision: str | None, context: DispatchContext
+    ) -> GitSource:
+        """Return what `find_version` would read for the proposed side, without a checkout."""
+        side = context.side
+        template = side.agent_config.get("revision")
+        checkouts, repository = self._open_repo_url(repo_url, side.checkout)
+        if asks_for_version(template, revision, side):
+            revision = await find_version_revision(checkouts, repository, side, context)
+        is_requested = selects_revision(template, side)
+        return GitSource(checkouts, repository, (revision or "HEAD") if is_requested else None)
 
     async def resolve_commit(self, url: str, revision: str) -> str:
         """Return the commit that `revision` names now."""

@@ -14,10 +14,11 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.context import Checkout, DispatchContext, Side
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef
-from foretell.model.revision import choose_revision
+from foretell.model.revision import choose_revision, selects_revision
 from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.versions import (
+    GitSource,
     VersionFiles,
     asks_for_version,
     check_out_version,
@@ -93,18 +94,33 @@ class Repositories(Frozen):
             return VersionFiles(Path(checkout.repository))  # a local plan of uncommitted files
         repository = _add_token(repository, location.token)
 
-        if url_revision and asks_for_version(_get_url_template(side), url_revision, side):
-            revision = await find_version_revision(self.checkouts, repository, side, context)
-        elif url_revision:
-            revision = url_revision
-        elif checkout:
-            revision = checkout.revision
-        else:
-            revision = _require_revision(repository, side, context)
-
+        revision = url_revision or (checkout.revision if checkout else "")
+        revision = await self._choose_revision(repository, revision, side, context)
         sha = await self.checkouts.resolve(repository, revision, context.plan_id)
         await self._reject_fork_commit(repository, sha)
         return await check_out_version(self.checkouts, repository, sha, side=side, context=context)
+
+    async def find_source(
+        self, location: RepositoryLocation, context: DispatchContext
+    ) -> GitSource:
+        """Return what a server would check out for the proposed side. Raises AgentError."""
+        url, _, url_revision = location.url.partition(_REF_SEPARATOR)
+        repository = parse_url_or_path(url)
+        self._check_repository_allowed(repository)
+        repository = _add_token(repository, location.token)
+
+        side = context.side
+        revision = None
+        if not url_revision or selects_revision(_get_url_template(side), side):
+            revision = await self._choose_revision(repository, url_revision, side, context)
+        return GitSource(self.checkouts, repository, revision)
+
+    async def _choose_revision(
+        self, repository: UrlOrPath, configured: str, side: Side, context: DispatchContext
+    ) -> str:
+        if configured and asks_for_version(_get_url_template(side), configured, side):
+            return await find_version_revision(self.checkouts, repository, side, context)
+        return configured or _require_revision(repository, side, context)
 
     def _check_repository_allowed(self, repository: UrlOrPath) -> None:
         if self.allow_list.allows(repository):

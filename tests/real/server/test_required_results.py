@@ -10,10 +10,12 @@ import pytest
 import yaml
 
 from tests.support.canary import assert_absent
+from tests.support.forges.ci_jobs import Branches
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, manifest
 from tests.support.server.hosted_repository import (
     NO_DELETES,
+    REPOSITORY,
     WEB,
     HostedRepository,
     host_repository,
@@ -21,6 +23,7 @@ from tests.support.server.hosted_repository import (
 )
 from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
+TARGET_CHECK = "foretell / production / eu"
 README = {"README.md": "Shop"}
 DELETION = {"charts/web/templates/flags.yaml": None}
 RECOLORING = {"charts/web/templates/theme.yaml": make_config_map("theme", "blue")}
@@ -166,3 +169,67 @@ async def test_the_headline_blames_no_rule_for_incomplete_input(shop: HostedRepo
     plan = await shop.server.plan(WEB, {"tag": "v1"})
 
     assert plan["headline"].startswith("Incomplete input for mandatory rules blocks web")
+
+
+async def test_another_version_keeps_the_denial(shop: HostedRepository) -> None:
+    await shop.deploy()
+    pull = await shop.open(DELETION)
+    await shop.request_plan(pull)
+    await shop.wait_for_jobs()
+    comments = shop.read_comments(pull)
+    checks = shop.read_checks(pull)
+    assert checks[TARGET_CHECK].conclusion == "failure"
+
+    deployed = shop.branches.git("rev-parse", "v1")
+    for request in ({"tag": "v1"}, {"tag": deployed}, {"jobAgentConfig": {"revision": "v1"}}):
+        assert (await shop.request_plan(pull, **request))["conclusion"] == "success"
+        await shop.wait_for_jobs()
+
+        *earlier, rollback = shop.read_comments(pull)
+        assert (earlier, shop.read_checks(pull)) == (comments, checks)
+        assert "affects no check" in rollback
+
+
+@pytest.mark.parametrize("tag", ["not-in-git", "head", "merge", "pinned", "elsewhere"])
+async def test_other_requests_write_the_check(
+    shop: HostedRepository, tag: str, tmp_path: Path
+) -> None:
+    pull = await shop.open(RECOLORING)
+    shop.branches.git("tag", "head", pull.sha)
+    merge = shop.commit_to_branch("test-merge", RECOLORING | README)
+    shop.branches.git("tag", "merge", merge)
+    github = shop.server.github
+    github.pull(github.repo(REPOSITORY), pull.number).merge_sha = merge
+    if tag == "pinned":
+        await configure(shop, revision="v1")
+    elif tag == "elsewhere":
+        Branches(tmp_path / "charts", make_chart("web"), {}, {}).git("tag", tag)
+        await configure(shop, repoURL=shop.url.replace("/shop/", "/charts/"))
+
+    await shop.request_plan(pull, tag=tag)
+    await shop.wait_for_jobs()
+
+    assert shop.read_checks(pull)[TARGET_CHECK].conclusion in ("neutral", "success")
+
+
+@pytest.mark.parametrize(
+    ("revision", "has_check"), [("{{ version.tag }}", False), ("v1.0.0", True)]
+)
+async def test_argo_cd_reports_another_version_without_a_check(
+    shop: HostedRepository, revision: str, has_check: bool, monkeypatch
+) -> None:
+    monkeypatch.setenv("ARGOCD_TOKEN", "token")
+    url = "https://github.com/acme/shop.git"
+    argocd = FakeArgoCD({"token": ADMIN})
+    argocd.repository(url).release("v1.0.0", {"app": Directory([])})
+    shop.branches.git("tag", "v1.0.0", "main")
+    pull = await shop.open(DELETION, draft=True)
+
+    async with argocd.serve() as address:
+        source = {"repoURL": url, "path": "app", "targetRevision": revision}
+        config = {"serverUrl": address, "apiKey": {"env": "ARGOCD_TOKEN"}}
+        await shop.apply_agent("argo-cd", {**config, "template": make_application("web", source)})
+        await shop.request_plan(pull, tag="v1.0.0")
+        await shop.wait_for_jobs()
+
+    assert (TARGET_CHECK in shop.read_checks(pull)) is has_check

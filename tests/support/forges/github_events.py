@@ -14,6 +14,7 @@ import httpx
 from foretell.forges.github.events import parse_pull_request
 from foretell.forges.github.forge import Reaction
 from foretell.model.context import TargetBranch
+from foretell.model.plan import CommitRef
 from foretell.model.pull_request import PullRequest, QueueEntry
 
 SECRET = b"the webhook's own secret"
@@ -144,6 +145,9 @@ class FakeForge:
         self, owner: str, repo: str, base: str, head: str
     ) -> frozenset[str] | None:
         return self.files
+
+    async def is_same_change(self, ref: CommitRef, revision: str) -> bool:
+        return revision == ref.sha
 
     async def compare_with_branch(
         self, owner: str, repo: str, branch: str, sha: str

@@ -199,6 +199,16 @@ class HostedRepository:
         with psycopg.connect(self.database, autocommit=True) as connection:
             await self.wait_until(lambda: not connection.execute(query).fetchall())
 
+    async def wait_for_jobs(self) -> None:
+        """Wait until no job is running or due."""
+        query = "SELECT id FROM pgqueuer WHERE execute_after <= now() OR entrypoint = 'report'"
+        with psycopg.connect(self.database, autocommit=True) as connection:
+            await self.wait_until(lambda: not connection.execute(query).fetchall())
+
+    def read_checks(self, pull: Pull) -> dict[str, Check]:
+        """Return the newest check run of each name."""
+        return {check.name: check for check in self.server.github.list_checks(REPOSITORY, pull.sha)}
+
     async def wait_until(self, condition: Callable[[], bool]) -> None:
         async with asyncio.timeout(TIMEOUT):
             while True:

@@ -24,6 +24,7 @@ from foretell.model.result import Done, Outcome
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock
+from foretell.system.git.versions import GitSource
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.rate_limit import RateLimiter
@@ -95,6 +96,8 @@ class Agent(ABC):
     only if `repository.url` is `.`, and only to values without secrets. `a.b` is the key `b` of the
     map `a`, and `a.*` is any of its keys.
     """
+    source_keys: tuple[str, ...] = ()
+    """The config keys on which `find_git_source` depends. Empty if the agent doesn't have it."""
 
     @property
     def renders_records(self) -> bool:
@@ -127,6 +130,13 @@ class Agent(ABC):
 
         Returns:
             `EQUAL_INPUTS`, `EQUAL_CONFIG`, the comparison of both renders, or else None.
+        """
+        return None
+
+    async def find_git_source(self, context: DispatchContext) -> GitSource | None:
+        """Return the repository that `plan` would read, or None if there is none.
+
+        A server uses it to find out which commit a version means. Raises AgentError.
         """
         return None
 

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from urllib.parse import quote
 
 from foretell.engine.coverage.inputs import may_be_input
-from foretell.errors import NotFound
+from foretell.errors import Forbidden, NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.forges.github.events import parse_pull_request, parse_queue_branch
@@ -21,6 +21,8 @@ from foretell.model.context import TargetBranch
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef
 from foretell.model.pull_request import PullRequest, QueueEntry
+from foretell.model.revision import is_same_commit
+from foretell.system.git.checkouts import FULL_SHA
 
 MAX_LISTED_FILES = 3000
 """The maximum number of files that GitHub lists (REST docs, "List pull requests files")."""
@@ -60,6 +62,9 @@ class Forge(Protocol):
         self, owner: str, repo: str, branch: str, sha: str
     ) -> TargetBranch | None:
         """Return the tip of a branch and its merge base with `sha`. None if they have none."""
+
+    async def is_same_change(self, ref: CommitRef, revision: str) -> bool:
+        """Return whether a revision names `ref.sha`, or both are the head or its merge commit."""
 
     async def list_merge_queue(
         self, owner: str, repo: str, branch: str
@@ -102,6 +107,22 @@ class GithubForge:
         comparison = await self._compare(GithubRepository(owner, repo), base, head)
         files = _get_all_files(comparison) if comparison else None
         return None if files is None else _list_paths(files)
+
+    async def is_same_change(self, ref: CommitRef, revision: str) -> bool:
+        repository = GithubRepository(ref.owner, ref.repo)
+        with suppress(NotFound, Forbidden):
+            sha = revision
+            if not FULL_SHA.fullmatch(revision):
+                comparison = await self.compare_with_branch(ref.owner, ref.repo, revision, ref.sha)
+                sha = comparison.tip if comparison else ""
+            if is_same_commit(sha, ref.sha):
+                return True
+
+            if ref.pr_number:
+                pull = await self._github.get(repository, f"pulls/{ref.pr_number}")
+                commits = [pull["head"]["sha"], pull.get("merge_commit_sha") or pull["head"]["sha"]]
+                return sha in commits and any(is_same_commit(ref.sha, commit) for commit in commits)
+        return False
 
     async def _compare(self, repository: GithubRepository, base: str, head: str) -> Any:
         """Return GitHub's comparison of two revisions, or None if they can't be compared."""

@@ -57,6 +57,7 @@ from foretell.model.result import Done
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
+from foretell.system.git.versions import GitSource
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.tree import is_empty_directory, safe_join
 
@@ -88,6 +89,7 @@ class SourceAgent(KubernetesAgent[C]):
     """Renders and compares the sources that a subclass derives from its config."""
 
     shares_renders = True
+    source_keys = ("repoURL", "revision", "chart")
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
@@ -265,6 +267,14 @@ class SourceAgent(KubernetesAgent[C]):
         return await ApplicationComparer(
             self.tools, target, pairs, cascade, left_out, diagnostics
         ).compare()
+
+    async def find_git_source(self, context: DispatchContext) -> GitSource | None:
+        """Return the config's `repoURL`, unless that is a chart repository."""
+        config = (await self._configure_sides(replace(context, current=None))).latest.config
+        if not self.reads_other_repository(config):
+            return None
+        keys = config.model_dump(by_alias=True)
+        return await self.checkouts.find_source(keys["repoURL"], keys["revision"], context)
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Compare a pull request with its target branch, or return None if that's inconclusive."""

@@ -7,6 +7,7 @@ the keys that each agent allows.
 
 from foretell.engine.targets.request_config import check_request_config, find_agents
 from foretell.errors import InvalidRequest, Problem
+from foretell.frozen import replace
 from foretell.inventory.load import SupportsConfigCheck
 from foretell.model.inventory import Deployment
 from foretell.model.plan import PlanRequest
@@ -15,6 +16,7 @@ from foretell.model.secret_reference import reject_secret_references
 from foretell.server.api.requests import make_validation_error
 from foretell.server.api.services import Services, require_deployment
 from foretell.server.auth.dependencies import Access
+from foretell.server.store.postgres import Tx
 
 
 async def check_plan_request(
@@ -36,11 +38,20 @@ async def check_plan_request(
                 workspace_id=access.workspace.id,
                 deployment_id=deployment.id,
             )
+            if request.github and await _reads_git(services, tx, access, deployment):
+                request = replace(request, webhook=replace(request.webhook, is_detached=True))
 
     if deployment.repository:
         _check_repository_request(request)
     await _check_agent_config(services, access, deployment, request)
     return deployment, request
+
+
+async def _reads_git(services: Services, tx: Tx, access: Access, deployment: Deployment) -> bool:
+    """Return whether a request for the deployment may select a commit."""
+    inventory = await tx.get_inventory(access.workspace.id)
+    agents = (services.agents.find(spec.type) for spec in inventory.agents)
+    return bool(deployment.repository) or any(agent and agent.source_keys for agent in agents)
 
 
 def _check_repository_request(request: PlanRequest) -> None:

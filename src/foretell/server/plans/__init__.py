@@ -4,6 +4,8 @@
     repository_plan.py         stores all deployments of a repository as one plan
     repository_planner.py      chooses the two commits to compare, and plans those deployments
     render_groups.py           groups the agent calls that one worker should run together
+    git_sources.py             groups the targets that read the same repository
+    other_versions.py          keeps the plan of a rollback away from a commit's checks
     retry.py                   reuses the successful results of an earlier plan
     outdated.py                finds and marks the plans whose inputs have changed
     progress.py                schedules the reports of a running plan

@@ -8,22 +8,20 @@ The workspace's config is trusted, and has one deployment, the *owner*, that sta
 repository. The deployments that the repository defines are untrusted.
 """
 
-import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
 from foretell.discovery.repository import RepositoryOrigin
-from foretell.engine.agent.errors import limit_attempts, mask_errors
+from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.agent.repository import fetch_checkout
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.planned import PlanInputs
-from foretell.errors import AgentUnavailable, InvalidRequest
+from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.commit import CommitReport, RepositoryRecord
@@ -37,13 +35,12 @@ from foretell.planning.change import PlannedChange
 from foretell.planning.commit import conclude_commit
 from foretell.planning.planner import Planner
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
+from foretell.server.plans.git_sources import retry_briefly
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git.changes import find_merge_base, read_parents
 from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import reject_expensive_input
 from foretell.text.urls import Url, parse_url_or_path
-
-T = TypeVar("T")
 
 _HISTORY_DEPTH = 1000
 """How many commits of each side are searched for a merge base that the forge didn't supply."""
@@ -108,7 +105,7 @@ class RepositoryPlanner:
         """Return the inputs of the repository's deployments, and a record for `conclude`."""
         settings = workspace.deployment.repository
         assert settings is not None, "the deployment stands for a repository"
-        revisions = await _retry_briefly(
+        revisions = await retry_briefly(
             partial(
                 _find_revisions,
                 plan.request,
@@ -172,7 +169,7 @@ class RepositoryPlanner:
     ) -> PlannedChange:
         with mask_errors():
             fetched = [
-                await _retry_briefly(
+                await retry_briefly(
                     partial(fetch_checkout, checkout, self._checkouts, self._tools, plan.id)
                 )
                 for checkout in revisions
@@ -264,21 +261,6 @@ async def _fetch_merge_base(provider: CheckoutProvider, url: str, tip: str, head
             "the commit shares no recent history with the target branch: rebase it"
         )
     return merge_base
-
-
-async def _retry_briefly(fetch: Callable[[], Awaitable[T]]) -> T:
-    """Retry an outage of the git host with backoff, until `limit_attempts` makes the error final.
-
-    If AgentUnavailable reached the queue, the job would be retried until the plan's deadline.
-    """
-    attempt = 1
-    while True:
-        try:
-            with limit_attempts(attempt, is_local=False):
-                return await fetch()
-        except AgentUnavailable:
-            await asyncio.sleep(2 ** (attempt - 1))
-            attempt += 1
 
 
 def _describe_unused_policy(name: str) -> str:

@@ -26,7 +26,7 @@ from foretell.forges.github.forge import HeadCommit, find_head
 from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion
 from foretell.model.digest import derive_key
-from foretell.model.plan import Plan, PlanReason, PlanStatus
+from foretell.model.plan import DeploymentId, Plan, PlanReason, PlanStatus
 from foretell.model.plan_report import OUTDATED_NOTE, PlanReport
 from foretell.report.markdown.check import make_commit_check
 from foretell.report.markdown.comment import describe_earlier_plans, format_comment
@@ -47,6 +47,7 @@ from foretell.server.reporting.plan_writer import (
 from foretell.server.steps.report import Reporter
 from foretell.server.store.postgres import Store
 from foretell.server.store.reports import Head, HeadOwner
+from foretell.system.ids import derive_id
 from foretell.system.settings import Settings
 
 _PlansWithReports = Sequence[tuple[Plan, PlanReport]]
@@ -56,6 +57,8 @@ _UNVERIFIED_REPOSITORY_MESSAGE = (
     "the server that received the plan request didn't verify that the repository belongs to the "
     "workspace: set the GitHub credentials on all servers"
 )
+_OTHER_VERSION_NOTE = "This version isn't the pull request's commit, so it affects no check."
+_UNRESOLVED_VERSION_NOTE = "This plan ended before its commit was known, so it affects no check."
 _log = structlog.get_logger()
 
 
@@ -87,6 +90,11 @@ class GithubReporter:
                 pr_number=head.pr_number,
                 commit=head.commit,
             )
+            if plan.request.webhook.is_detached:
+                if not head.is_superseded:
+                    await self._report_detached(plan, report, location)
+                return
+
             is_superseded = plan.reason is PlanReason.SUPERSEDED
             requested: Sequence[Plan] = [plan]
             if not is_superseded:
@@ -112,6 +120,20 @@ class GithubReporter:
                         writer, plans_by_pull.values(), is_closed=head.is_closed
                     )
                     await self._write_checks(check_writer, pairs, prevailing)
+
+    async def _report_detached(
+        self, plan: Plan, report: PlanReport, location: ReportLocation
+    ) -> None:
+        """Show the plan of another version in a separate comment, without any check."""
+        if plan.status is PlanStatus.COMPUTING and not plan.fanned_out_at:
+            return  # it may still be attached
+
+        scope_id = DeploymentId(derive_id(plan.deployment_id, "other versions"))
+        channel = ReportChannel(self._store, self._github, replace(location, scope_id=scope_id))
+        report = replace(report, url=self._options.make_url(report))
+        note = _OTHER_VERSION_NOTE if plan.fanned_out_at else _UNRESOLVED_VERSION_NOTE
+        async with open_plan_writer(channel, plan, self._options.signing_key) as writer:
+            await writer.write_comment(partial(format_comment, report), force=False, notes=[note])
 
     def _lock_commit(self, channel: ReportChannel) -> AbstractAsyncContextManager[object]:
         """Hold the commit's lease, so that another pull request's result can't be overwritten."""

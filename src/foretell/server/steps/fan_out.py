@@ -12,14 +12,17 @@ from datetime import timedelta
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.rule_selection import apply_policies
+from foretell.engine.planned import PlannedTarget
 from foretell.engine.targets.builder import build_repository_targets, build_targets
 from foretell.errors import AgentRejected, ForetellError, InvalidRequest, MachineFailure
 from foretell.forges.github.forge import Forge
 from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors
+from foretell.model.commit import RepositoryRecord
 from foretell.model.context import TargetBranch, make_version
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanRequest, PlanStatus
 from foretell.server.plans.observations import save_repository_targets
+from foretell.server.plans.other_versions import are_all_head, attach, list_requested_commits
 from foretell.server.plans.outdated import lock_refreshed_plans
 from foretell.server.plans.progress import make_progress_job
 from foretell.server.plans.render_groups import make_invoke_jobs
@@ -45,6 +48,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     plan_id: PlanId,
     repository: RepositoryPlanner | None = None,
     forge: Forge | None = None,
+    retention: timedelta = timedelta(hours=1),
 ) -> None:
     """Save the plan's targets and enqueue the next jobs. Does nothing if it already has targets.
 
@@ -72,6 +76,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             targets = await build_targets(plan, inputs, agents, selectors)
         targets = await apply_policies(selectors, inputs.inventory.policies, targets)
         _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
+        is_head = await _plans_reported_commit(plan, targets, record, agents=agents, forge=forge)
     except (InvalidRequest, AgentRejected, MachineFailure) as error:
         # `str` appends the individual problems, such as the invalid fields of an inventory file.
         message = str(error) if inputs.deployment.repository else error.message
@@ -82,6 +87,8 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     jobs = await asyncio.to_thread(make_invoke_jobs, targets, agents)
 
     async with store.begin() as tx:
+        if is_head and plan.request.webhook.is_detached:
+            await attach(tx, plan, now=clock.now(), retention=retention)
         plan = await _lock_waiting_plan(tx, plan_id)
         if plan is None:
             return
@@ -105,6 +112,32 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             await tx.enqueue([*_spread_jobs(jobs, plan), *make_progress_job(plan, clock.now())])
         else:
             await tx.enqueue([Job(Step.SETTLE, plan.id)])
+
+
+async def _plans_reported_commit(
+    plan: Plan,
+    targets: Sequence[PlannedTarget],
+    record: RepositoryRecord | None,
+    *,
+    agents: Agents,
+    forge: Forge | None,
+) -> bool:
+    """Return False if a request's version is another commit than the one that it reports on.
+
+    Raises InvalidRequest if it has the checks already, as in a rerun after its tag has moved.
+    """
+    request = plan.request
+    if request.github is None or request.is_from_webhook or forge is None:
+        return True
+
+    if record:
+        revisions = {record.revisions.head.revision}
+    else:
+        revisions = await list_requested_commits(targets, agents)
+    is_head = await are_all_head(forge, request.github, revisions)
+    if not (is_head or request.webhook.is_detached):
+        raise InvalidRequest(f"the version {request.tag} is now another commit: request a new plan")
+    return is_head
 
 
 def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:

@@ -134,7 +134,7 @@ async def check_selectors(selectors: Selectors, request: PlanRequest) -> None:
 def _digest_body(request: PlanRequest) -> str:
     """Return a digest of the caller's input, without `webhook`, which the server sets."""
     fields = asdict(replace(request, webhook=WebhookContext()))
-    for name in ("refresh", "may_change_input"):
+    for name in ("refresh", "may_change_input", "is_detached"):
         del fields["webhook"][name]  # stored digests are older than this field
     return digest("body1", fields)
 
@@ -191,10 +191,7 @@ async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> No
             older for older in older_plans if older.is_pending_refresh and not older.fanned_out_at
         ]
 
-    for older in older_plans:
-        if older.status is PlanStatus.COMPUTING:
-            await tx.save_failed_plan(older.fail(PlanReason.SUPERSEDED, plan.created_at))
-        await tx.mark_superseded(older.id, plan.created_at + retention)
+    await tx.supersede_plans(older_plans, plan.created_at, retention)
 
 
 async def cancel(store: Store, clock: Clock, plan_id: PlanId) -> Plan | None:

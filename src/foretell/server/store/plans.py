@@ -29,6 +29,7 @@ from foretell.model.plan import (
     DeploymentId,
     Plan,
     PlanId,
+    PlanReason,
     PlanStatus,
     WorkspaceId,
     make_supersede_key,
@@ -118,6 +119,24 @@ class Plans(Overrides, QueuedJobs):
         await self.execute("lock_key", {"key": supersede_key})
         rows = await self.fetch_rows("plans_to_supersede", {"key": supersede_key})
         return [decode_plan(row) for row in rows]
+
+    async def supersede_plans(
+        self, plans: Iterable[Plan], now: datetime, retention: timedelta
+    ) -> None:
+        """Stop locked plans if they're computing, and let them expire after `retention`."""
+        for plan in plans:
+            if plan.status is PlanStatus.COMPUTING:
+                await self.save_failed_plan(plan.fail(PlanReason.SUPERSEDED, now))
+            await self.mark_superseded(plan.id, now + retention)
+
+    async def save_request(self, plan: Plan) -> None:
+        """Update a plan's request, and with it the supersede key."""
+        params = {
+            "plan_id": plan.id,
+            "request": Json(dump_jsonb(plan.request)),
+            "key": make_supersede_key(plan.deployment_id, plan.request),
+        }
+        await self.execute("save_request", params)
 
     async def extend_expiry(self, plan_id: PlanId, expires_at: datetime) -> None:
         """Keep a plan at least until `expires_at`."""

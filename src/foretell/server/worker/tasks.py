@@ -108,6 +108,7 @@ class Tasks(Frozen):
             plan_id=PlanId(id),
             repository=self.repository_planner,
             forge=self.forge,
+            retention=self.limits.retention,
         )
 
     async def invoke(self, id: str) -> None:

@@ -12,10 +12,10 @@ gets a side's files in three steps:
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, NoRepr
 from foretell.model.context import DispatchContext, Side, TargetBranch
 from foretell.model.revision import choose_revision, is_commit_id
-from foretell.system.git.checkouts import FULL_SHA, Checkouts
+from foretell.system.git.checkouts import FULL_SHA, Checkouts, RevisionNotFound
 from foretell.system.git.merge import MergeFailed
 from foretell.text.urls import UrlOrPath
 
@@ -32,6 +32,33 @@ class VersionFiles(Frozen):
     merged_into: str = ""
 
 
+class GitSource(Frozen):
+    """The repository from which an agent reads a target's proposed side.
+
+    Attributes:
+        checkouts: None if only another system, such as Argo CD, has access. Such a source must be
+            the repository of the pull request.
+        revision: The revision that the request selects, or None if the inventory pins one.
+    """
+
+    checkouts: Checkouts | None
+    repository: NoRepr[UrlOrPath]
+    revision: str | None
+
+    async def resolve(self, plan_id: str) -> str | None:
+        """Return the requested commit, or only its name without access. Raises AgentError."""
+        if not (self.checkouts and self.revision) or FULL_SHA.fullmatch(self.revision):
+            return self.revision
+        return await self.checkouts.resolve(self.repository, self.revision, plan_id)
+
+    async def has_commit(self, sha: str) -> bool:
+        """Return whether this is the repository of a pull request's commit. Raises AgentError."""
+        try:
+            return not self.checkouts or bool(await self.checkouts.resolve(self.repository, sha))
+        except RevisionNotFound:
+            return False
+
+
 def asks_for_version(template: object, revision: str | None, side: Side) -> bool:
     """Return whether a config's `revision`, rendered from `template`, stands for the version.
 
@@ -46,6 +73,10 @@ async def find_version_revision(
     checkouts: Checkouts, repository: UrlOrPath, side: Side, context: DispatchContext
 ) -> str:
     """Return the revision to use in place of a side's tag. Raises as `Checkouts.resolve` does."""
+    named_commit = choose_revision(side.version, None, is_deployed=True, is_tag_in_git=False)
+    if FULL_SHA.fullmatch(named_commit):
+        return named_commit  # it outranks the tag, so the remote's tags aren't needed
+
     tag = side.version.tag
     is_commit = FULL_SHA.fullmatch(tag) is not None
     is_in_git = is_commit or await checkouts.has_tag(repository, tag, context.plan_id)

@@ -28,6 +28,7 @@ from foretell.model.digest import digest, digest_with_key
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Done, Outcome, Unsupported
+from foretell.system.git.versions import GitSource
 from foretell.system.network import Network
 from foretell.system.quiet import get_log
 from foretell.terraform.cloud.archive import ArchiveCache, digest_run_files
@@ -61,6 +62,7 @@ class TerraformCloudAgent(Agent):
     opt_in = True
     detects_drift = True
     config_reader = CONFIG
+    source_keys = ("repository",)
 
     def __init__(self, tools: AgentTools, transport: Any = None) -> None:
         self._tools = tools
@@ -106,6 +108,12 @@ class TerraformCloudAgent(Agent):
         # Once a run exists, the URL has worked before, so the error is retried instead.
         with reject_unreachable_hosts(self._tools.settings.is_local):
             return await create_run(invocation, progress)
+
+    async def find_git_source(self, context: DispatchContext) -> GitSource:
+        """Return the config's `repository`."""
+        resolved = await CONFIG.resolve(context.side, self._tools, context.workspace_id)
+        invocation = self._make_invocation(context, context.side, resolved)
+        return await self._repositories.find_source(invocation.repository_location, context)
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Return `EQUAL_INPUTS` if the pull request changes neither the template nor the files.

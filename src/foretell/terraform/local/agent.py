@@ -34,6 +34,7 @@ from foretell.model.result import Done, Outcome, Unsupported
 from foretell.model.secret_reference import read_secret_reference
 from foretell.reasons import Reason
 from foretell.system.clock import PhaseTimer
+from foretell.system.git.versions import GitSource
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.quiet import get_log
 from foretell.terraform.graph.outputs import UpstreamEffect
@@ -57,6 +58,7 @@ from foretell.terraform.local.side import (
 from foretell.terraform.local.stacks import read_stacks
 from foretell.terraform.local.target_stack import has_equal_inputs, read_target_stack
 from foretell.terraform.plan.stack_result import StackOutcome, StackRun
+from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.terraform.stack import Stack
 from foretell.terraform.terragrunt.copy import EXCLUDED
 from foretell.text.nested import find_maps, get_map
@@ -81,6 +83,7 @@ class TerraformAgent(Agent):
     has_peers = True
     detects_drift = True
     config_reader = CONFIG
+    source_keys = ("repository",)
     code_keys = frozenset(
         {"repository.path", "workspace", "varFiles", "dependsOn"}
         | {"backendConfig", "backendConfig.*", "backendFiles", "vars", "vars.*"}
@@ -115,6 +118,13 @@ class TerraformAgent(Agent):
         if settings.in_pipeline and options.load_terraform:
             return await self._load(context, self._open_transfer(options.load_terraform))
         return await self._plan_and_report(context)
+
+    async def find_git_source(self, context: DispatchContext) -> GitSource:
+        """Return the config's `repository`."""
+        prepared = await prepare_side(context, context.side, self._tools, Omit.PLAN_KEY | Omit.ENV)
+        repository = prepared.config.repository
+        location = RepositoryLocation(repository.url, repository.token or "")
+        return await Repositories.from_tools(self._tools).find_source(location, context)
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Compare the stack's inputs, without running Terraform."""

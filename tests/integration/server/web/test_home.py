@@ -102,6 +102,10 @@ async def test_the_webhook_and_the_api_share_a_row_until_it_is_closed(
     await shop.wait_for_check(pull.sha)
     broken = shop.commit_to_branch("broken", {"app/theme.yaml": "{"})
 
+    await request_plan(shop, pull, broken, pull.sha[:8])  # another version affects no check
+    assert (await read_rows(shop))[0].endswith("Passed")
+
+    shop.server.github.add_pull("acme/shop", pull.number, pull.sha).merge_sha = broken
     await request_plan(shop, pull, broken, pull.sha[:8])
     (row,) = await read_rows(shop)
     assert re.fullmatch("A acme/shop#1 .* Blocked", row)

@@ -22,7 +22,7 @@ from foretell.kubernetes.argocd.server.errors import translate_errors
 from foretell.kubernetes.argocd.server.plan import ApplicationPlanner
 from foretell.kubernetes.argocd.server.pool import ServerPool
 from foretell.kubernetes.argocd.server.render import ServerRenderer
-from foretell.kubernetes.argocd.server.side import configure_side
+from foretell.kubernetes.argocd.server.side import configure_side, find_other_revision
 from foretell.kubernetes.argocd.server.temporary_application import (
     RenderPurpose,
     delete_temporary_app,
@@ -34,6 +34,7 @@ from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.result import Done, Outcome, Pending
 from foretell.system.clock import PhaseTimer
+from foretell.system.git.versions import GitSource
 
 _POLL_TIMEOUT = timedelta(seconds=2)
 """How long one call of `plan` waits. Slower renders continue without blocking a worker."""
@@ -56,6 +57,7 @@ class ArgoCdAgent(Agent):
 
     type = "argo-cd"
     config_reader = CONFIG
+    source_keys = ("template", "revision")
     always_reads_live_state = True
     timeout = timedelta(minutes=30)
     """Includes the time that a target waits behind other targets of the same Argo CD server. The
@@ -85,6 +87,10 @@ class ArgoCdAgent(Agent):
                 timeout=self._poll_timeout,
             )
         return outcome or Pending({}, _POLL_INTERVAL, "Argo CD is still rendering")
+
+    async def find_git_source(self, context: DispatchContext) -> GitSource | None:
+        """Return a source for which the version selects another revision than the pull request."""
+        return await find_other_revision(context, self._tools)
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Compare with the merge base, because Argo CD can't render a merge that isn't pushed."""

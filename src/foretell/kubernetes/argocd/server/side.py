@@ -5,22 +5,29 @@ The template can use the side's variables and version, as in `targetRevision: "{
 On a Foretell server, the template must also pass the checks in `untrusted.py`.
 """
 
+from collections import Counter
 from collections.abc import Mapping
+from contextlib import suppress
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.inventory.secrets import MaskedSecret
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH
-from foretell.kubernetes.argocd.repository import is_pinned
+from foretell.kubernetes.argocd.repository import is_pinned, is_same_repository
 from foretell.kubernetes.argocd.server.config import CONFIG, ArgoCdConfig, ProposedCommit
 from foretell.kubernetes.argocd.server.template import DesiredApplication, read_template
 from foretell.kubernetes.argocd.server.untrusted import (
     check_template_fields,
     parse_untrusted_template,
 )
-from foretell.model.context import Side
+from foretell.kubernetes.argocd.spec import ApplicationSource
+from foretell.model.context import DispatchContext, Side, Version
 from foretell.model.plan import CommitRef, WorkspaceId
 from foretell.model.revision import choose_revision
+from foretell.system.git.versions import GitSource
+from foretell.text.nested import map_strings
+from foretell.text.urls import parse_url_or_path
 
 
 class ApplicationSide(Frozen):
@@ -56,6 +63,38 @@ async def configure_side(
 
     application = replace(application, commits=commits, version_revisions=revisions)
     return replace(unchecked, application=application)
+
+
+async def find_other_revision(context: DispatchContext, tools: AgentTools) -> GitSource | None:
+    """Return a source in the pull request's repository that the version moves off its head."""
+    head = context.head
+    if head is None:
+        return None
+
+    async def list_sources(side: Side) -> list[ApplicationSource]:
+        configured = await configure_side(side, tools, context.workspace_id, head)
+        return [
+            source
+            for source in configured.application.pinned_sources
+            if is_same_repository(f"{head.owner}/{head.repo}", source.repo_url)
+            and not (source.chart or source.revision == head.sha)
+        ]
+
+    sources = await list_sources(context.side)
+    if not sources:
+        return None
+
+    # A revision that stays the same for another version is pinned by the template.
+    probe = Version(**map_strings(context.side.version.to_dict(), lambda text: f"{text}-0"))
+    with suppress(AgentRejected):
+        pinned = await list_sources(replace(context.side, version=probe))
+        counts = Counter(source.revision for source in sources)
+        counts -= Counter(source.revision for source in pinned)
+        sources = [source for source in sources if source.revision in counts]
+
+    if not sources:
+        return None
+    return GitSource(None, parse_url_or_path(sources[0].repo_url), sources[0].revision)
 
 
 async def read_unchecked_application(

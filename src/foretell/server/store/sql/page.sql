@@ -126,7 +126,7 @@ WITH requested AS (
     WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
         AND @pull_name = ANY(%(names)s::text[])
         AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
-        AND reason IS DISTINCT FROM 'superseded'
+        AND reason IS DISTINCT FROM 'superseded' AND @is_attached
 )
 SELECT @plan_columns, @pull_name AS name, pull_head, (
     SELECT head FROM github_thread

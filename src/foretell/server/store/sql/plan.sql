@@ -5,6 +5,9 @@ id, workspace_id, deployment_id, request, created_at, deadline_at, expires_at, s
 reason, fanned_out_at, completed_at, message, override_count, shown_as,
 (SELECT is_final FROM outdated_plan WHERE outdated_id = id) AS stays_outdated
 
+-- columns: is_attached
+request #>> '{webhook,is_detached}' IS DISTINCT FROM 'true'
+
 -- name: usage
 SELECT
     count(*) FILTER (WHERE deployment_id = %(deployment_id)s AND status = 'computing')
@@ -30,6 +33,9 @@ INSERT INTO deployment_plan (
     %(expires_at)s, %(status)s, %(reason)s, %(fanned_out_at)s, %(completed_at)s,
     %(supersedes_key)s, %(idempotency_key)s, %(body_digest)s
 )
+
+-- name: save_request
+UPDATE deployment_plan SET request = %(request)s, supersedes_key = %(key)s WHERE id = %(plan_id)s
 
 -- name: plan
 SELECT @plan_columns

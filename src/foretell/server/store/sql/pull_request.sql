@@ -87,7 +87,7 @@ WHERE id IN (
         FROM github_check
         WHERE owner = lower(%(owner)s) AND repo = lower(%(repo)s) AND commit = %(sha)s
     )
-    AND NOT is_retired
+    AND NOT is_retired AND @is_attached
 ORDER BY deployment_id, request #>> '{github,pr_number}', request ->> 'environment_selector',
     request ->> 'resource_selector', supersedes_key, created_at DESC, id DESC
 
@@ -104,7 +104,7 @@ WHERE deployment_id = %(deployment_id)s
     )
     AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
     AND request #>> '{webhook,other_deployment_count}' IS NOT NULL
-    AND reason IS DISTINCT FROM 'superseded'
+    AND reason IS DISTINCT FROM 'superseded' AND @is_attached
 ORDER BY created_at DESC, id DESC
 
 -- Without `environment_ids`, the change concerns all targets.

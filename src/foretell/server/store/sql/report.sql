@@ -57,7 +57,7 @@ WHERE thread.owner = lower(%(owner)s) AND thread.repo = lower(%(repo)s)
     AND thread.pr_number = %(pr_number)s
     AND COALESCE((request #>> '{github,pr_number}')::bigint, thread.pr_number) = thread.pr_number
     AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
-    AND reason IS DISTINCT FROM 'superseded'
+    AND reason IS DISTINCT FROM 'superseded' AND @is_attached
     AND (
         starts_with(%(sha)s, lower(request #>> '{github,sha}'))
         OR (plan.id = thread.plan_id AND thread.head = %(sha)s)
