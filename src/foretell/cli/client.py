@@ -122,10 +122,10 @@ class ApiClient:
         path = f"{plan}/invocations/{_quote(invocation)}/policy-input"
         return _read_json_or_raise(await self._http.request("GET", path))
 
-    async def record(self, deployment: DeploymentRef, body: Mapping[str, Any]) -> list[str]:
-        """Record a deployed version, and return its targets as `ENVIRONMENT/RESOURCE`."""
+    async def record(self, deployment: DeploymentRef, body: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Record a deployed version. The response has its `targets`, and may have `warnings`."""
         response = await self._http.request("PUT", f"{deployment.path}/current", body=dict(body))
-        return list(_read_json_or_raise(response)["targets"])
+        return _read_json_or_raise(response)
 
     async def put_workspace(self, slug: str) -> None:
         """Create the workspace. Raises Forbidden without an instance admin token."""

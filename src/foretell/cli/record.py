@@ -2,7 +2,8 @@
 
 import asyncio
 import json
-from typing import Annotated
+from collections.abc import Mapping
+from typing import Annotated, Any
 
 import typer
 
@@ -16,6 +17,7 @@ from foretell.cli.options import (
     require_options,
 )
 from foretell.errors import InvalidRequest
+from foretell.text.invisible import escape_invisible
 from foretell.text.wording import abbreviate_hashes, join_names, pluralize
 
 
@@ -69,13 +71,16 @@ def record(  # noqa: PLR0913 - a command's options are its parameters
         "newSnapshot": new_snapshot,
     }
 
-    async def send() -> list[str]:
+    async def send() -> Mapping[str, Any]:
         async with open_client(server, token) as client:
             return await client.record(DeploymentRef(workspace, deployment), body)
 
-    targets = asyncio.run(send())
+    response = asyncio.run(send())
+    targets = response["targets"]
     count = pluralize(len(targets), "target")
     typer.echo(f"Recorded {abbreviate_hashes(tag)} for {count}: {join_names(targets)}")
+    for warning in response.get("warnings", ()):
+        typer.echo(f"warning: {escape_invisible(warning)}", err=True)
 
 
 def _parse_variables(text: str) -> object:

@@ -3,6 +3,8 @@
 The chart `web` has the git tag v1, and a mandatory rule denies deletions.
 """
 
+import asyncio
+import subprocess
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -21,6 +23,7 @@ from tests.support.server.hosted_repository import (
     host_repository,
     make_config_map,
 )
+from tests.support.server.installation import FORETELL
 from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
 TARGET_CHECK = "foretell / production / eu"
@@ -233,3 +236,46 @@ async def test_argo_cd_reports_another_version_without_a_check(
         await shop.wait_for_jobs()
 
     assert (TARGET_CHECK in shop.read_checks(pull)) is has_check
+
+
+async def record(shop: HostedRepository, *arguments: str) -> str:
+    """Run `foretell record`, and return its warnings."""
+    server = ["--server", str(shop.server.client.base_url), "--token", shop.server.token]
+    command = [str(FORETELL), "record", "-w", "shop", "-d", "web", *server, *arguments]
+    process = await asyncio.to_thread(
+        subprocess.run, command, capture_output=True, text=True, check=True
+    )
+    return process.stderr
+
+
+async def test_all_names_of_a_commit_keep_its_snapshot_and_say_so(shop: HostedRepository) -> None:
+    shop.branches.git("tag", "stable", "v1")
+    assert not await record(shop, "--tag", "v1")
+    assert not await record(shop, "--tag", "v1")
+    await configure(shop, namespace="moved")
+
+    for tag in ("v1", shop.branches.git("rev-parse", "v1"), "stable"):
+        assert "--new-snapshot" in await record(shop, "--tag", tag)
+    response = await shop.server.client.put(
+        f"{WEB}/targets/production/eu/current", json={"tag": "v1"}
+    )
+    assert "production/eu" in response.json()["warnings"][0]
+    assert (await shop.server.plan(WEB, {"tag": "v1"}))["summary"]["changed"] == 1
+
+    assert not await record(shop, "--tag", "v1", "--new-snapshot")
+    assert (await shop.server.plan(WEB, {"tag": "v1"}))["summary"]["changed"] == 0
+
+
+async def test_recording_compares_names_while_git_is_down(
+    shop: HostedRepository, monkeypatch
+) -> None:
+    monkeypatch.setenv("SHOP_URL", shop.url.replace("://", f"://git:{CANARY}@"))
+    await record(shop, "--tag", "v1")
+    await configure(shop, repoURL={"env": "SHOP_URL"})
+    shop.git_host.is_down = True
+
+    warnings = await record(shop, "--tag", "v1")
+
+    assert "only its name was compared" in warnings
+    assert "its snapshot was kept" in warnings
+    assert_absent(CANARY, warnings)

@@ -270,7 +270,7 @@ class SourceAgent(KubernetesAgent[C]):
 
     async def find_git_source(self, context: DispatchContext) -> GitSource | None:
         """Return the config's `repoURL`, unless that is a chart repository."""
-        config = (await self._configure_sides(replace(context, current=None))).latest.config
+        config = self.config_reader.read((await self._resolve_config(context.side, context)).value)
         if not self.reads_other_repository(config):
             return None
         keys = config.model_dump(by_alias=True)

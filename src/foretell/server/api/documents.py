@@ -46,9 +46,14 @@ class RecordedVersionDocument(Document, kw_only=True):
 
 
 class RecordedTargetsDocument(Document, kw_only=True):
-    """The targets for which a version was recorded, each as `ENVIRONMENT/RESOURCE`."""
+    """The targets for which a version was recorded, each as `ENVIRONMENT/RESOURCE`.
+
+    `warnings` is present if a record keeps a snapshot that differs from the inventory, or if the
+    version can't be looked up in git.
+    """
 
     targets: tuple[str, ...]
+    warnings: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class ObservedVersionDocument(Document, kw_only=True):

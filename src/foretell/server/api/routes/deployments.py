@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Annotated
 
+import msgspec
 from fastapi import APIRouter, HTTPException, Path, Request, Response
 
 from foretell.errors import InvalidRequest
@@ -187,11 +188,10 @@ async def put_records(request: Request, access: Recorder) -> Response:
             "environmentSelector and resourceSelector"
         )
 
-    await _record(
+    document = await _record(
         services, access, body, deployment=deployment, inventory=inventory, targets=targets
     )
-    names = tuple("/".join(target.key) for target in targets)
-    return make_json_response(encode(RecordedTargetsDocument(targets=names)))
+    return make_json_response(encode(document))
 
 
 @router.put(
@@ -200,7 +200,10 @@ async def put_records(request: Request, access: Recorder) -> Response:
     summary="Record the version deployed on a target",
     status_code=204,
     response_class=Response,
-    responses=describe_problems(*WRITE_ERRORS),
+    responses={
+        200: describe_success(RecordedTargetsDocument, "Recorded, with warnings."),
+        **describe_problems(*WRITE_ERRORS),
+    },
     openapi_extra=describe_body(DeployedVersionBody),
 )
 async def put_record(
@@ -211,10 +214,10 @@ async def put_record(
     body = await read_model(request, DeployedVersionBody)
     deployment, inventory = await _load_deployment(services, access)
     target = _find_target(inventory, environment, resource)
-    await _record(
+    document = await _record(
         services, access, body, deployment=deployment, inventory=inventory, targets=[target]
     )
-    return Response(status_code=204)
+    return make_json_response(encode(document)) if document.warnings else Response(status_code=204)
 
 
 @router.delete(
@@ -262,7 +265,7 @@ async def _record(
     deployment: Deployment,
     inventory: Inventory,
     targets: Sequence[Target],
-) -> None:
+) -> RecordedTargetsDocument:
     reject_secret_references({"config": body.config, "variables": body.variables})
     _check_deployed_version_size(body, len(inventory.environments) * len(inventory.resources))
 
@@ -274,9 +277,11 @@ async def _record(
         reported=body.to_model(recorded_by=access.caller.name),
         takes_new_snapshot=body.new_snapshot,
     )
-    await record(
+    warnings = await record(
         services.store, services.agents, services.selectors, services.clock, recording=recording
     )
+    names = tuple("/".join(target.key) for target in targets)
+    return RecordedTargetsDocument(targets=names, warnings=tuple(warnings) or msgspec.UNSET)
 
 
 def _check_deployed_version_size(body: DeployedVersionBody, max_target_count: int) -> None:
