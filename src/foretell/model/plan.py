@@ -19,11 +19,14 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 from hashlib import sha256
-from typing import Any, NewType
+from typing import TYPE_CHECKING, Any, NewType
 from urllib.parse import quote
 
 from foretell.errors import IllegalTransition
 from foretell.frozen import replace
+
+if TYPE_CHECKING:
+    from foretell.model.changed_file import ChangedFile
 
 WorkspaceId = NewType("WorkspaceId", str)  # a tenant of the server, not a Terraform workspace
 DeploymentId = NewType("DeploymentId", str)  # an application or Terraform module
@@ -183,6 +186,8 @@ class Plan:
         is_outdated: Whether a record, the inventory or a policy has changed since its request.
         stays_outdated: For the webhook's plans, whether no refresh will make up for that.
         shown_as: For a refresh with an unchanged result, the earlier plan that GitHub links to.
+        unread_files: For the webhook's plans, the changed files that may be deployment input, and
+            that no target of this deployment reads.
     """
 
     id: PlanId
@@ -201,6 +206,7 @@ class Plan:
     is_outdated: bool = False
     stays_outdated: bool = False
     shown_as: PlanId | None = None
+    unread_files: tuple["ChangedFile", ...] = ()
 
     @property
     def is_pending_refresh(self) -> bool:

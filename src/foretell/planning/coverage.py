@@ -9,10 +9,12 @@ import posixpath
 import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
-from foretell.engine.coverage.inputs import InputType
+from foretell.engine.coverage.config_paths import find_side_paths
+from foretell.engine.coverage.inputs import InputType, may_be_input
 from foretell.engine.coverage.lines import locate_findings
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
@@ -21,10 +23,13 @@ from foretell.kubernetes.releases.ci_commands import find_edited_assignments, fi
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import EntryProblem
+from foretell.model.context import DispatchContext
 from foretell.model.evidence import SourceUse
+from foretell.model.inventory import Policy
 from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses, remove_targets
+from foretell.system.reads import Changes
 from foretell.text.globs import matches_any
 
 _UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
@@ -57,6 +62,34 @@ def compute_coverage(
     return tuple(marked)
 
 
+def list_unread_files(
+    changes: Changes, untracked: Sequence[DispatchContext], policies: Sequence[Policy]
+) -> tuple[ChangedFile, ...]:
+    """Classify files for a server's own inventory, given that no agent has reported reading them.
+
+    Omits those that the config of an `untracked` invocation names. Run this in the sandbox.
+    """
+    checkouts = ComparedCheckouts(changes.base, changes.head)
+    named = [find_side_paths(context.agent.type, context.side, checkouts) for context in untracked]
+    paths = [
+        path for path in changes.files if not any(config.may_contain(path) for config in named)
+    ]
+
+    inventory_paths = [path for path in paths if _is_workspace_inventory(path, checkouts)]
+    files = CoverageCalculator((), (), checkouts, inventory_paths).compute(paths)
+    files = _mark_blocking_files(files, changes.head, policies)
+    return tuple(
+        _exempt_if_undeployed(file, excluded_by={}, likely_inputs=())
+        for file in files
+        if file.coverage is Coverage.NOT_COVERED or may_be_input(file.path)
+    )
+
+
+def _is_workspace_inventory(path: str, checkouts: ComparedCheckouts) -> bool:
+    keys = _read_top_level_keys(path, checkouts) if path.endswith((".yaml", ".yml")) else set()
+    return "kind" not in keys and not keys.isdisjoint(("workspace", "jobAgents"))
+
+
 def _omit_edited_targets(change: PlannedChange, reports: Sequence[PlanReport]) -> list[PlanReport]:
     """Return the reports with only the targets of the target branch's list."""
     targets = [rollup.target for rollup in list_targets(reports)]
@@ -82,7 +115,7 @@ def _classify_files(
     files = _mark_files_of_helm_commands(files, change)
 
     # Blocking comes first, because a file that blocks is never exempt.
-    files = _mark_blocking_files(files, change)
+    files = _mark_blocking_files(files, changes.head, change.policies, change.discovery.exclude)
     excluded_by = _find_excluded_files(list_uses(reports), is_discovered=change.is_discovered)
     likely_inputs = _find_likely_inputs(files, change, checkouts)
     return tuple(_exempt_if_undeployed(file, excluded_by, likely_inputs) for file in files)
@@ -141,22 +174,24 @@ def list_entry_problems(
 
 
 def _mark_blocking_files(
-    files: Sequence[ChangedFile], change: PlannedChange
+    files: Sequence[ChangedFile],
+    head: Path,
+    policies: Sequence[Policy],
+    excluded_globs: Sequence[str] = (),
 ) -> tuple[ChangedFile, ...]:
     """Block on the files that may deploy objects which no mandatory rule has seen (ADR 30).
 
     Such a file has no target to evaluate a policy's selector on, so every policy applies, and every
     policy has to exempt it. A deleted file never blocks.
     """
-    excluded_globs = change.discovery.exclude
     exemptions_per_policy = []
-    for policy in change.policies:
+    for policy in policies:
         if not policy.warns_if_incomplete and any(rule.mandatory for rule in policy.rules):
             exemptions_per_policy.append((*excluded_globs, *policy.undeployed_paths))
 
     marked = []
     for file in files:
-        may_deploy = file.may_have_objects and os.path.lexists(change.changes.head / file.path)
+        may_deploy = file.may_have_objects and os.path.lexists(head / file.path)
         is_exempt = all(matches_any(file.path, globs) for globs in exemptions_per_policy)
         marked.append(replace(file, blocks=may_deploy and not is_exempt))
     return tuple(marked)

@@ -6,6 +6,7 @@ The chart `web` has the git tag v1, and a mandatory rule denies deletions.
 import asyncio
 import subprocess
 from collections.abc import AsyncIterator
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -48,7 +49,9 @@ async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[Hosted
         "kustomize": real_tool("kustomize"),
         "opa": real_tool("opa"),
     }
-    async with host_repository(database, tmp_path, make_chart("web"), **tools) as shop:
+    async with host_repository(
+        database, tmp_path, make_chart("web"), quiet_period=timedelta(0), **tools
+    ) as shop:
         shop.branches.git("tag", "v1", "main")
         await configure(shop)
         yield shop
@@ -56,6 +59,7 @@ async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[Hosted
 
 async def configure(shop: HostedRepository, **config: object) -> None:
     await shop.apply_agent("helm", {"chart": "charts/web", **config}, policies=[NO_DELETES])
+    await shop.wait_for_jobs()
 
 
 @pytest.mark.parametrize(
@@ -279,3 +283,57 @@ async def test_recording_compares_names_while_git_is_down(
     assert "only its name was compared" in warnings
     assert "its snapshot was kept" in warnings
     assert_absent(CANARY, warnings)
+
+
+async def add_cart(shop: HostedRepository) -> None:
+    metadata = {"github/owner": "acme", "github/repo": "shop"}
+    cart = {"name": "cart", "metadata": metadata, "jobAgentConfig": {"chart": "charts/cart"}}
+    response = await shop.server.client.put("/v1/workspaces/shop/deployments/cart", json=cart)
+    assert response.is_success, response.text
+
+
+async def test_a_new_chart_blocks_until_it_has_a_deployment(shop: HostedRepository) -> None:
+    await shop.deploy()
+    pull = await shop.open(make_chart("cart"))
+
+    blocked = await shop.wait_for_check(pull.sha)
+    assert blocked.conclusion == "failure"
+    assert "No rule can check `charts/cart/Chart.yaml`" in shop.read_comments(pull)[0]
+    plan = await shop.read_newest_plan()
+    assert "No plan covers" in await shop.server.read_page("/")
+    assert "cart/Chart.yaml" in await shop.server.read_page(f"/w/shop/web/plans/{plan['id']}")
+
+    await add_cart(shop)
+    assert (await shop.wait_for_check(pull.sha, after=blocked)).conclusion == "neutral"
+
+
+@pytest.mark.parametrize("policies", [[], [NO_DELETES | {"undeployedPaths": ["charts/cart"]}]])
+async def test_an_uncovered_chart_only_warns_without_a_rule(
+    shop: HostedRepository, policies: list[object]
+) -> None:
+    await shop.apply_agent("helm", {"chart": "charts/web"}, policies=policies)
+    pull = await shop.open(make_chart("cart"))
+
+    assert (await shop.wait_for_check(pull.sha)).conclusion == "neutral"
+    assert "no plan covers" in shop.read_comments(pull)[0]
+
+
+@pytest.mark.parametrize("revision", ["{{ version.tag }}", "v1"])
+async def test_files_that_are_read_or_deploy_nothing_pass(
+    shop: HostedRepository, revision: str
+) -> None:
+    await configure(shop, revision=revision)
+    edits = {
+        "charts/web/templates/theme.yaml": "# The colors\n" + make_config_map("theme"),
+        "config/locales.yaml": "greeting: Hello",
+        "workspace.yaml": "workspace: shop\njobAgents: [{config: {template: {apiVersion: v1}}}]",
+    }
+    assert await shop.conclude(edits) == "success"
+
+
+async def test_a_broken_template_does_not_block_another_chart(shop: HostedRepository) -> None:
+    shop.commit_to_main(make_chart("cart") | BREAKAGE)
+    await add_cart(shop)
+    assert (
+        await shop.conclude({"charts/cart/templates/new.yaml": make_config_map("new")}) == "neutral"
+    )

@@ -6,12 +6,14 @@ import threading
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
 
+from foretell.server.plans.outdated import QUIET_PERIOD
 from tests.support.forges.ci_jobs import Branches
 from tests.support.forges.git_server import serve_git
 from tests.support.forges.github_events import Pull, send_event
@@ -223,7 +225,12 @@ class HostedRepository:
 
 @asynccontextmanager
 async def host_repository(
-    database: str, directory: Path, files: Files, **settings: Any
+    database: str,
+    directory: Path,
+    files: Files,
+    *,
+    quiet_period: timedelta = QUIET_PERIOD,
+    **settings: Any,
 ) -> AsyncIterator[HostedRepository]:
     """Run a server without an inventory, for a repository that has `files` on main."""
     branches = Branches(directory / "shop", files, {}, {})
@@ -235,6 +242,8 @@ async def host_repository(
         patch.setattr(
             "foretell.server.steps.pull_request.step._compute_debounce_delay", lambda *_: None
         )
+        for module in ("plans.outdated", "steps.refresh"):
+            patch.setattr(f"foretell.server.{module}.QUIET_PERIOD", quiet_period)
         settings["terraform_repositories"] = (address,)
         async with run_server(database, directory, REPOSITORY, **settings) as server:
             server.github.add_repository(FORK)

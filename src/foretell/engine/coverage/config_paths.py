@@ -94,15 +94,26 @@ def find_config_paths(
     """
     variables = _make_variables(deployment, destination)
     config = _substitute(merge_config(agent.config, deployment.job_agent_config), variables)
+    return _find_paths(agent.type, config, deployment.metadata, files)
 
+
+def find_side_paths(agent_type: str, side: Side, files: ComparedFiles) -> ConfigPaths:
+    """Like `find_config_paths`, for the input of an invocation."""
+    config = _substitute(side.agent_config, side.build_template_variables())
+    return _find_paths(agent_type, config, side.deployment.get("metadata", {}), files)
+
+
+def _find_paths(
+    agent_type: str, config: JsonObject, metadata: JsonObject, files: ComparedFiles
+) -> ConfigPaths:
     repository = config.get("repository")
-    if agent.type in _TERRAFORM_AGENTS and isinstance(repository, Mapping):
+    if agent_type in _TERRAFORM_AGENTS and isinstance(repository, Mapping):
         paths = _find_terraform_paths(config, repository, files)
     else:
         paths = _find_generic_paths(config)
 
     # Users can list further paths in the deployment's metadata.
-    for listed in find_strings(deployment.metadata.get(READS_LABEL)):
+    for listed in find_strings(metadata.get(READS_LABEL)):
         paths.add((path.strip() for path in listed.split(",")), is_certain=True)
     return paths
 

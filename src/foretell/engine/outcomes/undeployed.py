@@ -37,14 +37,22 @@ _COMPARISON_TIMEOUT_SECONDS = 300
 async def exempt_undeployed_changes(
     agents: Agents, invocation: Invocation, response: Done | FinalStatus
 ) -> Done | FinalStatus:
-    """Set `matches_target_branch` on a response and its applications, wherever that is proven."""
+    """Set `matches_target_branch` on a response and its applications, wherever that is proven.
+
+    Also sets the response's `changed_files` to those of the pull request that the agent reads.
+    """
     if not _needs_comparison(invocation, response):
         return response
 
     vs_branch = await compare_with_target_branch(agents, invocation.context)
-    if vs_branch is None or not all(map(is_conclusive, list_outcomes(vs_branch))):
+    if vs_branch is None:
         return response
 
+    changed_files = _list_changed_files(vs_branch)
+    if isinstance(response, Done):
+        response = replace(response, changed_files=changed_files)
+    if not all(map(is_conclusive, list_outcomes(vs_branch))):
+        return response
     if _may_hide_change(response, vs_branch, invocation.context):
         return response
 
@@ -54,7 +62,7 @@ async def exempt_undeployed_changes(
     # The plan has failed, which isn't the pull request's fault if it changes nothing here.
     if all(map(_is_unchanged, list_outcomes(vs_branch))):
         unknown = KindResult(UNRENDERED, current="", proposed="", has_changes=None)
-        return _exempt(Done((unknown,), failure=response.message))
+        return _exempt(Done((unknown,), failure=response.message, changed_files=changed_files))
     return response
 
 
@@ -70,8 +78,8 @@ def _needs_comparison(invocation: Invocation, response: Done | FinalStatus) -> b
     # policies. It looks unchanged now, but gets the pull request's changes after the merge.
     if is_same_commit(response.compared.proposed_commit, branch.tip):
         return False
-    # A rule can also deny objects that don't change.
-    if invocation.has_policies:
+    # A rule can also deny objects that don't change, and so can a file that no target reads.
+    if invocation.has_policies or branch.may_change_input:
         return True
     return any(outcome.failure or _may_change(outcome) for outcome in list_outcomes(response))
 
@@ -221,6 +229,13 @@ def _may_change(outcome: Done) -> bool:
     if Consequence.OUTSIDE_DIFF in assess_completeness(outcome.diagnostics):
         return True
     return any(result.has_changes is not False for result in outcome.results)
+
+
+def _list_changed_files(vs_branch: Done) -> tuple[str, ...] | None:
+    if vs_branch.changed_files is None:
+        return None
+    paths = {path for outcome in list_outcomes(vs_branch) for path in outcome.changed_files or ()}
+    return tuple(sorted(paths))
 
 
 def list_outcomes(done: Done) -> list[Done]:

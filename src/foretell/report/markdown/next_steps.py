@@ -18,6 +18,10 @@ from foretell.report.markdown.escape import format_code, format_code_block
 from foretell.text.wording import format_count
 
 NEXT: Final = "**Next:** "
+ADD_DEPLOYMENT_STEP: Final = (
+    "Add a deployment for these files to the server's inventory, or list them in the policy's "
+    "`undeployedPaths`, and run `foretell inventory apply`. This check then updates by itself."
+)
 
 _STEPS_BY_CAUSE: Final = {
     Reason.UNUSABLE_RECORD: "First replace or delete the record that can't be rendered.",

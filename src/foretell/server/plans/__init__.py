@@ -10,6 +10,7 @@
     outdated.py                finds and marks the plans whose inputs have changed
     progress.py                schedules the reports of a running plan
     completion.py              completes a plan, with `inherited_overrides.py` and `observations.py`
+    unread_files.py            finds the changed files that no deployment reads
     commit_report.py           combines the webhook's plans of a commit into one report
     scoped_plans.py            does the same for requested plans with different selectors
 

@@ -19,6 +19,7 @@ from foretell.model.plan import DeploymentId, Plan, PlanRequest
 from foretell.model.plan_report import PlanReport
 from foretell.planning.risk import assess_risk
 from foretell.server.plans.repository_plan import load_commit_report
+from foretell.server.plans.unread_files import find_uncovered_files
 from foretell.server.store.postgres import Tx
 from foretell.server.store.pull_requests import PullRequestState
 from foretell.server.store.reports import CheckNotice
@@ -49,6 +50,7 @@ class HeadReport(Frozen):
         needs_comment: Whether to create a comment if there is none yet.
         is_refresh: Whether the newest plan is a refresh, which must not repeat an unchanged text.
         is_outdated: Whether a plan is outdated, and no refresh will change that.
+        lacks_deployment: Whether a file blocks because the server's inventory doesn't cover it.
     """
 
     report: CommitReport | None
@@ -56,6 +58,7 @@ class HeadReport(Frozen):
     needs_comment: bool = False
     is_refresh: bool = False
     is_outdated: bool = False
+    lacks_deployment: bool = False
 
 
 def choose_check(heads: Sequence[HeadReport]) -> CommitReport | CheckNotice:
@@ -103,6 +106,8 @@ async def load_head_report(
 
     all_submitted = notice is None
     merged = _merge_reports(plans[0].request, parts, all_submitted=all_submitted)
+    uncovered = find_uncovered_files(plans) if all_submitted else ()
+    merged = replace(merged, files=(*merged.files, *uncovered))
 
     # A single deployment gets a comment even for "No changes".
     is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
@@ -113,6 +118,7 @@ async def load_head_report(
         needs_comment=should_comment,
         is_refresh=plans[0].request.webhook.refresh is not None,
         is_outdated=any(plan.stays_outdated for plan in plans),
+        lacks_deployment=any(file.blocks for file in uncovered),
     )
 
 

@@ -193,6 +193,7 @@ class Plans(Overrides, QueuedJobs):
                 "completed_at": plan.completed_at,
                 "message": plan.message,
                 "shown_as": plan.shown_as,
+                "unread_files": Json(dump(plan.unread_files)),
                 "document": report_json,
                 "result": Json(dump_jsonb(summary)),
                 "push": Json(dump(push_changes)) if push_changes else None,

@@ -11,6 +11,7 @@ from typing import Any
 
 from foretell.frozen import replace
 from foretell.model.change import ResourceChange
+from foretell.model.changed_file import ChangedFile
 from foretell.model.context import AgentRef, DispatchContext
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
@@ -46,6 +47,7 @@ def decode_plan(row: Row) -> Plan:
         is_outdated=row["stays_outdated"] is not None,
         stays_outdated=bool(row["stays_outdated"]),
         shown_as=row["shown_as"],
+        unread_files=decode_all(ChangedFile, row["unread_files"]),
     )
 
 

@@ -36,9 +36,9 @@ from foretell.server.api.services import Services, get_services
 from foretell.server.auth.dependencies import Access
 from foretell.server.plans.commit_report import list_current_plans
 from foretell.server.plans.retry import make_retry_key
+from foretell.server.plans.unread_files import find_uncovered_files
 from foretell.server.steps.override import OverrideRequest, override
 from foretell.server.steps.submit import Submission, cancel
-from foretell.server.store.postgres import Tx
 from foretell.server.web.base import read_form, redirect
 from foretell.server.web.plan_views import authorize_plan, load_view
 from foretell.server.web.render import render
@@ -171,7 +171,12 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
     async with services.store.begin() as tx:
         reviewed = await tx.list_reviewed_groups(plan.deployment_id, person)
         newer_plan = await tx.find_newer_plan(plan)
-        current = await _find_current_plan(tx, plan) if newer_plan else plan
+        pr_key = plan.request.webhook.pull_request_key
+        state = await tx.get_pull_request_state(pr_key) if pr_key else None
+        head_plans = await list_current_plans(tx, state) if state else []
+
+    # This plan or its equal refresh, if either decides the webhook's check.
+    current = next((other for other in head_plans if plan.id in (other.id, other.shown_as)), None)
     if is_page and current and current.id != plan.id:
         return await _redirect_to_refresh(request, access, plan, current)
 
@@ -204,7 +209,8 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
             colors=ColorBudget(),
             reviewed=reviewed & view.reviewable_digests,
             newer_plan=newer_plan,
-            can_override=current is not None,
+            can_override=current is not None or not newer_plan,
+            uncovered_files=find_uncovered_files(head_plans) if current else (),
             outdated_note=OUTDATED_NOTE if plan.is_outdated else None,
             approvals=terraform_plans,
             empty_reason=empty_reason,
@@ -215,13 +221,6 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
         )
 
     return HTMLResponse(await asyncio.to_thread(render_page))
-
-
-async def _find_current_plan(tx: Tx, plan: Plan) -> Plan | None:
-    """Return the plan or its equal refresh, if either decides the webhook's check."""
-    state = await tx.get_pull_request_state(plan.request.webhook.pull_request_key)
-    plans = await list_current_plans(tx, state) if state else []
-    return next((current for current in plans if plan.id in (current.id, current.shown_as)), None)
 
 
 async def _redirect_to_refresh(

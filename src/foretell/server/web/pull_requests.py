@@ -27,9 +27,11 @@ from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.plans.commit_report import select_current_plans
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.plans.scoped_plans import ScopedReports, select_visible_plans
+from foretell.server.plans.unread_files import find_uncovered_files
 from foretell.server.store.pages import ListedPullRequest
 from foretell.server.store.postgres import Tx
 from foretell.server.store.pull_requests import PullRequestState
+from foretell.text.wording import join_names
 
 _MAX_CACHED_RESULTS = 2000
 
@@ -150,7 +152,15 @@ def _choose_webhook_result(
     by_deployment = {plan.deployment_id: results[plan.id] for plan in current if plan.id in results}
     if not by_deployment or set(state.planned_deployments) - by_deployment.keys():
         return _EXPIRED_WEBHOOK_PLAN
-    return min(by_deployment.values(), key=_rank_result)
+
+    candidates = list(by_deployment.values())
+    if files := find_uncovered_files(current):
+        is_blocked = any(file.blocks for file in files)
+        icon = DisplayStatus.BLOCKED if is_blocked else DisplayStatus.UNKNOWN
+        headline = Headline(f"No plan covers {join_names([file.path for file in files])}", icon)
+        status = RowStatus.BLOCKED if is_blocked else RowStatus.PASSED
+        candidates.append(_Result(headline, status, current[0]))
+    return min(candidates, key=_rank_result)
 
 
 def _group_requested_plans(pull: ListedPullRequest) -> list[list[Plan]]:

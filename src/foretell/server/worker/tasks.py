@@ -31,6 +31,7 @@ from foretell.model.pull_request import PullRequestFilters
 from foretell.policy.validator import Validator
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.plans.repository_planner import RepositoryPlanner
+from foretell.server.plans.unread_files import UnreadFileFinder
 from foretell.server.steps.conclude import conclude
 from foretell.server.steps.fan_out import fan_out
 from foretell.server.steps.invoke import invoke
@@ -118,7 +119,9 @@ class Tasks(Frozen):
 
     async def settle(self, id: str) -> None:
         """Complete a plan if all its invocations are settled."""
-        await settle(self.store, self.clock, PlanId(id))
+        forge = self.forge
+        files = UnreadFileFinder(self.store, self.agents, forge, self.isolation) if forge else None
+        await settle(self.store, self.clock, PlanId(id), files)
 
     async def conclude(self, id: str) -> None:
         """Finish the plan of a whole repository."""

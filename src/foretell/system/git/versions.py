@@ -9,6 +9,7 @@ gets a side's files in three steps:
 3. `check_out_version` checks it out, merged into the target branch where that applies.
 """
 
+import asyncio
 from pathlib import Path
 
 from foretell.errors import AgentRejected
@@ -17,6 +18,7 @@ from foretell.model.context import DispatchContext, Side, TargetBranch
 from foretell.model.revision import choose_revision, is_commit_id
 from foretell.system.git.checkouts import FULL_SHA, Checkouts, RevisionNotFound
 from foretell.system.git.merge import MergeFailed
+from foretell.system.reads import Changes, compare_directories
 from foretell.text.urls import UrlOrPath
 
 
@@ -131,6 +133,21 @@ async def check_out_version(
                 return await _check_out_commit(checkouts, repository, merge.merged_into)
 
     return await _check_out_commit(checkouts, repository, sha)
+
+
+async def check_out_pull_request(
+    checkouts: Checkouts, repository: UrlOrPath, context: DispatchContext
+) -> Changes:
+    """Return the files that a pull request changes on its target branch. Raises AgentError."""
+    branch = context.target_branch
+    assert branch is not None
+    assert context.head is not None
+    sha = context.head.sha
+
+    head = await check_out_version(checkouts, repository, sha, side=context.side, context=context)
+    base = await checkouts.check_out(repository, head.merged_into or branch.merge_base)
+    files = await asyncio.to_thread(compare_directories, base, head.root)
+    return Changes.from_files(base, head.root, files)
 
 
 async def _check_out_commit(checkouts: Checkouts, repository: UrlOrPath, sha: str) -> VersionFiles:

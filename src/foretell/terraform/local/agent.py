@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from foretell.engine.agent.errors import limit_attempts, mask_errors
-from foretell.engine.agent.interface import EQUAL_INPUTS, Agent, AgentTools
+from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, MachineFailure
 from foretell.frozen import replace
 from foretell.inventory.validation import FieldError
@@ -56,7 +56,10 @@ from foretell.terraform.local.side import (
     reject_readable_plan_key,
 )
 from foretell.terraform.local.stacks import read_stacks
-from foretell.terraform.local.target_stack import has_equal_inputs, read_target_stack
+from foretell.terraform.local.target_stack import (
+    compare_inputs,
+    read_target_stack,
+)
 from foretell.terraform.plan.stack_result import StackOutcome, StackRun
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.terraform.stack import Stack
@@ -128,7 +131,7 @@ class TerraformAgent(Agent):
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Compare the stack's inputs, without running Terraform."""
-        return EQUAL_INPUTS if await has_equal_inputs(context, self._tools) else None
+        return await compare_inputs(context, self._tools)
 
     async def close(self) -> None:
         """Stop the plans of upstreams that no invocation waits for."""

@@ -15,11 +15,12 @@ from typing import Final
 
 from msgspec import field
 
-from foretell.engine.agent.interface import AgentTools
+from foretell.engine.agent.interface import EQUAL_INPUTS, AgentTools
 from foretell.engine.targets.template_inputs import digest_config
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.model.context import DispatchContext, Side
+from foretell.model.result import PLAN_KIND, Done, KindResult
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
@@ -126,22 +127,24 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
     return replace(target, changed_files=changed, has_new_address=context.current is None)
 
 
-async def has_equal_inputs(context: DispatchContext, tools: AgentTools) -> bool:
-    """Return whether both sides have the same config and the same files. Raises AgentError."""
+async def compare_inputs(context: DispatchContext, tools: AgentTools) -> Done | None:
+    """Return the stack's changed files. It's unaffected if they and its config are the same."""
     if context.current is None:
-        return False
+        return None
 
     base = await _read_side(context, context.current, tools)
     head = await _read_side(context, context.side, tools)
-    # The repository's URL may name the revision.
-    base_config = base.config.model_copy(update={"repository": head.config.repository})
-    if base_config != head.config or base.inputs != head.inputs:
-        return False
-
     isolation = tools.isolation
     await isolation.run(require_content, head.stack)
     interface = await isolation.run(read_interface, head.stack, head.inputs)
-    return not await isolation.run(_list_changed_files, base.stack, head.stack, interface.address)
+    files = await isolation.run(_list_changed_files, base.stack, head.stack, interface.address)
+
+    # The repository's URL may name the revision.
+    base_config = base.config.model_copy(update={"repository": head.config.repository})
+    if not files and base_config == head.config and base.inputs == head.inputs:
+        return EQUAL_INPUTS
+    unknown = KindResult(PLAN_KIND, current="", proposed="", has_changes=None)
+    return Done((unknown,), changed_files=files)
 
 
 async def _compare_with_base(

@@ -93,7 +93,7 @@ SELECT findings FROM deployment_plan WHERE id = %(plan_id)s
 UPDATE deployment_plan
 SET status = %(status)s, reason = %(reason)s, completed_at = %(completed_at)s,
     document = %(document)s, result = %(result)s, push = %(push)s, message = %(message)s,
-    shown_as = %(shown_as)s
+    shown_as = %(shown_as)s, unread_files = %(unread_files)s
 WHERE id = %(plan_id)s AND status = 'computing'
 RETURNING pg_notify('foretell_plan', id::text)::text,
     set_config('synchronous_commit', NULL, TRUE) -- `conclude` saves invocations, which turn it off

@@ -1,0 +1,137 @@
+"""Find the changed files of a pull request that no deployment in a server's inventory reads.
+
+The webhook plans each deployment separately. So each plan stores the files that its own targets
+don't read, and a file is *uncovered* if all plans list it:
+
+    changed files    web doesn't read    db doesn't read    uncovered
+    charts/web/…                         yes
+    charts/cart/…    yes                 yes                yes
+
+A plan of a whole repository lists none, because `planning/coverage.py` reports its files.
+"""
+
+import os
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from operator import attrgetter
+from pathlib import Path
+
+from foretell.engine.agent.errors import mask_errors
+from foretell.engine.agent.interface import Agents
+from foretell.errors import AgentRejected, Forbidden
+from foretell.forges.github.forge import Forge
+from foretell.frozen import Frozen, replace
+from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.model.context import DispatchContext
+from foretell.model.invocation import Status
+from foretell.model.plan import Plan, PlanRequest
+from foretell.model.rollup import TargetRollup, aggregate_targets, group_applications
+from foretell.model.state import InvocationState
+from foretell.planning.coverage import list_unread_files
+from foretell.server.store.postgres import Store, Tx
+from foretell.system.git.versions import check_out_pull_request
+from foretell.system.isolation.sandbox import Isolation
+from foretell.system.reads import Changes
+
+_NOTE = "no deployment in the server's inventory reads it"
+
+
+def find_uncovered_files(plans: Sequence[Plan]) -> tuple[ChangedFile, ...]:
+    """Return the deployment input that none of a head's current plans reads."""
+    entries_by_path = defaultdict[str, list[ChangedFile]](list)
+    for plan in plans:
+        for file in plan.unread_files:
+            entries_by_path[file.path].append(file)
+
+    uncovered = []
+    for _, entries in sorted(entries_by_path.items()):
+        inputs = [file for file in entries if file.coverage is Coverage.NOT_COVERED]
+        if inputs and len(entries) == len(plans):
+            file = max(inputs, key=attrgetter("blocks"))
+            uncovered.append(replace(file, note=_NOTE) if file.is_unread else file)
+    return tuple(uncovered)
+
+
+class UnreadFileFinder(Frozen):
+    """Computes `Plan.unread_files`."""
+
+    store: Store
+    agents: Agents
+    forge: Forge
+    isolation: Isolation
+
+    async def find(self, plan: Plan) -> tuple[ChangedFile, ...]:
+        """Return the unread files of a plan whose agents have finished.
+
+        Raises AgentUnavailable, Unavailable or RateLimited if git or GitHub is down.
+        """
+        request = plan.request
+        if not (request.is_from_webhook and request.webhook.may_change_input):
+            return ()
+
+        async with self.store.begin() as tx:
+            targets = aggregate_targets(await tx.get_first_round(plan.id))
+            families = group_applications(targets)
+            if any(_may_read_anything(*family) for family in families):
+                return ()
+
+            states = [state for rollup, _ in families for state in rollup.target.invocations]
+            untracked = await _load_contexts(tx, filter(_is_untracked, states))
+            one_per_agent = await _load_contexts(
+                tx, {state.agent: state for state in states}.values()
+            )
+            policies = await tx.list_policies(plan.workspace_id)
+
+        changes = await self._check_out(one_per_agent) or await self._list_names(request)
+        unread = changes.files.difference(*(rollup.changed_files for rollup in targets))
+        if not unread:
+            return ()
+        return await self.isolation.run(
+            list_unread_files, replace(changes, files=unread), untracked, policies
+        )
+
+    async def _check_out(self, contexts: Iterable[DispatchContext]) -> Changes | None:
+        """Return the pull request's files, with the credentials of any agent that can read them."""
+        for context in contexts:
+            agent = self.agents.find(context.agent.type)
+            if agent and context.target_branch:
+                with suppress(AgentRejected), mask_errors():  # it may use another repository
+                    source = await agent.find_git_source(context)
+                    if source and source.checkouts:
+                        return await check_out_pull_request(
+                            source.checkouts, source.repository, context
+                        )
+        return None
+
+    async def _list_names(self, request: PlanRequest) -> Changes:
+        """Return the changed paths without their contents. Such files can warn, but never block."""
+        ref = request.github
+        assert ref is not None, "the plan is from the webhook"
+        paths = None
+        with suppress(Forbidden):
+            paths = await self.forge.list_files_since(
+                ref.owner, ref.repo, request.webhook.base_branch, ref.sha
+            )
+        no_files = Path(os.devnull)
+        return Changes.from_files(no_files, no_files, paths or ())
+
+
+def _may_read_anything(target: TargetRollup, applications: Sequence[TargetRollup]) -> bool:
+    """Return whether the pull request may change a target through files that no agent reports."""
+    has_untracked_agent = any(
+        _is_untracked(state) and state.status is not Status.UNSUPPORTED
+        for state in target.target.invocations
+    )
+    return has_untracked_agent and any(
+        rollup.has_changes is not False and not rollup.is_undeployed
+        for rollup in (target, *applications)
+    )
+
+
+def _is_untracked(state: InvocationState) -> bool:
+    return state.evidence.changed_files is None
+
+
+async def _load_contexts(tx: Tx, states: Iterable[InvocationState]) -> list[DispatchContext]:
+    return [context for state in states if (context := await tx.get_context(state.id))]
