@@ -175,11 +175,12 @@ class FinalStatus(Frozen):
     reason: str = ""
     message: str = ""
     run_url: str = ""
+    outage: str | None = None
 
     @property
     def evidence(self) -> Evidence:
         """The evidence of an invocation that has no results."""
-        return Evidence(run_url=self.run_url)
+        return Evidence(run_url=self.run_url, outage=self.outage)
 
     @classmethod
     def from_state(cls, state: InvocationState) -> "FinalStatus":

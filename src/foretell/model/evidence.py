@@ -108,6 +108,8 @@ class Evidence:
 
     failure: str = ""
     """Why the plan can't be applied. The target is errored, but its diffs are shown."""
+    outage: str | None = None
+    """A temporary problem without which the result might differ. A server plans it again."""
     diagnostics: tuple[Diagnostic, ...] = ()
     """The reasons why a result is unknown or partial, and any assumptions."""
     notes: tuple[str, ...] = ()

@@ -103,6 +103,7 @@ class WebhookContext:
         change_digest: A hash of the changed files' contents, or None if they're unknown.
         may_change_input: False if the pull request only changes files such as documentation.
         refresh: Set if the server started the plan on its own, to keep the check up to date.
+        outage_count: For a refresh, how many plans in a row have had an outage before it.
     """
 
     other_deployment_count: int | None = None
@@ -117,6 +118,7 @@ class WebhookContext:
     may_change_input: bool = True
     refresh: Refresh | None = None
     is_detached: bool = False
+    outage_count: int = 0
 
     @property
     def repository_url(self) -> str:
@@ -160,14 +162,15 @@ class PlanRequest:
         """Whether the plan may leave out some of the deployment's targets."""
         return bool(self.environment_selector or self.resource_selector)
 
-    def as_refresh(self, kind: Refresh) -> "PlanRequest":
-        return replace(self.repeat(), webhook=replace(self.webhook, refresh=kind))
+    def as_refresh(self, kind: Refresh, outage_count: int = 0) -> "PlanRequest":
+        webhook = replace(self.webhook, refresh=kind, outage_count=outage_count)
+        return replace(self.repeat(), webhook=webhook)
 
     def repeat(
         self, *, retry_of: PlanId | None = None, retry_target: TargetId | None = None
     ) -> "PlanRequest":
         """Return the request for a rerun or a retry that a person has asked for."""
-        webhook = replace(self.webhook, refresh=None)
+        webhook = replace(self.webhook, refresh=None, outage_count=0)
         return replace(self, webhook=webhook, retry_of=retry_of, retry_target=retry_target)
 
 
@@ -188,6 +191,7 @@ class Plan:
         shown_as: For a refresh with an unchanged result, the earlier plan that GitHub links to.
         unread_files: For the webhook's plans, the changed files that may be deployment input, and
             that no target of this deployment reads.
+        outage: The temporary problem because of which the server will repeat this plan.
     """
 
     id: PlanId
@@ -207,6 +211,12 @@ class Plan:
     stays_outdated: bool = False
     shown_as: PlanId | None = None
     unread_files: tuple["ChangedFile", ...] = ()
+    outage: str | None = None
+
+    @property
+    def is_interrupted_refresh(self) -> bool:
+        """Whether it's a refresh whose result doesn't count, because of an outage."""
+        return self.request.webhook.refresh is not None and self.outage is not None
 
     @property
     def is_pending_refresh(self) -> bool:

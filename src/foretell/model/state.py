@@ -11,7 +11,7 @@ A server loads these from its database, and a local plan builds them in memory.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from foretell.errors import MachineFailure
+from foretell.errors import AgentUnavailable, MachineFailure
 from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
@@ -31,6 +31,8 @@ from foretell.model.verdict import Verdict
 
 CRASH_REASONS = (PlanReason.INTERNAL, MachineFailure.reason, "timeout")
 """The reasons of errors that a bug or the machine has caused, and not the planned files."""
+TEMPORARY_REASONS = (AgentUnavailable.reason, MachineFailure.reason, "timeout")
+"""The reasons of errors that may end without a change of the files or the inventory."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,12 +7,14 @@ from typing import Any
 
 import pytest
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.forges.comment import ReportLocation
 from foretell.frozen import replace
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.limits import PlanLimits
 from foretell.model.pull_request import PullRequestFilters
 from foretell.model.result import Done
+from foretell.reasons import Reason
 from foretell.server.reporting.plan_writer import PlanWriter
 from foretell.server.store.queue import Step
 from foretell.server.store.reports import HeadOwner
@@ -455,3 +457,40 @@ async def test_a_denial_returns_with_the_only_open_pull_request(server: SteppedS
         await server.drain()
 
     assert "failure" in server.read_checks(SHA).values()
+
+
+@pytest.mark.parametrize(
+    "entry",
+    [
+        AgentUnavailable("the host is down"),
+        replace(CHANGED, diagnostics=(Diagnostic(Reason.NOT_FETCHED, "the host is down"),)),
+    ],
+    ids=["agent", "download"],
+)
+async def test_a_check_is_pending_until_a_refresh_succeeds(
+    server: SteppedServer, entry: ScriptEntry
+) -> None:
+    await open_pull(server)
+    get_agent(server).script = [entry]
+    await record(server, "v1")
+    for _ in range(60):
+        assert await server.run_job(), "it keeps trying"
+        assert read_check(server) != "failure"
+
+    assert read_check(server) is None
+    assert "the host is down" in str(server.github.list_checks(REPOSITORY, SHA)[-1])
+
+    get_agent(server).script = [CHANGED]
+    await server.drain()
+    assert read_check(server) == "neutral"
+
+
+async def test_an_endless_outage_becomes_the_result(server: SteppedServer, monkeypatch) -> None:
+    monkeypatch.setattr("foretell.server.plans.outages._MAX_OUTAGES", 2)
+    await open_pull(server)
+    get_agent(server).script = [AgentUnavailable("the host is gone")]
+
+    await record(server, "v1")
+    await server.drain()
+
+    assert read_check(server) == "failure"

@@ -334,7 +334,7 @@ async def test_an_agent_that_is_newer_than_the_record_gets_the_merge_base(
 async def test_a_recorded_url_that_is_gone_is_unknown(
     shop: HostedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("foretell.engine.agent.errors._MAX_SERVER_ATTEMPTS", 2)
+    monkeypatch.setattr("foretell.engine.agent.errors.MAX_SERVER_ATTEMPTS", 2)
     await apply_color(shop, "green", repoURL="http://127.0.0.1:1/shop")
     await record(shop)
     await apply_color(shop, "green")

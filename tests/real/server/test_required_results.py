@@ -27,6 +27,7 @@ from tests.support.server.hosted_repository import (
 from tests.support.server.installation import FORETELL
 from tests.support.services.argocd import ADMIN, Directory, FakeArgoCD, make_application
 
+HEAD_CHECK = "foretell / plan"
 TARGET_CHECK = "foretell / production / eu"
 README = {"README.md": "Shop"}
 DELETION = {"charts/web/templates/flags.yaml": None}
@@ -337,3 +338,34 @@ async def test_a_broken_template_does_not_block_another_chart(shop: HostedReposi
     assert (
         await shop.conclude({"charts/cart/templates/new.yaml": make_config_map("new")}) == "neutral"
     )
+
+
+@pytest.mark.parametrize("has_own_inventory", [False, True])
+async def test_checks_recover_from_a_git_outage(
+    shop: HostedRepository, has_own_inventory: bool, monkeypatch
+) -> None:
+    monkeypatch.setattr("foretell.engine.agent.errors.MAX_SERVER_ATTEMPTS", 1)
+    monkeypatch.setattr("foretell.server.plans.outages.FIRST_DELAY", timedelta(seconds=1))
+    if has_own_inventory:
+        await shop.apply({"repository": {"url": shop.url}}, policies=[NO_DELETES])
+    else:
+        await record(shop, "--tag", "v1")
+    good, denied = await shop.open(RECOLORING), await shop.open(DELETION)
+    assert (await shop.wait_for_check(good.sha)).conclusion == "neutral"
+    await shop.wait_for_check(denied.sha)
+
+    shop.git_host.is_down = True
+    policy = NO_DELETES | {"overrides": {"role": "planner"}}
+    (
+        await shop.server.client.put("/v1/workspaces/shop/policies/guard", json=policy)
+    ).raise_for_status()
+    await shop.wait_until(lambda: shop.read_checks(good)[HEAD_CHECK].conclusion != "neutral")
+    await shop.wait_for_jobs()
+
+    assert shop.read_checks(good)[HEAD_CHECK].conclusion is None
+    assert "Retrying: " in await shop.server.read_page("/")
+    assert shop.read_checks(denied)[HEAD_CHECK].conclusion == "failure"
+    assert "deletes flags" in shop.read_comments(denied)[0]
+
+    shop.git_host.is_down = False
+    assert (await shop.wait_for_check(good.sha)).conclusion == "neutral"

@@ -22,7 +22,7 @@ from foretell.secrets.names import SecretNames
 from foretell.system.target_secrets import collect_target_secrets, list_target_secrets
 
 _MAX_LOCAL_ATTEMPTS = 3
-_MAX_SERVER_ATTEMPTS = 5
+MAX_SERVER_ATTEMPTS = 5
 _TEMPORARY_ERRORS = frozenset(
     {
         errno.EAGAIN,
@@ -76,7 +76,7 @@ def limit_attempts(attempt: int, *, is_local: bool) -> Iterator[None]:
     try:
         yield
     except AgentUnavailable as error:
-        if attempt >= (_MAX_LOCAL_ATTEMPTS if is_local else _MAX_SERVER_ATTEMPTS):
+        if attempt >= (_MAX_LOCAL_ATTEMPTS if is_local else MAX_SERVER_ATTEMPTS):
             message = f"{error.message}\n(tried {attempt} times)"
             raise AgentRejected(message, reason=error.reason) from error
         raise
@@ -148,6 +148,7 @@ def _mask_done(done: Done, mask: Callable[[str], str]) -> Done:
     return replace(
         done,
         failure=done.failure and mask(done.failure),
+        outage=done.outage and mask(done.outage),
         run_url=done.run_url if mask(done.run_url) == done.run_url else "",
         notes=tuple(map(mask, done.notes)),
         diagnostics=diagnostics,

@@ -18,7 +18,7 @@ import asyncio
 from foretell.bugs import format_stack
 from foretell.engine.agent.interface import EQUAL_INPUTS, Agents
 from foretell.engine.planned import FinalStatus
-from foretell.errors import ForetellError
+from foretell.errors import AgentUnavailable, ForetellError, MachineFailure
 from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Consequence, Diagnostic, assess_completeness, is_unknown
@@ -32,6 +32,7 @@ from foretell.system.quiet import get_log
 from foretell.system.target_secrets import collect_target_secrets
 
 _COMPARISON_TIMEOUT_SECONDS = 300
+_BRANCH_UNAVAILABLE = "the target branch can't be read"
 
 
 async def exempt_undeployed_changes(
@@ -47,6 +48,8 @@ async def exempt_undeployed_changes(
     vs_branch = await compare_with_target_branch(agents, invocation.context)
     if vs_branch is None:
         return response
+    if vs_branch.outage:
+        return replace(response, outage=vs_branch.outage)
 
     changed_files = _list_changed_files(vs_branch)
     if isinstance(response, Done):
@@ -97,7 +100,7 @@ def _may_hide_change(
 
 
 async def compare_with_target_branch(agents: Agents, context: DispatchContext) -> Done | None:
-    """Return the agent's comparison, or None if it fails. Raising would retry the whole plan."""
+    """Return the agent's comparison, a failure for an outage, or None. It never raises."""
     agent = agents.find(context.agent.type)
     assert agent is not None, "the agent has responded"
     try:
@@ -107,6 +110,8 @@ async def compare_with_target_branch(agents: Agents, context: DispatchContext) -
     except (ForetellError, TimeoutError) as error:
         # Log only the type, because the message may quote a secret.
         get_log().info("target_branch.not_compared", error=type(error).__name__)
+        if isinstance(error, AgentUnavailable | MachineFailure | TimeoutError):
+            return Done((), failure=_BRANCH_UNAVAILABLE, outage=_BRANCH_UNAVAILABLE)
     except Exception as error:
         get_log().error("plan.crashed", stack_trace=format_stack(error))
     return None

@@ -38,6 +38,7 @@ from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult, Outcome, require_proof_of_no_changes
 from foretell.model.revision import is_plain_commit, is_same_commit
+from foretell.model.state import TEMPORARY_REASONS
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
@@ -117,6 +118,7 @@ class KubernetesAgent(Agent, Generic[C]):
                 return await self._configure_and_diff(context)
         except AgentRejected as error:
             cause = error.message.removeprefix(CURRENT_ERROR_PREFIX).rstrip(".")
+            outage = cause if error.reason in TEMPORARY_REASONS else None
 
         # This raises again if the proposed side has an error, and else gives the rules its objects.
         done = await self._configure_and_diff(replace(context, current=None))
@@ -124,7 +126,8 @@ class KubernetesAgent(Agent, Generic[C]):
             f"the recorded version {abbreviate_hashes(recorded.tag)} can't be rendered. "
             f"{REPLACE_RECORD_HINT}. The error is: {cause}"
         )
-        return _make_changes_unknown(done, Diagnostic(Reason.UNUSABLE_RECORD, detail))
+        done = _make_changes_unknown(done, Diagnostic(Reason.UNUSABLE_RECORD, detail))
+        return replace(done, outage=outage)
 
     async def _plan_against_merge_base(self, context: DispatchContext, merge_base: str) -> Done:
         """Plan a target without a record. If the merge base is no baseline, all objects are new.

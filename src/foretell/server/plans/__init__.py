@@ -8,6 +8,7 @@
     other_versions.py          keeps the plan of a rollback away from a commit's checks
     retry.py                   reuses the successful results of an earlier plan
     outdated.py                finds and marks the plans whose inputs have changed
+    outages.py                 repeats the plans that fail for a temporary reason
     progress.py                schedules the reports of a running plan
     completion.py              completes a plan, with `inherited_overrides.py` and `observations.py`
     unread_files.py            finds the changed files that no deployment reads

@@ -18,6 +18,7 @@ from foretell.model.conclusion import Conclusion, needs_comment
 from foretell.model.plan import DeploymentId, Plan, PlanRequest
 from foretell.model.plan_report import PlanReport
 from foretell.planning.risk import assess_risk
+from foretell.server.plans.outages import describe_outage
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.plans.unread_files import find_uncovered_files
 from foretell.server.store.postgres import Tx
@@ -47,6 +48,7 @@ class HeadReport(Frozen):
     Attributes:
         report: None if the head has no plan.
         notice: The reason why plans are missing, or None if all exist. They may still be running.
+        outage: The check to show instead of a passing one, while a refresh keeps failing.
         needs_comment: Whether to create a comment if there is none yet.
         is_refresh: Whether the newest plan is a refresh, which must not repeat an unchanged text.
         is_outdated: Whether a plan is outdated, and no refresh will change that.
@@ -55,6 +57,7 @@ class HeadReport(Frozen):
 
     report: CommitReport | None
     notice: CheckNotice | None
+    outage: CheckNotice | None = None
     needs_comment: bool = False
     is_refresh: bool = False
     is_outdated: bool = False
@@ -71,7 +74,9 @@ def choose_check(heads: Sequence[HeadReport]) -> CommitReport | CheckNotice:
     notices: list[CommitReport | CheckNotice] = []
     for head in heads:
         has_failed = head.report is not None and head.report.conclusion is Conclusion.FAILURE
-        if head.notice and (has_failed or head.notice is _EXPIRED):
+        if head.outage and not has_failed:
+            results.append(head.outage)
+        elif head.notice and (has_failed or head.notice is _EXPIRED):
             results.append(head.notice)
         elif head.notice:
             notices.append(head.notice)
@@ -87,10 +92,12 @@ async def load_head_report(
 
     Raises RateLimited while a missing plan is on its way, so that the check stays as it is.
     """
-    plans = await list_current_plans(tx, state)
-    notice = await _explain_missing_plans(tx, state, plans)
+    stored_plans = await tx.list_webhook_plans(state)
+    plans = select_current_plans(stored_plans)
+    outage = describe_outage(stored_plans) if state.is_head_planned else None
+    notice = None if outage else await _explain_missing_plans(tx, state, plans)
     if not plans:
-        return HeadReport(report=None, notice=notice)
+        return HeadReport(report=None, notice=notice, outage=outage)
 
     parts: list[CommitReport] = []
     has_noteworthy_plan = False
@@ -115,6 +122,7 @@ async def load_head_report(
     return HeadReport(
         merged,
         notice,
+        outage=outage,
         needs_comment=should_comment,
         is_refresh=plans[0].request.webhook.refresh is not None,
         is_outdated=any(plan.stays_outdated for plan in plans),
@@ -154,7 +162,7 @@ def select_current_plans(newest_first: Iterable[Plan]) -> list[Plan]:
     """Return the plan that decides each deployment, among the webhook's plans of one head."""
     newest: dict[DeploymentId, Plan] = {}
     for plan in newest_first:
-        if not plan.is_pending_refresh:
+        if not (plan.is_pending_refresh or plan.is_interrupted_refresh):
             newest.setdefault(plan.deployment_id, plan)
     return list(newest.values())
 

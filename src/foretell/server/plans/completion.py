@@ -20,7 +20,8 @@ from foretell.report.document.encoding import encode_for_storage
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.server.plans.inherited_overrides import inherit_overrides
 from foretell.server.plans.observations import save_observed_versions
-from foretell.server.plans.outdated import lock_refreshed_plans
+from foretell.server.plans.outages import find_outage, schedule_retry
+from foretell.server.plans.outdated import find_previous, lock_refreshed_plans
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, Step
@@ -33,7 +34,8 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     """Save the completed plan with its report as JSON, and enqueue the job that publishes it."""
     # Lock these before inheriting, so that none gets an override that this plan would miss.
     replaced = await lock_refreshed_plans(tx, plan)
-    previous = await tx.get_report(replaced[-1].id) if replaced else None
+    previous_plan = find_previous(replaced)
+    previous = await tx.get_report(previous_plan.id) if previous_plan else None
 
     report = await tx.get_report(plan.id)
     if report and await inherit_overrides(tx, plan, report):
@@ -51,13 +53,16 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     )
     commit = await load_commit_report(tx, plan, report)
     report_json, headline, brief_json = await asyncio.to_thread(encode_for_storage, report, commit)
-    if previous:
-        plan = replace(plan, shown_as=await _find_equal_plan(tx, replaced[-1], previous, commit))
+    if previous_plan and previous:
+        plan = replace(plan, shown_as=await _find_equal_plan(tx, previous_plan, previous, commit))
 
     # `settle` doesn't lock the plan's row, so the plan may have been canceled in the meantime.
     if await tx.complete_plan(plan, report_json, push_changes):
         await tx.save_overview(plan.id, headline, brief_json)
         await save_observed_versions(tx, plan, report)
+        outage = find_outage(report, previous)
+        if outage and await schedule_retry(tx, plan, outage):
+            replaced = [older for older in replaced if older is not previous_plan]
         for older in replaced:
             await tx.mark_superseded(
                 older.id, (plan.completed_at or plan.created_at) + _REPLACED_RETENTION

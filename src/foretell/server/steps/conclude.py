@@ -13,8 +13,9 @@ from datetime import datetime
 
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.frozen import replace
-from foretell.model.plan import PlanId, PlanReason, PlanStatus
+from foretell.model.plan import PlanId, PlanStatus
 from foretell.server.plans.completion import give_up_at_deadline, save_completed_plan
+from foretell.server.plans.outages import fail_plan
 from foretell.server.plans.outdated import lock_refreshed_plans
 from foretell.server.plans.repository_plan import split_by_deployment
 from foretell.server.plans.repository_planner import ConcludedCommit, FirstRound, RepositoryPlanner
@@ -35,11 +36,11 @@ async def conclude(
             return
 
         concluded = None
-        failure = ""
+        failure = None
         try:
             concluded = await _conclude_unless_stopped(store, repository, first_round)
         except (InvalidRequest, AgentRejected, MachineFailure) as error:
-            failure = error.message
+            failure = error
 
         async with store.begin() as tx:
             # Other steps lock the oldest plan first. The opposite order would deadlock with them.
@@ -52,8 +53,8 @@ async def conclude(
                 return
             if concluded:
                 await _save(tx, first_round, concluded, clock.now())
-            else:
-                await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), failure))
+            elif failure:
+                await fail_plan(tx, plan, failure, message=failure.message, now=clock.now())
 
 
 async def _load_first_round(store: Store, plan_id: PlanId) -> FirstRound | None:

@@ -20,10 +20,11 @@ from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.commit import RepositoryRecord
 from foretell.model.context import TargetBranch, make_version
-from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanRequest, PlanStatus
+from foretell.model.plan import CommitRef, Plan, PlanId, PlanRequest, PlanStatus
 from foretell.server.plans.observations import save_repository_targets
 from foretell.server.plans.other_versions import are_all_head, attach, list_requested_commits
-from foretell.server.plans.outdated import lock_refreshed_plans
+from foretell.server.plans.outages import fail_plan
+from foretell.server.plans.outdated import find_previous, lock_refreshed_plans
 from foretell.server.plans.progress import make_progress_job
 from foretell.server.plans.render_groups import make_invoke_jobs
 from foretell.server.plans.repository_planner import RepositoryPlanner
@@ -82,7 +83,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
         message = str(error) if inputs.deployment.repository else error.message
         async with store.begin() as tx:
             if plan := await _lock_waiting_plan(tx, plan_id):
-                await tx.save_failed_plan(plan.fail(PlanReason.INTERNAL, clock.now(), message))
+                await fail_plan(tx, plan, error, message=message, now=clock.now())
         return
     jobs = await asyncio.to_thread(make_invoke_jobs, targets, agents)
 
@@ -101,7 +102,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
         # A retry or a refresh copies earlier results into the rows that were just inserted.
         now = clock.now()
         if plan.request.webhook.refresh:
-            previous = replaced[-1] if replaced else None
+            previous = find_previous(replaced)
             reused_ids = await keep_costly_results(
                 tx, selectors, plan, targets, agents=agents, previous=previous, now=now
             )

@@ -10,16 +10,21 @@ from collections.abc import Sequence
 from datetime import datetime
 from functools import partial
 
+from foretell.engine.agent.errors import MAX_SERVER_ATTEMPTS
 from foretell.engine.agent.interface import Agents
 from foretell.engine.attempts import Requeue, abandon_invocation, run_attempt
 from foretell.engine.outcomes.evaluation import EvaluatedResponse, evaluate_response
 from foretell.engine.outcomes.preexisting_denials import exempt_preexisting_denials
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.outcomes.undeployed import exempt_undeployed_changes
+from foretell.engine.planned import FinalStatus
+from foretell.errors import AgentUnavailable
+from foretell.frozen import replace
 from foretell.model.inventory import Policy
-from foretell.model.invocation import Invocation
+from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done
+from foretell.model.state import TEMPORARY_REASONS
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
@@ -35,12 +40,17 @@ async def invoke(
         return
 
     response = await run_attempt(agents, clock, invocation)
+    if isinstance(response, Requeue) and await _ends_refresh(store, invocation, response):
+        await abandon_invocation(agents, invocation)
+        response = FinalStatus(Status.ERRORED, AgentUnavailable.reason, response.message)
+
     if isinstance(response, Requeue):
         async with store.begin() as tx:
             is_saved = await _save_requeue(tx, invocation, response)
     else:
         # Changes that are merged but not yet deployed must not count against this pull request.
         response = await exempt_undeployed_changes(agents, invocation, response)
+        response = _mark_outage(agents, invocation, response)
         policies: Sequence[Policy] = ()
         if invocation.has_policies:
             async with store.begin() as tx:
@@ -59,6 +69,26 @@ async def invoke(
         # Another job ended the invocation during the call, for example because the plan was
         # canceled. Its cleanup may have missed the objects that this call created.
         await abandon_invocation(agents, invocation)
+
+
+async def _ends_refresh(store: Store, invocation: Invocation, requeue: Requeue) -> bool:
+    """Return whether a refresh has failed too often. Its outdated check passes while it runs."""
+    if requeue.pending or invocation.failures + 1 < MAX_SERVER_ATTEMPTS:
+        return False
+    async with store.begin() as tx:
+        plan = await tx.get_plan(invocation.plan_id)
+    return bool(plan and plan.request.webhook.refresh)
+
+
+def _mark_outage(
+    agents: Agents, invocation: Invocation, response: Done | FinalStatus
+) -> Done | FinalStatus:
+    agent = agents.find(invocation.context.agent.type)
+    if agent and agent.is_costly:
+        return replace(response, outage=None)  # a refresh wouldn't run it again
+    if isinstance(response, FinalStatus) and response.reason in TEMPORARY_REASONS:
+        return replace(response, outage=response.message)
+    return response
 
 
 async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue) -> bool:

@@ -8,12 +8,10 @@ from datetime import timedelta
 
 from foretell.model.plan import WorkspaceId
 from foretell.model.pull_request import InputsChanged
-from foretell.server.plans.outdated import QUIET_PERIOD
+from foretell.server.plans.outdated import QUIET_PERIOD, notify_pull_request
 from foretell.server.store.postgres import Store
-from foretell.server.store.pull_requests import Delivery
 from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
-from foretell.system.ids import new_id
 
 _MAX_WAIT = timedelta(minutes=10)
 """A deployment that never stops changing is still refreshed this often."""
@@ -34,8 +32,4 @@ async def refresh(store: Store, clock: Clock, workspace_id: WorkspaceId) -> None
 
         event = InputsChanged(tuple(deployment_ids))
         for pr_key in await tx.list_pull_requests_to_refresh(workspace_id):
-            id = new_id()
-            await tx.insert_delivery(
-                Delivery(id=id, digest=id, pr_or_commit=pr_key, event=event, received_at=now)
-            )
-            await tx.enqueue([Job(Step.PULL_REQUEST, pr_key)])
+            await notify_pull_request(tx, pr_key, event, now=now)

@@ -138,6 +138,9 @@ class Plans(Overrides, QueuedJobs):
         }
         await self.execute("save_request", params)
 
+    async def save_outage(self, plan_id: PlanId, outage: str) -> None:
+        await self.execute("save_outage", {"plan_id": plan_id, "outage": outage})
+
     async def extend_expiry(self, plan_id: PlanId, expires_at: datetime) -> None:
         """Keep a plan at least until `expires_at`."""
         await self.execute("extend_expiry", {"plan_id": plan_id, "expires_at": expires_at})

@@ -47,6 +47,7 @@ def decode_plan(row: Row) -> Plan:
         is_outdated=row["stays_outdated"] is not None,
         stays_outdated=bool(row["stays_outdated"]),
         shown_as=row["shown_as"],
+        outage=row["outage"],
         unread_files=decode_all(ChangedFile, row["unread_files"]),
     )
 

@@ -25,6 +25,7 @@ from foretell.report.layout import ReportLayout
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.plans.commit_report import select_current_plans
+from foretell.server.plans.outages import describe_outage
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.plans.scoped_plans import ScopedReports, select_visible_plans
 from foretell.server.plans.unread_files import find_uncovered_files
@@ -148,12 +149,17 @@ def _choose_webhook_result(
         icon = DisplayStatus.UNCHANGED if has_passed else DisplayStatus.UNKNOWN
         return _Result(Headline(notice.title, icon), _STATUS_BY_CONCLUSION[notice.conclusion])
 
-    current = select_current_plans(filter(state.is_head_plan, plans))
+    head_plans = list(filter(state.is_head_plan, plans))
+    current = select_current_plans(head_plans)
     by_deployment = {plan.deployment_id: results[plan.id] for plan in current if plan.id in results}
-    if not by_deployment or set(state.planned_deployments) - by_deployment.keys():
+    candidates = list(by_deployment.values())
+    if outage := describe_outage(head_plans):
+        candidates.append(
+            _Result(Headline(outage.title, DisplayStatus.UNKNOWN), RowStatus.COMPUTING)
+        )
+    elif not by_deployment or set(state.planned_deployments) - by_deployment.keys():
         return _EXPIRED_WEBHOOK_PLAN
 
-    candidates = list(by_deployment.values())
     if files := find_uncovered_files(current):
         is_blocked = any(file.blocks for file in files)
         icon = DisplayStatus.BLOCKED if is_blocked else DisplayStatus.UNKNOWN

@@ -48,7 +48,7 @@ async def refresh_head(
     outdated = [
         plan
         for id, plan in newest_plans.items()
-        if id in changed_ids and id in linked_ids and plan.is_outdated
+        if id in changed_ids and id in linked_ids and (plan.is_outdated or plan.outage)
     ]
     if not passes_fork_filter(services.filters, state):
         for plan in outdated:
@@ -81,6 +81,9 @@ async def refresh_head(
 def _repeat_request(plan: Plan) -> PlanRequest:
     if plan.is_pending_refresh:
         return plan.request  # it has no result yet, so its replacement has the same task
+    webhook = plan.request.webhook
+    if plan.outage:
+        return plan.request.as_refresh(webhook.refresh or Refresh.REPEAT, webhook.outage_count + 1)
     return plan.request.as_refresh(Refresh.REPEAT)
 
 

@@ -37,6 +37,9 @@ INSERT INTO deployment_plan (
 -- name: save_request
 UPDATE deployment_plan SET request = %(request)s, supersedes_key = %(key)s WHERE id = %(plan_id)s
 
+-- name: save_outage
+UPDATE deployment_plan SET outage = %(outage)s WHERE id = %(plan_id)s
+
 -- name: plan
 SELECT @plan_columns
 FROM deployment_plan
