@@ -494,3 +494,14 @@ async def test_an_endless_outage_becomes_the_result(server: SteppedServer, monke
     await server.drain()
 
     assert read_check(server) == "failure"
+
+
+async def test_a_refresh_never_reports_a_replaced_commit(server: SteppedServer) -> None:
+    pull = await open_pull(server)
+    pull.sha = "c" * 40
+    server.update_pull(pull, ("web/values.yaml",))  # a restore has lost the event
+
+    await record(server, "v1")
+    await server.drain()
+
+    assert pull.sha[:7] in read_comment(server)

@@ -52,14 +52,16 @@ async def update_pull_request(
     services: PullRequestServices, tx: Tx, pr_key: str, deliveries: Sequence[Delivery]
 ) -> None:
     """Apply webhook events to a locked pull request, and start or stop plans to match."""
-    update = await apply_events(services, await tx.get_pull_request_state(pr_key), deliveries)
+    stored = await tx.get_pull_request_state(pr_key)
+    update = await apply_events(services, stored, deliveries)
     if update is None:
         return
 
     pull_request = update.state.pull_request
     if pull_request.is_open:
         state = update.state
-        if not all(isinstance(delivery.event, InputsChanged) for delivery in deliveries):
+        is_only_refresh = all(isinstance(delivery.event, InputsChanged) for delivery in deliveries)
+        if state != stored or not is_only_refresh:
             # The id makes submitting idempotent. Use the oldest: more events may precede a retry.
             state = await _plan_head(services, tx, update, delivery_id=deliveries[0].id)
         if update.changed_ids:

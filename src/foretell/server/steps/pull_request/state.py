@@ -67,7 +67,22 @@ async def apply_events(
             state = await _authorize_commented_commit(services, state, event)
             if state:
                 comments.append(event)
+    if state and changed_ids:
+        state = await _catch_up(services, state)
     return PullRequestUpdate(state, comments, changed_ids) if state else None
+
+
+async def _catch_up(services: PullRequestServices, state: PullRequestState) -> PullRequestState:
+    """Apply a push, retargeting or closing whose event is lost, as after a database restore."""
+    stored = state.pull_request
+    fetched = await fetch_pull_request(services, stored.owner, stored.repo, stored.number)
+    if fetched is None or not stored.is_open or fetched.updated_at < stored.updated_at:
+        return state
+    if fetched.is_open and (fetched.sha, fetched.base) == (stored.sha, stored.base):
+        return state
+
+    event = PullRequestEvent(fetched, before=stored.sha)
+    return _record_closure(update_state(state, event), event)
 
 
 async def _apply_pull_request_event(
