@@ -505,3 +505,13 @@ async def test_a_refresh_never_reports_a_replaced_commit(server: SteppedServer) 
     await server.drain()
 
     assert pull.sha[:7] in read_comment(server)
+
+
+async def test_the_footer_names_the_deployment_of_each_version(server: SteppedServer) -> None:
+    await server.call("PUT", "deployments/web/current", {"tag": "v1"})
+    await server.call("PUT", "deployments/db/current", {"tag": "v2"})
+    pull = await open_pull(server)
+    await send_event(server.client, pull.comment("foretell plan -d db"), "issue_comment")
+    await server.drain()
+
+    assert re.search(r"version v2 \(db\b.* version v1 \(web\b", read_comment(server))

@@ -7,7 +7,7 @@ from itertools import filterfalse
 from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.application_names import is_stack
-from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.destinations import Destinations, join_applications
 from foretell.report.changes.quoting import quote_name
 from foretell.text.wording import format_count, join_with_and
 
@@ -17,7 +17,7 @@ _MAX_BASELINES = 4
 def describe_baselines(targets: Sequence[TargetRollup], destinations: Destinations) -> str:
     """Return words to follow "compared with", such as `the deployed version 1.8.2`, or "".
 
-    If the targets run different versions, each is listed with its clusters or environments.
+    If the targets run different versions, each is listed with its deployments and destinations.
     """
     clusters = _join_baselines(filterfalse(is_stack, targets), destinations)
     stacks = _join_baselines(filter(is_stack, targets), destinations)
@@ -36,8 +36,10 @@ def _join_baselines(targets: Iterable[TargetRollup], destinations: Destinations)
 
     phrases = []
     for name, members in list(targets_by_name.items())[:_MAX_BASELINES]:
-        needs_destination = len(targets_by_name) > 1
-        phrases.append(f"{name} ({destinations.describe(members)})" if needs_destination else name)
+        whose = destinations.describe(members)
+        if deployments := sorted({rollup.deployment for rollup in members} - {""}):
+            whose = f"{join_applications(deployments)}{destinations.locate(members)}"
+        phrases.append(f"{name} ({whose})" if len(targets_by_name) > 1 else name)
 
     if count := len(targets_by_name) - len(phrases):
         phrases.append(format_count(count, "other version"))
