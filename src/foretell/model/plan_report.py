@@ -1,6 +1,6 @@
 """The data from which every output of a plan is built."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from foretell.frozen import replace
@@ -9,6 +9,7 @@ from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
 from foretell.model.push import PushChanges
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import Summary, summarize
+from foretell.model.wait import Wait
 
 OUTDATED_NOTE = (
     "This plan is outdated: a deployed version, the inventory or a policy has changed since."
@@ -28,6 +29,7 @@ class PlanReport:
         push: The differences from the pull request's previously planned commit, if there is one.
         url: The plan's web page, if the server has a public URL.
         is_outdated: Whether a record, the inventory or a policy has changed since its request.
+        waits: While a server computes the plan, what its targets are waiting for.
     """
 
     id: PlanId
@@ -50,6 +52,7 @@ class PlanReport:
     push: PushChanges | None = None
     url: str = ""
     is_outdated: bool = False
+    waits: tuple[Wait, ...] = field(default=(), compare=False)
 
     def __post_init__(self) -> None:
         # A failed plan's unsettled targets still have the status `computing`, so mark them stopped.

@@ -13,6 +13,7 @@ from rich.text import Text
 
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
+from foretell.model.wait import describe_waits
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.counts import count_charts
 from foretell.report.diffs.diff_groups import DiffGroup
@@ -73,6 +74,8 @@ def print_report(console: Console, report: CommitReport) -> None:
     _print_approvals(console, list_approvals(layout.targets))
 
     _print_headline(console, layout)
+    for line in describe_waits(wait for plan in report.plans for wait in plan.waits):
+        _print_wrapped(console, Text(escape_invisible(line)))
     if layout.alerts:
         console.print()
         _print_finding_lines(console, layout.alerts)

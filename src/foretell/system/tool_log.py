@@ -1,4 +1,4 @@
-"""Help users find out why a plan is slow. There are two independent mechanisms.
+"""Help users find out why a plan is slow. There are three independent mechanisms.
 
 Code inside `report_activity` blocks is listed by `describe_activity` while it runs:
 
@@ -8,6 +8,8 @@ Code inside `report_activity` blocks is listed by `describe_activity` while it r
 
 `log_tool` writes each finished tool to the debug log, with the reasons from the enclosing
 `explain_tools` blocks.
+
+`track_git_waits` shows a server whether one job is inside a `wait_for_git` block.
 """
 
 import logging
@@ -24,6 +26,7 @@ _REASONS: Final = ContextVar[tuple[str, ...]]("reasons", default=())
 _SUBJECTS: Final = ContextVar[tuple[str, ...]]("subjects", default=())
 _ACTIVITIES: Final[dict[object, tuple[str, ...]]] = {}
 """The nested subjects of each open `report_activity` block in any task, oldest first."""
+_GIT_WAITS: Final = ContextVar[set[object]]("git waits")
 _SUBCOMMAND: Final = re.compile(r"[a-z][a-z-]{1,20}")
 
 
@@ -61,6 +64,29 @@ def describe_activity() -> str:
     """Return the most deeply nested activity (the oldest in a tie), or "". Safe in any thread."""
     subjects: tuple[str, ...] = max(_ACTIVITIES.copy().values(), key=len, default=())
     return ", ".join(subjects)
+
+
+@contextmanager
+def track_git_waits() -> Iterator[set[object]]:
+    """Yield a set that is empty unless this block, or a task that it starts, waits for git."""
+    waits = set[object]()
+    token = _GIT_WAITS.set(waits)
+    try:
+        yield waits
+    finally:
+        _GIT_WAITS.reset(token)
+
+
+@contextmanager
+def wait_for_git() -> Iterator[None]:
+    """Mark a block that waits for the git host, or for another target's fetch from it."""
+    waits = _GIT_WAITS.get(set())
+    key = object()
+    waits.add(key)
+    try:
+        yield
+    finally:
+        waits.remove(key)
 
 
 def describe_command(argv: Sequence[str]) -> str:

@@ -26,6 +26,7 @@ from foretell.system.git.versions import (
 )
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.planned_checkouts import is_planned_repository
+from foretell.system.tool_log import wait_for_git
 from foretell.terraform.settings import TerraformRepositorySettings
 from foretell.text.nested import get_field
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path
@@ -74,7 +75,10 @@ class Repositories(Frozen):
         role = (is_proposed, side.is_merge_base)
         inputs = repr((side.checkout, side.version, _get_url_template(side), role, context.head))
         key = digest("terraform-commit", context.plan_id, location.url, location.token, inputs)
-        return await self.cache.get_or_create(key, lambda: self._check_out(location, side, context))
+        with wait_for_git():
+            return await self.cache.get_or_create(
+                key, lambda: self._check_out(location, side, context)
+            )
 
     async def _check_out(
         self, location: RepositoryLocation, side: Side, context: DispatchContext

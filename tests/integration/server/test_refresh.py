@@ -18,7 +18,7 @@ from foretell.reasons import Reason
 from foretell.server.reporting.plan_writer import PlanWriter
 from foretell.server.store.queue import Step
 from foretell.server.store.reports import HeadOwner
-from foretell.testing.scripted import CHANGED, ScriptedAgent, ScriptEntry, make_result
+from foretell.testing.scripted import CHANGED, ScriptEntry, make_result
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.stepped_server import (
     ENVIRONMENTS,
@@ -49,12 +49,6 @@ async def open_pull(server: SteppedServer, file: str = "web/values.yaml", **fiel
     await send_event(server.client, pull.event("labeled", label={"name": "plan"}))
     await server.drain()
     return pull
-
-
-def get_agent(server: SteppedServer) -> ScriptedAgent:
-    agent = server.tasks.agents.find("scripted")
-    assert isinstance(agent, ScriptedAgent)
-    return agent
 
 
 def read_check(server: SteppedServer) -> str | None:
@@ -147,14 +141,14 @@ async def test_an_override_lasts_until_the_rule_changes(server: SteppedServer) -
     await open_pull(server)
     await override_as_in_comment(server)
 
-    get_agent(server).script = [AgentRejected("no such tag")]
+    server.agent.script = [AgentRejected("no such tag")]
     await record(server, "nope")
     await server.drain()
     server.engine.clock.advance(timedelta(days=15))
     await server.tasks.sweep()
 
     for tag in ("v1", "v2"):
-        get_agent(server).script = [Done((make_result(text=tag),))]
+        server.agent.script = [Done((make_result(text=tag),))]
         await record(server, tag)
         await server.drain()
         assert f"+{tag}" in read_comment(server)
@@ -187,7 +181,7 @@ async def test_a_refresh_is_due_later_and_ignores_the_limits(server: SteppedServ
 
 
 async def test_terraform_keeps_its_verdicts_without_a_run(server: SteppedServer) -> None:
-    agent = get_agent(server)
+    agent = server.agent
     agent.detects_drift = True
     await server.put_policy(DENY_HEAD)
     pull = await open_pull(server)
@@ -210,7 +204,7 @@ async def test_terraform_keeps_its_verdicts_without_a_run(server: SteppedServer)
 async def test_an_expired_plan_is_repeated(
     server: SteppedServer, is_terraform: bool, expected: str
 ) -> None:
-    get_agent(server).detects_drift = is_terraform
+    server.agent.detects_drift = is_terraform
     await server.put_policy(DENY_HEAD)
     await open_pull(server)
     server.engine.clock.advance(timedelta(days=40))
@@ -273,7 +267,7 @@ async def test_a_requested_plan_says_that_it_is_outdated(server: SteppedServer) 
 
 async def test_a_restored_terraform_target_needs_a_plan(server: SteppedServer) -> None:
     await server.call("DELETE", "policies/gate")
-    get_agent(server).detects_drift = True
+    server.agent.detects_drift = True
     await open_pull(server)
 
     await server.call("DELETE", "environments/production")
@@ -292,8 +286,8 @@ async def test_renaming_a_terraform_agent_does_not_lose_a_failure(
     server: SteppedServer, entry: ScriptEntry, expected: str
 ) -> None:
     await server.call("DELETE", "policies/gate")
-    get_agent(server).detects_drift = True
-    get_agent(server).script = [entry]
+    server.agent.detects_drift = True
+    server.agent.script = [entry]
     await open_pull(server, "web/README.md")
 
     await server.call("DELETE", f"job-agents/{server.engine.specs[0].name}")
@@ -371,7 +365,7 @@ async def test_a_refresh_does_not_revive_a_voided_override(server: SteppedServer
     await server.put_policy(DENY_HEAD)
     pull = await open_pull(server)
     await override_as_in_comment(server)
-    get_agent(server).script = [Done((make_result(text="unapproved"),))]
+    server.agent.script = [Done((make_result(text="unapproved"),))]
     await send_event(server.client, pull.comment("foretell plan -d web"), "issue_comment")
     await server.drain()
 
@@ -471,7 +465,7 @@ async def test_a_check_is_pending_until_a_refresh_succeeds(
     server: SteppedServer, entry: ScriptEntry
 ) -> None:
     await open_pull(server)
-    get_agent(server).script = [entry]
+    server.agent.script = [entry]
     await record(server, "v1")
     for _ in range(60):
         assert await server.run_job(), "it keeps trying"
@@ -480,7 +474,7 @@ async def test_a_check_is_pending_until_a_refresh_succeeds(
     assert read_check(server) is None
     assert "the host is down" in str(server.github.list_checks(REPOSITORY, SHA)[-1])
 
-    get_agent(server).script = [CHANGED]
+    server.agent.script = [CHANGED]
     await server.drain()
     assert read_check(server) == "neutral"
 
@@ -488,7 +482,7 @@ async def test_a_check_is_pending_until_a_refresh_succeeds(
 async def test_an_endless_outage_becomes_the_result(server: SteppedServer, monkeypatch) -> None:
     monkeypatch.setattr("foretell.server.plans.outages._MAX_OUTAGES", 2)
     await open_pull(server)
-    get_agent(server).script = [AgentUnavailable("the host is gone")]
+    server.agent.script = [AgentUnavailable("the host is gone")]
 
     await record(server, "v1")
     await server.drain()

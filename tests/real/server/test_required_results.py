@@ -16,6 +16,7 @@ from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import Branches
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, manifest
+from tests.support.server.database import execute
 from tests.support.server.hosted_repository import (
     NO_DELETES,
     REPOSITORY,
@@ -243,14 +244,17 @@ async def test_argo_cd_reports_another_version_without_a_check(
     assert (TARGET_CHECK in shop.read_checks(pull)) is has_check
 
 
-async def record(shop: HostedRepository, *arguments: str) -> str:
-    """Run `foretell record`, and return its warnings."""
+async def run_command(shop: HostedRepository, *arguments: str) -> subprocess.CompletedProcess[str]:
     server = ["--server", str(shop.server.client.base_url), "--token", shop.server.token]
-    command = [str(FORETELL), "record", "-w", "shop", "-d", "web", *server, *arguments]
-    process = await asyncio.to_thread(
+    command = [str(FORETELL), *arguments, "-w", "shop", "-d", "web", *server]
+    return await asyncio.to_thread(
         subprocess.run, command, capture_output=True, text=True, check=True
     )
-    return process.stderr
+
+
+async def record(shop: HostedRepository, *arguments: str) -> str:
+    """Run `foretell record`, and return its warnings."""
+    return (await run_command(shop, "record", *arguments)).stderr
 
 
 async def test_all_names_of_a_commit_keep_its_snapshot_and_say_so(shop: HostedRepository) -> None:
@@ -369,3 +373,30 @@ async def test_checks_recover_from_a_git_outage(
 
     shop.git_host.is_down = False
     assert (await shop.wait_for_check(good.sha)).conclusion == "neutral"
+
+
+async def test_a_stuck_plan_shows_its_cause_and_can_be_canceled(
+    shop: HostedRepository, monkeypatch
+) -> None:
+    monkeypatch.setenv("SHOP_URL", shop.url.replace("://", f"://git:{CANARY}@"))
+    await configure(shop, repoURL={"env": "SHOP_URL"})
+    shop.git_host.responds.clear()
+    pull = await shop.open(README)
+    query = "SELECT plan_id::text FROM plan_wait WHERE kind = 'git' AND subject <> 'selection'"
+    await shop.wait_until(lambda: bool(execute(shop.database, query)))
+    ((plan_id,),) = execute(shop.database, query)
+
+    (wait,) = (await shop.server.client.get(f"{WEB}/plan/{plan_id}")).json()["waiting"]
+    assert (wait["target"], wait["kind"]) == ("production/eu", "git")
+    page = f"/w/shop/web/plans/{plan_id}"
+    for text in (
+        await shop.server.read_page(page),
+        (await run_command(shop, "show", plan_id)).stdout,
+    ):
+        assert "production/eu: waiting for git since" in text
+        assert_absent(CANARY, text)
+
+    await shop.server.submit_form(f"{page}/cancel")
+    shop.git_host.responds.set()
+    await shop.wait_for_jobs()
+    assert shop.read_checks(pull)[HEAD_CHECK].conclusion == "cancelled"

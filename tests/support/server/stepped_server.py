@@ -35,6 +35,7 @@ from foretell.server.web.app import add_pages
 from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.testing.clock import ManualClock
+from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import ScriptedValidator
 from tests.support.engine.harness import SECOND, EngineHarness, open_harness
 from tests.support.forges.github_clients import make_fake_github, open_client
@@ -87,6 +88,12 @@ class SteppedServer:
     tasks: Tasks
     github: FakeGithub
     client: httpx.AsyncClient
+
+    @property
+    def agent(self) -> ScriptedAgent:
+        agent = self.tasks.agents.find("scripted")
+        assert isinstance(agent, ScriptedAgent)
+        return agent
 
     async def call(self, method: str, path: str, body: JsonObject | None = None) -> Any:
         """Send a request to a path in the workspace, and return the response's JSON."""

@@ -15,6 +15,7 @@ from foretell.model.inventory import Deployment, RepositorySettings
 from foretell.model.plan import JsonObject
 from foretell.model.secret_reference import reject_secret_references
 from foretell.system.checkout_provider import CheckoutProvider
+from foretell.system.tool_log import wait_for_git
 from foretell.text.wording import join_names
 
 _URL_KEYS = ("allowedSources", "repoAliases")
@@ -36,7 +37,8 @@ async def fetch_checkout(
             directory = await provider.fetch(url.value, checkout.revision)
             return await provider.planned.merge(replace(checkout, repository=str(directory)))
 
-    return await tools.cache.get_or_create(repr(("fetch", plan_id, checkout)), fetch)
+    with wait_for_git():
+        return await tools.cache.get_or_create(repr(("fetch", plan_id, checkout)), fetch)
 
 
 async def fetch_revisions(

@@ -15,6 +15,7 @@ from foretell.model.revision import is_same_commit
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
 from foretell.system.memory_cache import MemoryCache
+from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import Url, parse_url_or_path
 
 C = TypeVar("C", bound=BaseModel)
@@ -51,7 +52,8 @@ async def find_checkout(
         location_key = url or repr((config.path, raw.checkout))
 
     key = digest("checkout", context.plan_id, location_key, revision)
-    checkout = await cache.get_or_create(key, find)
+    with wait_for_git():
+        checkout = await cache.get_or_create(key, find)
     # A cached clone has the path of the first target that requested it.
     return replace(checkout, path=config.path) if url else checkout
 

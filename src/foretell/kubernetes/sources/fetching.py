@@ -44,6 +44,7 @@ from foretell.model.evidence import RemoteVersion
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.network import Network
+from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import parse_url_or_path
 
 MAX_REMOTES = 50
@@ -107,7 +108,8 @@ class SourceFetcher:
             )
             return tree.root
 
-        root = await self._fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
+        with wait_for_git():
+            root = await self._fetch_once(str(parse_url_or_path(url)), [url, revision], fetch)
         short_commit = root.name[:7]  # a checkout is named after its commit
         self._fetched.add(describe_remote(location, short_commit))
         return root

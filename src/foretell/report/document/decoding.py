@@ -76,6 +76,7 @@ def read_report(body: Mapping[str, Any]) -> PlanReport:
         github=_read_commit_ref(document.github) if document.github else None,
         environment_selector=document.environment_selector,
         resource_selector=document.resource_selector,
+        waits=document.waiting or (),
         is_outdated=document.outdated is True,
         push=_read_push(document.last_push) if document.last_push else None,
     )

@@ -141,7 +141,8 @@ def make_commit_document(report: CommitReport) -> CommitDocument:
 
 def _make_plan_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> PlanDocument:
     # An unfinished plan has no partial results (RFC 0004, "Async response").
-    if report.status is PlanStatus.COMPUTING:
+    is_computing = report.status is PlanStatus.COMPUTING
+    if is_computing:
         report = replace(report, summary=None, targets=())
 
     groups = group_by_changes(report.targets) if report.status is PlanStatus.COMPLETED else ()
@@ -158,6 +159,7 @@ def _make_plan_document(report: PlanReport, mode: DiffMode = DiffMode.FULL) -> P
         github=_make_github_document(report.github),
         environment_selector=report.environment_selector,
         resource_selector=report.resource_selector,
+        waiting=report.waits if is_computing else msgspec.UNSET,
         outdated=report.is_outdated or msgspec.UNSET,
         created_at=report.created_at,
         completed_at=report.completed_at,

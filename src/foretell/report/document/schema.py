@@ -36,6 +36,7 @@ from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.summary import LineCounts, ResourceCounts
 from foretell.model.verdict import Denial, VerdictStatus
+from foretell.model.wait import Wait
 from foretell.reasons import Reason
 from foretell.text.diff.fields import FieldChange
 
@@ -339,6 +340,7 @@ class ChangedFileDocument(Document, kw_only=True):
 class PlanDocument(Document, kw_only=True):
     """A plan. `summary` is null and `targets` is empty while it's computing.
 
+    Only a computing plan has `waiting`, which lists what each unfinished target is waiting for.
     `lastPush` is set in completed plans, if an earlier push of the pull request was planned.
     `changeGroups` groups the targets of a completed plan by their changes, the most dangerous
     first. `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`. `terraformPlans`
@@ -365,6 +367,7 @@ class PlanDocument(Document, kw_only=True):
     completed_at: Time | None = None
     expires_at: Time
     outdated: bool | msgspec.UnsetType = msgspec.UNSET
+    waiting: tuple[Wait, ...] | msgspec.UnsetType = msgspec.UNSET
     summary: SummaryDocument | None
     last_push: PushChangesDocument | None = None
     images: tuple[str, ...] = ()

@@ -9,6 +9,7 @@
     retry.py                   reuses the successful results of an earlier plan
     outdated.py                finds and marks the plans whose inputs have changed
     outages.py                 repeats the plans that fail for a temporary reason
+    waits.py                   records what the targets of a running plan wait for
     progress.py                schedules the reports of a running plan
     completion.py              completes a plan, with `inherited_overrides.py` and `observations.py`
     unread_files.py            finds the changed files that no deployment reads

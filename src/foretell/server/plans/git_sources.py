@@ -10,6 +10,7 @@ from foretell.engine.planned import PlannedTarget
 from foretell.engine.targets.template_inputs import with_template_inputs
 from foretell.errors import AgentUnavailable
 from foretell.model.context import DispatchContext
+from foretell.system.tool_log import wait_for_git
 
 T = TypeVar("T")
 
@@ -40,5 +41,6 @@ async def retry_briefly(fetch: Callable[[], Awaitable[T]]) -> T:
             with limit_attempts(attempt, is_local=False):
                 return await fetch()
         except AgentUnavailable:
-            await asyncio.sleep(2 ** (attempt - 1))
+            with wait_for_git():
+                await asyncio.sleep(2 ** (attempt - 1))
             attempt += 1

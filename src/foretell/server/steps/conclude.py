@@ -19,6 +19,7 @@ from foretell.server.plans.outages import fail_plan
 from foretell.server.plans.outdated import lock_refreshed_plans
 from foretell.server.plans.repository_plan import split_by_deployment
 from foretell.server.plans.repository_planner import ConcludedCommit, FirstRound, RepositoryPlanner
+from foretell.server.plans.waits import COMPLETION, report_waits
 from foretell.server.store.postgres import Store, Tx
 from foretell.system.clock import Clock
 from foretell.text.wording import join_names
@@ -38,7 +39,8 @@ async def conclude(
         concluded = None
         failure = None
         try:
-            concluded = await _conclude_unless_stopped(store, repository, first_round)
+            async with report_waits(store, clock, plan_id, COMPLETION):
+                concluded = await _conclude_unless_stopped(store, repository, first_round)
         except (InvalidRequest, AgentRejected, MachineFailure) as error:
             failure = error
 

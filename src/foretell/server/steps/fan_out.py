@@ -29,10 +29,12 @@ from foretell.server.plans.progress import make_progress_job
 from foretell.server.plans.render_groups import make_invoke_jobs
 from foretell.server.plans.repository_planner import RepositoryPlanner
 from foretell.server.plans.retry import keep_costly_results, reuse_results
+from foretell.server.plans.waits import SELECTION, report_waits
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
+from foretell.system.tool_log import wait_for_git
 
 _SLACK_PER_JOB = timedelta(seconds=10)
 _REFRESH_POLL_INTERVAL = timedelta(seconds=5)
@@ -68,16 +70,19 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
 
     # Hold no lock or connection here: the sandbox may be busy, and selectors may be slow.
     try:
-        inputs = replace(inputs, target_branch=await _find_target_branch(forge, plan.request))
-        if inputs.deployment.repository and repository:
-            all_inputs, record = await repository.read_deployments(plan, inputs)
-            targets = await build_repository_targets(plan, all_inputs, agents, selectors)
-        else:
-            record = None
-            targets = await build_targets(plan, inputs, agents, selectors)
-        targets = await apply_policies(selectors, inputs.inventory.policies, targets)
-        _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
-        is_head = await _plans_reported_commit(plan, targets, record, agents=agents, forge=forge)
+        async with report_waits(store, clock, plan.id, SELECTION):
+            inputs = replace(inputs, target_branch=await _find_target_branch(forge, plan.request))
+            if inputs.deployment.repository and repository:
+                all_inputs, record = await repository.read_deployments(plan, inputs)
+                targets = await build_repository_targets(plan, all_inputs, agents, selectors)
+            else:
+                record = None
+                targets = await build_targets(plan, inputs, agents, selectors)
+            targets = await apply_policies(selectors, inputs.inventory.policies, targets)
+            _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
+            is_head = await _plans_reported_commit(
+                plan, targets, record, agents=agents, forge=forge
+            )
     except (InvalidRequest, AgentRejected, MachineFailure) as error:
         # `str` appends the individual problems, such as the invalid fields of an inventory file.
         message = str(error) if inputs.deployment.repository else error.message
@@ -182,7 +187,8 @@ async def _find_target_branch(forge: Forge | None, request: PlanRequest) -> Targ
     branch = None
     if forge and request.github:
         try:
-            branch = await _fetch_branch(forge, request.github, webhook.base_branch)
+            with wait_for_git():
+                branch = await _fetch_branch(forge, request.github, webhook.base_branch)
         except ForetellError as error:
             get_log().warning("target_branch.unknown", error=error.message)
     if branch is None and webhook.merge_base:

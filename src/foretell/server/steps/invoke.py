@@ -25,6 +25,8 @@ from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done
 from foretell.model.state import TEMPORARY_REASONS
+from foretell.model.wait import WaitKind
+from foretell.server.plans.waits import report_waits
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
@@ -39,36 +41,46 @@ async def invoke(
     if invocation is None:  # already finished, or deleted
         return
 
-    response = await run_attempt(agents, clock, invocation)
-    if isinstance(response, Requeue) and await _ends_refresh(store, invocation, response):
-        await abandon_invocation(agents, invocation)
-        response = FinalStatus(Status.ERRORED, AgentUnavailable.reason, response.message)
+    usual = WaitKind.RENDER if invocation.state is None else WaitKind.REMOTE_RUN
+    async with report_waits(store, clock, invocation.plan_id, invocation.id, usual=usual):
+        outcome = await _plan_and_evaluate(store, agents, gate, clock, invocation=invocation)
 
-    if isinstance(response, Requeue):
-        async with store.begin() as tx:
-            is_saved = await _save_requeue(tx, invocation, response)
-    else:
-        # Changes that are merged but not yet deployed must not count against this pull request.
-        response = await exempt_undeployed_changes(agents, invocation, response)
-        response = _mark_outage(agents, invocation, response)
-        policies: Sequence[Policy] = ()
-        if invocation.has_policies:
-            async with store.begin() as tx:
-                policies = await tx.list_policies(invocation.context.workspace_id)
-
-        # Evaluate before saving: rules need the unmasked values, which are never stored (ADR 16).
-        evaluate = partial(evaluate_response, gate, policies)
-        evaluation = await evaluate(invocation.context, response)
-        evaluation = await exempt_preexisting_denials(
-            agents, invocation, evaluation, evaluate=evaluate, clock=clock
-        )
-        async with store.begin() as tx:
-            is_saved = await _save_evaluation(tx, invocation, evaluation, clock.now())
+    async with store.begin() as tx:
+        if isinstance(outcome, Requeue):
+            is_saved = await _save_requeue(tx, invocation, outcome, clock.now())
+        else:
+            is_saved = await _save_evaluation(tx, invocation, outcome, clock.now())
 
     if not is_saved:
         # Another job ended the invocation during the call, for example because the plan was
         # canceled. Its cleanup may have missed the objects that this call created.
         await abandon_invocation(agents, invocation)
+
+
+async def _plan_and_evaluate(
+    store: Store, agents: Agents, gate: PolicyGate, clock: Clock, *, invocation: Invocation
+) -> EvaluatedResponse | Requeue:
+    response = await run_attempt(agents, clock, invocation)
+    if isinstance(response, Requeue):
+        if not await _ends_refresh(store, invocation, response):
+            return response
+        await abandon_invocation(agents, invocation)
+        response = FinalStatus(Status.ERRORED, AgentUnavailable.reason, response.message)
+
+    # Changes that are merged but not yet deployed must not count against this pull request.
+    response = await exempt_undeployed_changes(agents, invocation, response)
+    response = _mark_outage(agents, invocation, response)
+    policies: Sequence[Policy] = ()
+    if invocation.has_policies:
+        async with store.begin() as tx:
+            policies = await tx.list_policies(invocation.context.workspace_id)
+
+    # Evaluate before saving: rules need the unmasked values, which are never stored (ADR 16).
+    evaluate = partial(evaluate_response, gate, policies)
+    evaluation = await evaluate(invocation.context, response)
+    return await exempt_preexisting_denials(
+        agents, invocation, evaluation, evaluate=evaluate, clock=clock
+    )
 
 
 async def _ends_refresh(store: Store, invocation: Invocation, requeue: Requeue) -> bool:
@@ -91,13 +103,15 @@ def _mark_outage(
     return response
 
 
-async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue) -> bool:
+async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue, now: datetime) -> bool:
     """Save the agent's state, and enqueue the next attempt. False if the invocation has ended."""
     if requeue.pending:
         is_saved = await tx.save_pending(invocation.id, requeue.pending)
     else:
         is_saved = await tx.save_message(invocation.id, requeue.message)
     if is_saved:
+        kind = WaitKind.REMOTE_RUN if requeue.pending else WaitKind.RETRY
+        await tx.save_wait(invocation.plan_id, invocation.id, kind, now)
         await tx.enqueue([Job(Step.INVOKE, invocation.id, requeue.delay)])
     return is_saved
 

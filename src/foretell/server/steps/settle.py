@@ -10,6 +10,7 @@ from foretell.model.plan import PlanId, PlanStatus
 from foretell.server.plans.completion import give_up_at_deadline, save_completed_plan
 from foretell.server.plans.progress import make_progress_job
 from foretell.server.plans.unread_files import UnreadFileFinder
+from foretell.server.plans.waits import COMPLETION, report_waits
 from foretell.server.store.postgres import Store
 from foretell.server.store.queue import Job, Step
 from foretell.system.clock import Clock
@@ -35,7 +36,8 @@ async def settle(
                     await tx.enqueue([Job(Step.CONCLUDE, plan_id)])
                 return
 
-        unread_files = await files.find(plan) if files else ()
+        async with report_waits(store, clock, plan_id, COMPLETION):
+            unread_files = await files.find(plan) if files else ()
 
         async with store.begin() as tx:
             # Several jobs can get here at the same time, but only one should encode the report.

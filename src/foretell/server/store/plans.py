@@ -23,6 +23,7 @@ import msgspec
 
 from foretell.engine.planned import PlanInputs
 from foretell.errors import IllegalTransition
+from foretell.frozen import replace
 from foretell.model.commit import RepositoryRecord
 from foretell.model.limits import PlanUsage
 from foretell.model.plan import (
@@ -38,6 +39,7 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.push import PlannedCommit, PushChanges
 from foretell.model.rollup import TargetRollup, aggregate_target, aggregate_targets, arrange_targets
 from foretell.model.state import TargetState, add_overrides
+from foretell.model.wait import Wait, WaitKind
 from foretell.report.sections.headline.model import Headline
 from foretell.server.metrics import record_plan
 from foretell.server.store.adapters import Json
@@ -237,6 +239,20 @@ class Plans(Overrides, QueuedJobs):
         await self.enqueue_unsettled_invocations(plan.id)
         await self.enqueue([Job(Step.REPORT, plan.id)])
 
+    async def save_wait(
+        self, plan_id: PlanId, subject: str, kind: WaitKind, since: datetime
+    ) -> None:
+        """Save what a part of the plan waits for. If that's unchanged, the earlier time stays."""
+        params = {"plan_id": plan_id, "subject": subject, "kind": kind, "since": since}
+        await self.execute("save_wait", params)
+
+    async def list_waits(self, plan_id: PlanId) -> tuple[Wait, ...]:
+        """Return what a computing plan is waiting for, sorted by target."""
+        rows = await self.fetch_rows("waits", {"plan_id": plan_id})
+        return tuple(
+            Wait(row["target"], WaitKind(row["kind"]), row["since"], row["message"]) for row in rows
+        )
+
     # Rounds and reports
 
     async def end_first_round(self, plan_id: PlanId) -> bool:
@@ -263,9 +279,11 @@ class Plans(Overrides, QueuedJobs):
         plan_row = await self.fetch_first("report", {"plan_id": plan_id})
         if plan_row is None:
             return None
-        if omits_running_targets and plan_row["status"] == PlanStatus.COMPUTING:
-            return decode_report(plan_row, targets=())
-        return decode_report(plan_row, await self._read_report_targets(plan_id))
+        if plan_row["status"] != PlanStatus.COMPUTING:
+            return decode_report(plan_row, await self._read_report_targets(plan_id))
+
+        targets = () if omits_running_targets else await self._read_report_targets(plan_id)
+        return replace(decode_report(plan_row, targets), waits=await self.list_waits(plan_id))
 
     async def _read_report_targets(self, plan_id: PlanId) -> tuple[TargetRollup, ...]:
         """Return the targets of all rounds, except those that a later round has replaced."""

@@ -7,7 +7,7 @@ targets are sent again.
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -17,6 +17,7 @@ from fastapi.responses import StreamingResponse
 from foretell.errors import NotFound, Unavailable
 from foretell.frozen import Frozen
 from foretell.model.plan import Plan, PlanId
+from foretell.model.wait import Wait, describe_waits
 from foretell.report.html.paging import ROWS_PER_PAGE, select_page
 from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView
@@ -74,8 +75,8 @@ class _PageUpdater:
 
     def render_update(self, view: PlanView, newer_plan: PlanId | None) -> _Update:
         """Return the events that bring the page up to date."""
-        if self._is_page_empty:
-            return _HEARTBEAT if view.is_computing and not view.targets else _RELOAD
+        if self._is_page_empty and (view.targets or not view.is_computing):
+            return _RELOAD
         if not view.is_computing and _has_different_final_rows(view):
             return _RELOAD
 
@@ -93,6 +94,7 @@ class _PageUpdater:
             rows=rows_to_send,
             link=self._query.link,
             newer_plan=newer_plan,
+            waits=describe_waits(view.report.waits),
         )
         event = _encode_event(markup)
         return _Update(event) if view.is_computing else _Update(event + _END_EVENT, is_last=True)
@@ -142,7 +144,7 @@ async def _stream_events(
 ) -> AsyncIterator[str]:
     """Yield an update whenever the plan has made progress, and a heartbeat otherwise."""
     store = get_services(request).store
-    last_progress: tuple[Plan, int] | None = None
+    last_progress: tuple[Plan, Sequence[Wait]] | None = None
 
     # After these errors, the browser connects again and gets the error as an HTTP status.
     with suppress(SignInRequired, NotFound, Unavailable):
@@ -152,8 +154,7 @@ async def _stream_events(
                 # Authorize each time, so that the stream doesn't outlive the session.
                 access, plan = await authorize_plan(request)
                 async with store.begin() as tx:
-                    unsettled_count = await tx.count_unsettled_invocations(plan_id)
-                progress = (plan, unsettled_count)
+                    progress = (plan, await tx.list_waits(plan_id))
 
                 update = _HEARTBEAT
                 if progress != last_progress:

@@ -19,6 +19,7 @@ from foretell.model.plan import Plan, PlanStatus, ResultId, make_page_path
 from foretell.model.plan_report import OUTDATED_NOTE
 from foretell.model.roles import Role
 from foretell.model.target import explain_no_targets
+from foretell.model.wait import describe_waits
 from foretell.operator.decisions.crd import StoredPlan
 from foretell.report.diffs.listing import Gap, Listing
 from foretell.report.html.group_view import GroupView, find_inline_diff
@@ -209,6 +210,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
             colors=ColorBudget(),
             reviewed=reviewed & view.reviewable_digests,
             newer_plan=newer_plan,
+            waits=describe_waits(view.report.waits),
             can_override=current is not None or not newer_plan,
             uncovered_files=find_uncovered_files(head_plans) if current else (),
             outdated_note=OUTDATED_NOTE if plan.is_outdated else None,

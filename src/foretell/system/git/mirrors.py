@@ -35,6 +35,7 @@ from foretell.system.git.local import LocalRepository
 from foretell.system.isolation.process import CompletedProcess
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import Network
+from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import Url, UrlOrPath
 
 _MAX_PACK_FILES: Final = 3_000
@@ -112,7 +113,7 @@ class Mirrors:
         """Lock and yield the mirror. If it's missing or unusable, an empty one is created."""
         self.directory.mkdir(parents=True, exist_ok=True)
         path = self.get_path(url)
-        with open(path.with_suffix(".lock"), "w") as lock:
+        with wait_for_git(), open(path.with_suffix(".lock"), "w") as lock:
             await _acquire_lock(lock)
             if _must_recreate_mirror(path):
                 await asyncio.to_thread(tree.remove_read_only, path)

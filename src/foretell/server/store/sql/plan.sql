@@ -200,3 +200,36 @@ ON CONFLICT (supersedes_key) DO UPDATE SET commits = EXCLUDED.commits, saved_at 
 
 -- name: delete_old_planned_commits
 DELETE FROM planned_push WHERE saved_at < now() - %(retention)s::interval
+
+-- name: save_wait
+INSERT INTO plan_wait (plan_id, subject, kind, since)
+VALUES (%(plan_id)s, %(subject)s, %(kind)s, %(since)s)
+ON CONFLICT (plan_id, subject) DO UPDATE SET kind = EXCLUDED.kind, since = EXCLUDED.since
+WHERE plan_wait.kind <> EXCLUDED.kind
+RETURNING pg_notify('foretell_plan', plan_id::text)::text
+
+-- A row for each unsettled invocation. If there is none, one for the plan itself.
+-- name: waits
+WITH work AS (
+    SELECT result.id::text AS subject, environment_name || '/' || resource_identifier AS target,
+        CASE WHEN started_at IS NULL THEN 'queue' ELSE 'render' END AS kind, started_at, message
+    FROM deployment_plan_target_result AS result
+    JOIN deployment_plan_target AS target ON target.id = result.target_id
+    WHERE result.plan_id = %(plan_id)s AND result.status = 'computing'
+)
+SELECT work.target, COALESCE(saved.kind, work.kind, 'queue') AS kind,
+    COALESCE(work.message, '') AS message,
+    COALESCE(
+        saved.since, work.started_at,
+        CASE WHEN work.subject IS NULL THEN (
+            SELECT max(completed_at) FROM deployment_plan_target_result WHERE plan_id = %(plan_id)s
+        ) END,
+        plan.fanned_out_at, plan.created_at
+    ) AS since
+FROM deployment_plan AS plan
+LEFT JOIN work ON TRUE
+LEFT JOIN plan_wait AS saved ON saved.plan_id = plan.id AND saved.subject = COALESCE(
+    work.subject, CASE WHEN plan.fanned_out_at IS NULL THEN 'selection' ELSE 'completion' END
+)
+WHERE plan.id = %(plan_id)s AND plan.status = 'computing'
+ORDER BY work.target, work.subject
