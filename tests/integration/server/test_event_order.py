@@ -1,7 +1,9 @@
 """A commit's checks and comments follow from its plans, whatever the order of events and jobs.
 
-The rules change two pull requests, call the API, make GitHub fail, and run jobs. `drain` empties
-the queue, and compares GitHub with the model. Each example ends with it.
+The rules change two pull requests, call the API, cause outages and inventory typos, and run jobs.
+After each rule, no denied commit may have had a passing check. `drain` ends the faults, empties the
+queue, and compares GitHub with the model, so a good commit must pass then. Each example ends with
+it.
 
 The model requires some plans, but others depend on timing: a commit that is replaced at once may
 never be planned. So it reads from the API which plans exist, and computes their verdicts itself.
@@ -11,6 +13,7 @@ import asyncio
 import sys
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,12 +22,20 @@ from hypothesis import strategies as st
 from hypothesis.stateful import (
     RuleBasedStateMachine,
     initialize,
+    invariant,
     precondition,
     rule,
     run_state_machine_as_test,
 )
 
+from foretell.engine.agent.interface import EQUAL_CONFIG
+from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.frozen import replace
+from foretell.model.context import DispatchContext
+from foretell.model.plan import JsonObject
+from foretell.model.result import Done, Outcome
+from foretell.system.git.versions import GitSource
+from foretell.testing.scripted import ScriptedAgent
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.database import EMPTY_TABLES, execute
 from tests.support.server.stepped_server import ENVIRONMENTS, Target, open_stepped_server
@@ -51,6 +62,7 @@ FAULTS = {
     "rate limit": Fault(status=429, headers={"retry-after": "1"}),
     "lost response": Fault(status=0, after=True),
 }
+ROLLBACK = "e" * 40
 HEAD_CHECK = "foretell / plan"
 GREEN = {"success", "neutral"}
 RED = {"failure", "action_required"}
@@ -92,6 +104,27 @@ class ModelPull(Pull):
         return "plan" in self.labels and not self.draft and (self.is_authorized or not self.is_fork)
 
 
+class GitAgent(ScriptedAgent):
+    """Takes a full commit id in the tag for the revision. Its faults hit the webhook's plans."""
+
+    source_keys = ("revision",)
+    is_git_down = False
+
+    async def plan(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
+        if context.side.version.tag in COMMITS.values():
+            if "typo" in context.side.agent_config:
+                raise AgentRejected("there is no chart")
+            if self.is_git_down:
+                raise AgentRejected("git is down", reason=AgentUnavailable.reason)
+        return await super().plan(context, state)
+
+    async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
+        return EQUAL_CONFIG if "typo" in context.side.agent_config else None
+
+    async def find_git_source(self, context: DispatchContext) -> GitSource | None:
+        return GitSource(None, Path(), ROLLBACK) if context.side.version.tag == ROLLBACK else None
+
+
 class PullRequests(RuleBasedStateMachine):
     def __init__(self, database: str) -> None:
         super().__init__()
@@ -100,6 +133,9 @@ class PullRequests(RuleBasedStateMachine):
         self.run = self.runner.run
         self.stack = AsyncExitStack()
         self.policy = POLICY
+        self.always_denied = {COMMITS["bad"]}
+        self.agent = GitAgent()
+        self.has_typo = False
         self.pulls: dict[int, ModelPull] = {}
         self.late_events: list[dict[str, Any]] = []
         self.sent_events: list[dict[str, Any]] = []
@@ -113,7 +149,7 @@ class PullRequests(RuleBasedStateMachine):
         timing=timings,
     )
     def start(self, checks_limit: int, commit: str, is_fork: bool, timing: str) -> None:
-        server = open_stepped_server(self.database, checks_limit)
+        server = open_stepped_server(self.database, checks_limit, self.agent)
         self.server = self.run(self.stack.enter_async_context(server))
         self.run(self.server.put_policy(self.policy))
         self.open(1, COMMITS[commit], is_fork, "queued")
@@ -202,6 +238,8 @@ class PullRequests(RuleBasedStateMachine):
 
     @rule(commit=commits, deployment=st.sampled_from(["web", "db"]), timing=timings)
     def change_policy(self, commit: str, deployment: str, timing: str) -> None:
+        if deployment == "web":
+            self.always_denied.discard(COMMITS[commit])
         self.policy ^= {(COMMITS[commit], (deployment, "production"))}
         self.run(self.server.put_policy(self.policy))
         self.proceed(timing)
@@ -210,6 +248,39 @@ class PullRequests(RuleBasedStateMachine):
     def record(self, tag: str, timing: str) -> None:
         self.run(self.server.call("PUT", "deployments/web/current", {"tag": tag}))
         self.proceed(timing)
+
+    @rule(number=numbers, timing=timings)
+    def request_other_version(self, number: int, timing: str) -> None:
+        """The model doesn't change, so the checks and the other comments must not either."""
+        self.run(self.server.request_plan(self.get_pull(number), ROLLBACK, ENVIRONMENTS))
+        self.proceed(timing)
+
+    @rule()
+    def toggle_typo(self) -> None:
+        self.has_typo = not self.has_typo
+        agent = {"type": "scripted", "config": {"typo": True} if self.has_typo else {}}
+        self.run(self.server.call("PUT", f"job-agents/{self.server.engine.specs[0].name}", agent))
+
+    @rule(number=numbers, commit=commits, is_typo=st.booleans())
+    def plan_during_fault(self, number: int, commit: str, is_typo: bool) -> None:
+        """Have a fault hit a plan, which the other rules would rarely do by chance."""
+        self.push(number, commit, "queued")
+        self.make_ready(number, "queued")
+        if is_typo:
+            self.toggle_typo()
+        else:
+            self.toggle_git_outage()
+        self.run_jobs([0] * 20)
+
+    @rule()
+    def toggle_git_outage(self) -> None:
+        self.agent.is_git_down = not self.agent.is_git_down
+
+    @invariant()
+    def no_denied_commit_has_passed(self) -> None:
+        for check in self.server.github.checks.values():
+            if check.name == HEAD_CHECK and check.head_sha in self.always_denied:
+                assert check.conclusion not in {*GREEN, "skipped"}, "a denied commit has passed"
 
     @precondition(lambda self: self.late_events)
     @rule(position=st.integers(0, 3))
@@ -240,7 +311,9 @@ class PullRequests(RuleBasedStateMachine):
     def drain(self) -> None:
         while self.late_events:
             self.send(self.late_events.pop(), "queued")
+        self.end_faults()
         self.run(self.server.drain())
+        self.no_denied_commit_has_passed()
         self.read_plans()
 
         for sha in COMMITS.values():
@@ -256,6 +329,13 @@ class PullRequests(RuleBasedStateMachine):
 
         for pull in self.pulls.values():
             pull.update(was_closed=False, requested=set())
+
+    def end_faults(self) -> None:
+        if self.has_typo or self.agent.is_git_down:
+            self.run_jobs([0] * 40)  # let them take effect first
+        if self.has_typo:
+            self.toggle_typo()
+        self.agent.is_git_down = False
 
     def check_webhook_plans(self, pull: ModelPull) -> None:
         expected = pull.requested | (pull.needed if pull.passes_filters else set())

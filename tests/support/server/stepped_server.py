@@ -36,7 +36,7 @@ from foretell.server.worker.tasks import Tasks
 from foretell.system.ids import new_id
 from foretell.testing.clock import ManualClock
 from foretell.testing.scripted import ScriptedAgent
-from tests.support.engine.fakes import ScriptedValidator
+from tests.support.engine.fakes import FakeAgents, ScriptedValidator
 from tests.support.engine.harness import SECOND, EngineHarness, open_harness
 from tests.support.forges.github_clients import make_fake_github, open_client
 from tests.support.forges.github_events import MERGE_BASE, SECRET, Pull
@@ -184,6 +184,7 @@ class SteppedServer:
             comment.body
             for comment in self.github.list_comments(REPOSITORY, pull.number)
             if ("**Deployment:**" in comment.body) == of_api
+            and "affects no check" not in comment.body
         ]
         assert len(bodies) <= 1, "duplicate comments"
         if not bodies or pull.sha[:7] not in bodies[0]:
@@ -192,7 +193,9 @@ class SteppedServer:
 
 
 @asynccontextmanager
-async def open_stepped_server(database: str, checks_limit: int) -> AsyncIterator[SteppedServer]:
+async def open_stepped_server(
+    database: str, checks_limit: int, agent: ScriptedAgent | None = None
+) -> AsyncIterator[SteppedServer]:
     clock = TickingClock()
     github = make_fake_github(clock)
     github.pulls.clear()
@@ -211,6 +214,7 @@ async def open_stepped_server(database: str, checks_limit: int) -> AsyncIterator
             options = ReporterOptions(checks_limit=checks_limit, signing_key=b"key")
             tasks = replace(
                 engine.tasks,
+                agents=FakeAgents(agent or ScriptedAgent()),
                 validator=ListValidator(),
                 reporters=[GithubReporter(engine.store, github_client, options)],
                 forge=GithubForge(github_client),
