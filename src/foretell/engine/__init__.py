@@ -11,4 +11,6 @@ the same stages from the jobs in `server/steps/`:
     attempts.py   calls an agent, through the interface in `agent/`
     outcomes/     turns an agent's response into results and verdicts
     coverage/     checks that some target has read each changed file
+
+For a pull request on a server, `preexisting_denials.py` repeats the middle two on parts of a plan.
 """

@@ -19,14 +19,11 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import StrEnum
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any, NewType
+from typing import Any, NewType
 from urllib.parse import quote
 
 from foretell.errors import IllegalTransition
 from foretell.frozen import replace
-
-if TYPE_CHECKING:
-    from foretell.model.changed_file import ChangedFile
 
 WorkspaceId = NewType("WorkspaceId", str)  # a tenant of the server, not a Terraform workspace
 DeploymentId = NewType("DeploymentId", str)  # an application or Terraform module
@@ -175,6 +172,20 @@ class PlanRequest:
 
 
 @dataclass(frozen=True, slots=True)
+class UnreadFile:
+    """A changed file that no target of one deployment reads.
+
+    Attributes:
+        is_input: Whether it's recognized as deployment input. Another plan may know better.
+        blocks: Whether it fails the check, unless another deployment reads it.
+    """
+
+    path: str
+    is_input: bool
+    blocks: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Plan:
     """One request and its state.
 
@@ -189,8 +200,7 @@ class Plan:
         is_outdated: Whether a record, the inventory or a policy has changed since its request.
         stays_outdated: For the webhook's plans, whether no refresh will make up for that.
         shown_as: For a refresh with an unchanged result, the earlier plan that GitHub links to.
-        unread_files: For the webhook's plans, the changed files that may be deployment input, and
-            that no target of this deployment reads.
+        unread_files: For the webhook's plans, the unread files that may be deployment input.
         outage: The temporary problem because of which the server will repeat this plan.
     """
 
@@ -210,7 +220,7 @@ class Plan:
     is_outdated: bool = False
     stays_outdated: bool = False
     shown_as: PlanId | None = None
-    unread_files: tuple["ChangedFile", ...] = ()
+    unread_files: tuple[UnreadFile, ...] = ()
     outage: str | None = None
 
     @property

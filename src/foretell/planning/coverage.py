@@ -7,15 +7,19 @@
 import os
 import posixpath
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from pathlib import Path
 
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
-from foretell.engine.coverage.config_paths import find_side_paths
-from foretell.engine.coverage.inputs import InputType, may_be_input
+from foretell.engine.coverage.inputs import InputType
 from foretell.engine.coverage.lines import locate_findings
+from foretell.engine.coverage.unread import (
+    UNLIKELY_INPUTS,
+    exempt_if_undeployed,
+    mark_blocking_files,
+    read_top_level_keys,
+)
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.helm.metadata import parse_dependency_entries
@@ -23,21 +27,15 @@ from foretell.kubernetes.releases.ci_commands import find_edited_assignments, fi
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import EntryProblem
-from foretell.model.context import DispatchContext
 from foretell.model.evidence import SourceUse
-from foretell.model.inventory import Policy
 from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses, remove_targets
-from foretell.system.reads import Changes
 from foretell.text.globs import matches_any
 
-_UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
-"""Files that have no Kubernetes objects, aren't named like values, and belong to no known tool."""
 _FILE_FROM_VARIABLE = re.compile(r'[eE]nv "[^\n]{0,80}?\.ya?ml')
 """Matches a helmfile's `{{ env "VALUES" | default "dev.yaml" }}`, which can select any file."""
 _NEWLY_LISTED_NOTE = "only this pull request's inventory plans it: merge that change first"
-_TOP_LEVEL_KEY = re.compile(r"""(?m)^\ufeff?["']?([\w-]++)["']?:""")
 
 
 def compute_coverage(
@@ -60,34 +58,6 @@ def compute_coverage(
                 file = replace(original, is_unread=False, note=_NEWLY_LISTED_NOTE)
         marked.append(file)
     return tuple(marked)
-
-
-def list_unread_files(
-    changes: Changes, untracked: Sequence[DispatchContext], policies: Sequence[Policy]
-) -> tuple[ChangedFile, ...]:
-    """Classify files for a server's own inventory, given that no agent has reported reading them.
-
-    Omits those that the config of an `untracked` invocation names. Run this in the sandbox.
-    """
-    checkouts = ComparedCheckouts(changes.base, changes.head)
-    named = [find_side_paths(context.agent.type, context.side, checkouts) for context in untracked]
-    paths = [
-        path for path in changes.files if not any(config.may_contain(path) for config in named)
-    ]
-
-    inventory_paths = [path for path in paths if _is_workspace_inventory(path, checkouts)]
-    files = CoverageCalculator((), (), checkouts, inventory_paths).compute(paths)
-    files = _mark_blocking_files(files, changes.head, policies)
-    return tuple(
-        _exempt_if_undeployed(file, excluded_by={}, likely_inputs=())
-        for file in files
-        if file.coverage is Coverage.NOT_COVERED or may_be_input(file.path)
-    )
-
-
-def _is_workspace_inventory(path: str, checkouts: ComparedCheckouts) -> bool:
-    keys = _read_top_level_keys(path, checkouts) if path.endswith((".yaml", ".yml")) else set()
-    return "kind" not in keys and not keys.isdisjoint(("workspace", "jobAgents"))
 
 
 def _omit_edited_targets(change: PlannedChange, reports: Sequence[PlanReport]) -> list[PlanReport]:
@@ -115,10 +85,10 @@ def _classify_files(
     files = _mark_files_of_helm_commands(files, change)
 
     # Blocking comes first, because a file that blocks is never exempt.
-    files = _mark_blocking_files(files, changes.head, change.policies, change.discovery.exclude)
+    files = mark_blocking_files(files, changes.head, change.policies, change.discovery.exclude)
     excluded_by = _find_excluded_files(list_uses(reports), is_discovered=change.is_discovered)
     likely_inputs = _find_likely_inputs(files, change, checkouts)
-    return tuple(_exempt_if_undeployed(file, excluded_by, likely_inputs) for file in files)
+    return tuple(exempt_if_undeployed(file, excluded_by, likely_inputs) for file in files)
 
 
 def _mark_files_of_helm_commands(
@@ -128,7 +98,7 @@ def _mark_files_of_helm_commands(
     dismissed = [
         file.path
         for file in files
-        if file.coverage is Coverage.NO_INPUT or file.input_type in _UNLIKELY_INPUTS
+        if file.coverage is Coverage.NO_INPUT or file.input_type in UNLIKELY_INPUTS
     ]
     if not dismissed or not change.is_discovered:
         return tuple(files)
@@ -173,30 +143,6 @@ def list_entry_problems(
     )
 
 
-def _mark_blocking_files(
-    files: Sequence[ChangedFile],
-    head: Path,
-    policies: Sequence[Policy],
-    excluded_globs: Sequence[str] = (),
-) -> tuple[ChangedFile, ...]:
-    """Block on the files that may deploy objects which no mandatory rule has seen (ADR 30).
-
-    Such a file has no target to evaluate a policy's selector on, so every policy applies, and every
-    policy has to exempt it. A deleted file never blocks.
-    """
-    exemptions_per_policy = []
-    for policy in policies:
-        if not policy.warns_if_incomplete and any(rule.mandatory for rule in policy.rules):
-            exemptions_per_policy.append((*excluded_globs, *policy.undeployed_paths))
-
-    marked = []
-    for file in files:
-        may_deploy = file.may_have_objects and os.path.lexists(head / file.path)
-        is_exempt = all(matches_any(file.path, globs) for globs in exemptions_per_policy)
-        marked.append(replace(file, blocks=may_deploy and not is_exempt))
-    return tuple(marked)
-
-
 def _find_excluded_files(uses: Sequence[SourceUse], *, is_discovered: bool) -> dict[str, str]:
     """Map each file that is left out on purpose to the object or target that excludes it."""
     excluded_by: dict[str, str] = {}
@@ -234,7 +180,7 @@ def _find_likely_inputs(
 
     likely_inputs = checkouts.select_named_by_deploy_code(candidates)
     for path in candidates:
-        keys = _read_top_level_keys(path, checkouts)
+        keys = read_top_level_keys(path, checkouts)
         if any(_resembles_values(keys, default_keys) for default_keys in keys_per_target):
             likely_inputs.add(path)
     return likely_inputs
@@ -250,17 +196,12 @@ def _is_plain_yaml(file: ChangedFile) -> bool:
 
 def _read_chart_keys(directory: str, checkouts: ComparedCheckouts) -> set[str]:
     """Return the keys of a chart's default values and subcharts, or none if it isn't a chart."""
-    keys = _read_top_level_keys(posixpath.join(directory, "values.yaml"), checkouts)
+    keys = read_top_level_keys(posixpath.join(directory, "values.yaml"), checkouts)
     for text in checkouts.read(posixpath.join(directory, "Chart.yaml")):
         with suppress(AgentRejected):  # the chart's own plan reports an invalid file
             subcharts = parse_dependency_entries({"Chart.yaml": text.encode()}, "Chart.yaml")
             keys.update(str(entry.get("alias") or entry.get("name")) for entry in subcharts)
     return keys
-
-
-def _read_top_level_keys(path: str, checkouts: ComparedCheckouts) -> set[str]:
-    """Return the keys that a YAML file has in either revision."""
-    return {key for text in checkouts.read(path) for key in _TOP_LEVEL_KEY.findall(text)}
 
 
 def _resembles_values(keys: set[str], default_keys: set[str]) -> bool:
@@ -283,18 +224,3 @@ def _resembles_values(keys: set[str], default_keys: set[str]) -> bool:
         return keys == {"global"}
     shared_keys = keys & {*default_keys, "global"}
     return len(shared_keys) >= len(keys) / 2
-
-
-def _exempt_if_undeployed(
-    file: ChangedFile, excluded_by: Mapping[str, str], likely_inputs: Collection[str]
-) -> ChangedFile:
-    if not file.is_unread or file.blocks:
-        return file
-
-    if deployer := excluded_by.get(file.path):
-        note = f"it isn't deployed, because {deployer} excludes it"
-        return ChangedFile(file.path, Coverage.NO_INPUT, note=note)
-    if file.input_type in _UNLIKELY_INPUTS and file.path not in likely_inputs:
-        # It stays unread, because a fallback render may still find a source that reads it.
-        return replace(file, coverage=Coverage.NO_INPUT, note="")
-    return file

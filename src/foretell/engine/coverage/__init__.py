@@ -8,5 +8,5 @@ A plan must not report "No changes" if it has overlooked a changed file. Start r
 - `hidden_changes.py` detects edits that no rendered object shows.
 
 They read files through `checkouts.py`. The other entry point, `lines.py`, locates findings in the
-changed files.
+changed files, and `unread.py` applies the policies to the files that no target reads.
 """

@@ -8,7 +8,7 @@ main, then every pull request shows main's changes, even one that only edits the
 So for the webhook's plans, the agent also compares the pull request with its target branch. If the
 two are provably equal for a cluster or application, it's *exempt*: it keeps its diff, but none of
 its rules, findings or errors block the check. Without a proof, it's evaluated as usual, and
-`preexisting_denials.py` may still exempt single rules.
+`engine/preexisting_denials.py` may still exempt single rules.
 
 Below, `vs_deployed` and `vs_branch` are the outcomes of these two comparisons.
 """

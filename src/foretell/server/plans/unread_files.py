@@ -14,21 +14,20 @@ import os
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from operator import attrgetter
 from pathlib import Path
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import Agents
+from foretell.engine.coverage.unread import list_unread_files
 from foretell.errors import AgentRejected, Forbidden
 from foretell.forges.github.forge import Forge
 from foretell.frozen import Frozen, replace
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.context import DispatchContext
 from foretell.model.invocation import Status
-from foretell.model.plan import Plan, PlanRequest
+from foretell.model.plan import Plan, PlanRequest, UnreadFile
 from foretell.model.rollup import TargetRollup, aggregate_targets, group_applications
 from foretell.model.state import InvocationState
-from foretell.planning.coverage import list_unread_files
 from foretell.server.store.postgres import Store, Tx
 from foretell.system.git.versions import check_out_pull_request
 from foretell.system.isolation.sandbox import Isolation
@@ -39,17 +38,16 @@ _NOTE = "no deployment in the server's inventory reads it"
 
 def find_uncovered_files(plans: Sequence[Plan]) -> tuple[ChangedFile, ...]:
     """Return the deployment input that none of a head's current plans reads."""
-    entries_by_path = defaultdict[str, list[ChangedFile]](list)
+    entries_by_path = defaultdict[str, list[UnreadFile]](list)
     for plan in plans:
         for file in plan.unread_files:
             entries_by_path[file.path].append(file)
 
     uncovered = []
-    for _, entries in sorted(entries_by_path.items()):
-        inputs = [file for file in entries if file.coverage is Coverage.NOT_COVERED]
-        if inputs and len(entries) == len(plans):
-            file = max(inputs, key=attrgetter("blocks"))
-            uncovered.append(replace(file, note=_NOTE) if file.is_unread else file)
+    for path, entries in sorted(entries_by_path.items()):
+        if len(entries) == len(plans) and any(file.is_input for file in entries):
+            blocks = any(file.blocks for file in entries)
+            uncovered.append(ChangedFile(path, Coverage.NOT_COVERED, note=_NOTE, blocks=blocks))
     return tuple(uncovered)
 
 
@@ -61,7 +59,7 @@ class UnreadFileFinder(Frozen):
     forge: Forge
     isolation: Isolation
 
-    async def find(self, plan: Plan) -> tuple[ChangedFile, ...]:
+    async def find(self, plan: Plan) -> tuple[UnreadFile, ...]:
         """Return the unread files of a plan whose agents have finished.
 
         Raises AgentUnavailable, Unavailable or RateLimited if git or GitHub is down.

@@ -14,10 +14,10 @@ from foretell.engine.agent.errors import MAX_SERVER_ATTEMPTS
 from foretell.engine.agent.interface import Agents
 from foretell.engine.attempts import Requeue, abandon_invocation, run_attempt
 from foretell.engine.outcomes.evaluation import EvaluatedResponse, evaluate_response
-from foretell.engine.outcomes.preexisting_denials import exempt_preexisting_denials
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.outcomes.undeployed import exempt_undeployed_changes
 from foretell.engine.planned import FinalStatus
+from foretell.engine.preexisting_denials import exempt_preexisting_denials
 from foretell.errors import AgentUnavailable
 from foretell.frozen import replace
 from foretell.model.inventory import Policy

@@ -11,12 +11,11 @@ from typing import Any
 
 from foretell.frozen import replace
 from foretell.model.change import ResourceChange
-from foretell.model.changed_file import ChangedFile
 from foretell.model.context import AgentRef, DispatchContext
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.invocation import Invocation, Status
-from foretell.model.plan import Plan, PlanReason, PlanRequest, PlanStatus
+from foretell.model.plan import Plan, PlanReason, PlanRequest, PlanStatus, UnreadFile
 from foretell.model.plan_report import PlanReport, make_report
 from foretell.model.push import PushChanges
 from foretell.model.result import Kind, KindResult, PolicySides
@@ -48,7 +47,7 @@ def decode_plan(row: Row) -> Plan:
         stays_outdated=bool(row["stays_outdated"]),
         shown_as=row["shown_as"],
         outage=row["outage"],
-        unread_files=decode_all(ChangedFile, row["unread_files"]),
+        unread_files=decode_all(UnreadFile, row["unread_files"]),
     )
 
 

@@ -11,7 +11,7 @@ from foretell.model.context import Deployed, DispatchContext
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.inventory import Inventory
-from foretell.model.plan import PlanRequest
+from foretell.model.plan import PlanRequest, UnreadFile
 from foretell.model.push import PlannedCommit, PushChanges
 from foretell.model.result import PolicySides
 from foretell.model.verdict import Verdict
@@ -35,6 +35,7 @@ STORED_TYPES = {
     "repository": RepositoryRecord,
     "request": PlanRequest,
     "resource": ResourceChange,
+    "unread_file": UnreadFile,
     "verdict": Verdict,
 }
 # This isn't a snapshot, because `make snapshots` would accept a rename.
