@@ -14,6 +14,7 @@ import os
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from foretell.engine.agent.errors import mask_errors
@@ -28,6 +29,7 @@ from foretell.model.invocation import Status
 from foretell.model.plan import Plan, PlanRequest, UnreadFile
 from foretell.model.rollup import TargetRollup, aggregate_targets, group_applications
 from foretell.model.state import InvocationState
+from foretell.server.plans.git_sources import retry_briefly
 from foretell.server.store.postgres import Store, Tx
 from foretell.system.git.versions import check_out_pull_request
 from foretell.system.isolation.sandbox import Isolation
@@ -56,18 +58,14 @@ class UnreadFileFinder(Frozen):
 
     store: Store
     agents: Agents
-    forge: Forge
+    forge: Forge | None
     isolation: Isolation
 
     async def find(self, plan: Plan) -> tuple[UnreadFile, ...]:
         """Return the unread files of a plan whose agents have finished.
 
-        Raises AgentUnavailable, Unavailable or RateLimited if git or GitHub is down.
+        Raises AgentRejected if git stays down, and Unavailable or RateLimited if GitHub is.
         """
-        request = plan.request
-        if not (request.is_from_webhook and request.webhook.may_change_input):
-            return ()
-
         async with self.store.begin() as tx:
             targets = aggregate_targets(await tx.get_first_round(plan.id))
             families = group_applications(targets)
@@ -81,7 +79,8 @@ class UnreadFileFinder(Frozen):
             )
             policies = await tx.list_policies(plan.workspace_id)
 
-        changes = await self._check_out(one_per_agent) or await self._list_names(request)
+        changes = await retry_briefly(partial(self._check_out, one_per_agent))
+        changes = changes or await self._list_names(plan.request)
         unread = changes.files.difference(*(rollup.changed_files for rollup in targets))
         if not unread:
             return ()
@@ -107,11 +106,12 @@ class UnreadFileFinder(Frozen):
         ref = request.github
         assert ref is not None, "the plan is from the webhook"
         paths = None
-        with suppress(Forbidden):
-            paths = await self.forge.list_files_since(
-                ref.owner, ref.repo, request.webhook.base_branch, ref.sha
-            )
-        no_files = Path(os.devnull)
+        if self.forge:
+            with suppress(Forbidden):
+                paths = await self.forge.list_files_since(
+                    ref.owner, ref.repo, request.webhook.base_branch, ref.sha
+                )
+        no_files = Path(os.devnull)  # every path below it reads as missing
         return Changes.from_files(no_files, no_files, paths or ())
 
 

@@ -2,7 +2,7 @@
 
     [pull_request →] submit → fan_out → invoke → settle [→ conclude] → report
 
-Only the webhook's plans start at `pull_request`, and only the plan of a whole repository needs
+Only the webhook's plans start at `pull_request`, and only those with changed files need
 `conclude`. The other steps are outside this chain: `record` saves a deployed version, `refresh`
 has outdated plans repeated, `override` saves a user's decision to override a denial, and `sweep`
 cleans up periodically.

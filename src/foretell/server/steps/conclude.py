@@ -1,8 +1,10 @@
-"""Step 4b: run the later rounds of a whole repository's plan, and complete it.
+"""Step 4b: handle the changed files that no target has read, and complete the plan.
 
-In the *first round*, workers planned the known targets. Later rounds check for reverts, and render
-the changed files that no target has read (see `planning/commit.py`). They can add targets, and
-replace those of the first round.
+With the server's own inventory, they're only listed (see `server/plans/unread_files.py`).
+
+The plan of a whole repository has rounds. In the *first round*, workers planned the known targets.
+Later rounds check for reverts, and render the unread files (see `planning/commit.py`). They can add
+targets, and replace those of the first round.
 
 The later rounds run in memory, with no transaction open, and one transaction saves their results.
 If the worker dies, the next one starts again.
@@ -13,12 +15,13 @@ from datetime import datetime
 
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.frozen import replace
-from foretell.model.plan import PlanId, PlanStatus
+from foretell.model.plan import Plan, PlanId, PlanStatus, UnreadFile
 from foretell.server.plans.completion import give_up_at_deadline, save_completed_plan
 from foretell.server.plans.outages import fail_plan
 from foretell.server.plans.outdated import lock_refreshed_plans
 from foretell.server.plans.repository_plan import split_by_deployment
 from foretell.server.plans.repository_planner import ConcludedCommit, FirstRound, RepositoryPlanner
+from foretell.server.plans.unread_files import UnreadFileFinder
 from foretell.server.plans.waits import COMPLETION, report_waits
 from foretell.server.store.postgres import Store, Tx
 from foretell.system.clock import Clock
@@ -28,50 +31,62 @@ _STATUS_POLL_SECONDS = 2
 
 
 async def conclude(
-    store: Store, clock: Clock, repository: RepositoryPlanner, plan_id: PlanId
+    store: Store,
+    clock: Clock,
+    plan_id: PlanId,
+    *,
+    repository: RepositoryPlanner | None,
+    files: UnreadFileFinder,
 ) -> None:
-    """Run the later rounds of a plan, save their targets, and complete it. Idempotent."""
+    """Save a plan's unread files or its later rounds, and complete it. Idempotent."""
     async with give_up_at_deadline(store, clock, plan_id):
-        first_round = await _load_first_round(store, plan_id)
-        if first_round is None:
-            return
+        async with store.begin() as tx:
+            plan = await tx.get_plan(plan_id)
+            if plan is None or plan.status is not PlanStatus.COMPUTING:
+                return
+            first_round = await _load_first_round(tx, plan)
 
         concluded = None
         failure = None
+        unread_files: tuple[UnreadFile, ...] = ()
         try:
             async with report_waits(store, clock, plan_id, COMPLETION):
-                concluded = await _conclude_unless_stopped(store, repository, first_round)
+                if first_round:
+                    assert repository, "it has planned the first round"
+                    concluded = await _conclude_unless_stopped(store, repository, first_round)
+                else:
+                    unread_files = await files.find(plan)
         except (InvalidRequest, AgentRejected, MachineFailure) as error:
             failure = error
 
         async with store.begin() as tx:
             # Other steps lock the oldest plan first. The opposite order would deadlock with them.
-            await lock_refreshed_plans(tx, first_round.plan)
+            await lock_refreshed_plans(tx, plan)
 
             # Check again under the lock: the plan may have been stopped in the meantime, or a
             # duplicate of this job may have saved its own targets.
             plan = await tx.get_plan(plan_id, lock=True)
             if plan is None or plan.status is not PlanStatus.COMPUTING:
                 return
-            if concluded:
-                await _save(tx, first_round, concluded, clock.now())
-            elif failure:
+            if failure:
                 await fail_plan(tx, plan, failure, message=failure.message, now=clock.now())
+            elif first_round and concluded:
+                await _save(tx, first_round, concluded, clock.now())
+            else:
+                plan = replace(plan, unread_files=unread_files)
+                await save_completed_plan(tx, plan.complete(clock.now()))
 
 
-async def _load_first_round(store: Store, plan_id: PlanId) -> FirstRound | None:
-    async with store.begin() as tx:
-        plan = await tx.get_plan(plan_id)
-        if plan is None or plan.status is not PlanStatus.COMPUTING:
-            return None
-        record = await tx.get_repository_record(plan_id)
-        report = await tx.get_report(plan_id)
-        if record is None or report is None:
-            return None
+async def _load_first_round(tx: Tx, plan: Plan) -> FirstRound | None:
+    """Return None unless the plan is for a whole repository."""
+    record = await tx.get_repository_record(plan.id)
+    report = await tx.get_report(plan.id) if record else None
+    if record is None or report is None:
+        return None
 
-        # The stored plan is still computing, but its first round is complete.
-        reports = split_by_deployment(replace(report, status=PlanStatus.COMPLETED), record)
-        return FirstRound(plan, await tx.get_plan_inputs(plan), record, reports)
+    # The stored plan is still computing, but its first round is complete.
+    reports = split_by_deployment(replace(report, status=PlanStatus.COMPLETED), record)
+    return FirstRound(plan, await tx.get_plan_inputs(plan), record, reports)
 
 
 async def _conclude_unless_stopped(

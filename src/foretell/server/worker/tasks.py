@@ -57,7 +57,7 @@ class Tasks(Frozen):
         isolation: The sandbox for functions that process untrusted input.
         forge: The host of the pull requests, such as GitHub. None if none is configured.
         repository_owners: Maps `OWNER/NAME` or `OWNER/*` to the slug of the workspace that owns it.
-        repository_planner: Plans whole repositories. The step `conclude` requires it.
+        repository_planner: Plans whole repositories.
     """
 
     store: Store
@@ -119,14 +119,14 @@ class Tasks(Frozen):
 
     async def settle(self, id: str) -> None:
         """Complete a plan if all its invocations are settled."""
-        forge = self.forge
-        files = UnreadFileFinder(self.store, self.agents, forge, self.isolation) if forge else None
-        await settle(self.store, self.clock, PlanId(id), files)
+        await settle(self.store, self.clock, PlanId(id))
 
     async def conclude(self, id: str) -> None:
-        """Finish the plan of a whole repository."""
-        assert self.repository_planner, "only the plans of whole repositories have this step"
-        await conclude(self.store, self.clock, self.repository_planner, PlanId(id))
+        """Finish a plan that has changed files."""
+        files = UnreadFileFinder(self.store, self.agents, self.forge, self.isolation)
+        await conclude(
+            self.store, self.clock, PlanId(id), repository=self.repository_planner, files=files
+        )
 
     async def report(self, id: str) -> None:
         """Send a plan's current state to the reporters, such as the pull request comment."""
