@@ -27,6 +27,7 @@ from foretell.model.invocation import Invocation, Leftovers, Status
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.result import Done, Outcome, Pending, Unsupported, find_kind_problem
 from foretell.model.rule_input import RESERVED_INPUT_KEYS
+from foretell.model.state import TEMPORARY_REASONS
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
 from foretell.system.tool_log import explain_tools, report_activity
@@ -84,6 +85,15 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
             await abandon_invocation(agents, invocation)
             return _make_timeout_status(invocation, clock.now())
         return _report_bug(agent, error)
+
+
+def describe_temporary_failure(response: AgentResponse) -> str | None:
+    """Return the outage that has kept an agent from its full result, if there was one."""
+    if isinstance(response, Requeue):
+        return None if response.pending else response.message
+    if isinstance(response, FinalStatus) and response.reason in TEMPORARY_REASONS:
+        return response.message
+    return response.outage
 
 
 def _report_bug(agent: Agent, error: Exception) -> FinalStatus:

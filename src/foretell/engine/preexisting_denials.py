@@ -18,7 +18,7 @@ from itertools import chain
 from typing import TypeGuard
 
 from foretell.engine.agent.interface import Agents
-from foretell.engine.attempts import AgentResponse, Requeue, run_attempt
+from foretell.engine.attempts import AgentResponse, Requeue, describe_temporary_failure, run_attempt
 from foretell.engine.outcomes.evaluation import EvaluatedResponse
 from foretell.engine.outcomes.undeployed import (
     compare_with_target_branch,
@@ -56,12 +56,15 @@ async def exempt_preexisting_denials(
     if not (candidates and branch and branch.plans_merge and agent and not agent.is_costly):
         return whole
 
+    # If the config follows the target branch, no part has the pull request's change.
+    done = whole.response
+    if not _is_complete(done) or is_same_commit(done.compared.proposed_commit, branch.tip):
+        return whole
+
     # Rules that read unchanged objects must get them here too, as they do in the whole plan.
     own = await compare_with_target_branch(agents, replace(context, needs_all_objects=True))
-    if not (_is_complete(whole.response) and _is_complete(own)):
-        return whole
-    if is_same_commit(whole.response.compared.proposed_commit, branch.tip):
-        return whole  # the config follows the target branch, so `own` lacks the change
+    if not _is_complete(own):
+        return _add_outage(whole, own)
 
     own_context = make_branch_context(context)
     for verdict in _list_verdicts(await evaluate(own_context, own)):
@@ -75,7 +78,7 @@ async def exempt_preexisting_denials(
     )
     undeployed = await _plan(agents, clock, replace(invocation, context=undeployed_context))
     if not _is_complete(undeployed) or _list_objects(own) & _list_objects(undeployed):
-        return whole
+        return _add_outage(whole, undeployed)
     return _mark_preexisting(whole, await evaluate(undeployed_context, undeployed), candidates)
 
 
@@ -88,6 +91,12 @@ async def _plan(agents: Agents, clock: Clock, invocation: Invocation) -> AgentRe
             return response
         state = response.pending.state
         await asyncio.sleep(response.delay.total_seconds())
+
+
+def _add_outage(whole: EvaluatedResponse, part: AgentResponse | None) -> EvaluatedResponse:
+    """Pass a temporary failure of a part on, so that the server tries the exemption again."""
+    outage = describe_temporary_failure(part) if part else None
+    return replace(whole, response=replace(whole.response, outage=outage)) if outage else whole
 
 
 def _mark_preexisting(

@@ -1,11 +1,14 @@
 """Main has deleted a ConfigMap, which production still has. A rule denies deletions."""
 
 from collections.abc import AsyncIterator
+from datetime import timedelta
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import yaml
 
+from foretell.engine.attempts import Requeue
 from tests.support.canary import assert_absent
 from tests.support.git import SUBMODULE, Files
 from tests.support.kubernetes.gitops import CANARY, manifest
@@ -235,3 +238,16 @@ async def test_terraform_compares_its_inputs(database: str, tmp_path: Path, real
             (target,) = (await shop.read_newest_plan())["targets"]
             assert target["hasChanges"]
             assert target["agents"][0].get("matchesTargetBranch") is matches
+
+
+async def test_an_exemption_is_tried_again_after_an_outage(
+    shop: HostedRepository, monkeypatch
+) -> None:
+    with monkeypatch.context() as outage:
+        failure = AsyncMock(return_value=Requeue(timedelta(0), "git is down"))
+        outage.setattr("foretell.engine.preexisting_denials.run_attempt", failure)
+        pull = await shop.open(RECOLORING)
+        denied = await shop.wait_for_check(pull.sha)
+        assert denied.conclusion == "failure"
+
+    assert (await shop.wait_for_check(pull.sha, after=denied)).conclusion == "neutral"

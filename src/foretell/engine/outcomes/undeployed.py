@@ -18,7 +18,7 @@ import asyncio
 from foretell.bugs import format_stack
 from foretell.engine.agent.interface import EQUAL_INPUTS, Agents
 from foretell.engine.planned import FinalStatus
-from foretell.errors import AgentUnavailable, ForetellError, MachineFailure
+from foretell.errors import AgentError, ForetellError
 from foretell.frozen import replace
 from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Consequence, Diagnostic, assess_completeness, is_unknown
@@ -27,6 +27,7 @@ from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.result import UNRENDERED, Done, KindResult
 from foretell.model.revision import is_same_commit, make_merge_base_side
+from foretell.model.state import TEMPORARY_REASONS
 from foretell.reasons import Reason
 from foretell.system.quiet import get_log
 from foretell.system.target_secrets import collect_target_secrets
@@ -110,7 +111,8 @@ async def compare_with_target_branch(agents: Agents, context: DispatchContext) -
     except (ForetellError, TimeoutError) as error:
         # Log only the type, because the message may quote a secret.
         get_log().info("target_branch.not_compared", error=type(error).__name__)
-        if isinstance(error, AgentUnavailable | MachineFailure | TimeoutError):
+        is_temporary = isinstance(error, AgentError) and error.reason in TEMPORARY_REASONS
+        if is_temporary or isinstance(error, TimeoutError):
             return Done((), failure=_BRANCH_UNAVAILABLE, outage=_BRANCH_UNAVAILABLE)
     except Exception as error:
         get_log().error("plan.crashed", stack_trace=format_stack(error))

@@ -12,7 +12,12 @@ from functools import partial
 
 from foretell.engine.agent.errors import MAX_SERVER_ATTEMPTS
 from foretell.engine.agent.interface import Agents
-from foretell.engine.attempts import Requeue, abandon_invocation, run_attempt
+from foretell.engine.attempts import (
+    Requeue,
+    abandon_invocation,
+    describe_temporary_failure,
+    run_attempt,
+)
 from foretell.engine.outcomes.evaluation import EvaluatedResponse, evaluate_response
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.outcomes.undeployed import exempt_undeployed_changes
@@ -24,7 +29,6 @@ from foretell.model.inventory import Policy
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId
 from foretell.model.result import Done
-from foretell.model.state import TEMPORARY_REASONS
 from foretell.model.wait import WaitKind
 from foretell.server.plans.waits import report_waits
 from foretell.server.store.postgres import Store, Tx
@@ -69,7 +73,11 @@ async def _plan_and_evaluate(
 
     # Changes that are merged but not yet deployed must not count against this pull request.
     response = await exempt_undeployed_changes(agents, invocation, response)
-    response = _mark_outage(agents, invocation, response)
+    agent = agents.find(invocation.context.agent.type)
+    is_repeatable = agent and not agent.is_costly  # a refresh doesn't run the others
+    outage = describe_temporary_failure(response) if is_repeatable else None
+    response = replace(response, outage=outage)
+
     policies: Sequence[Policy] = ()
     if invocation.has_policies:
         async with store.begin() as tx:
@@ -90,17 +98,6 @@ async def _ends_refresh(store: Store, invocation: Invocation, requeue: Requeue) 
     async with store.begin() as tx:
         plan = await tx.get_plan(invocation.plan_id)
     return bool(plan and plan.request.webhook.refresh)
-
-
-def _mark_outage(
-    agents: Agents, invocation: Invocation, response: Done | FinalStatus
-) -> Done | FinalStatus:
-    agent = agents.find(invocation.context.agent.type)
-    if agent and agent.is_costly:
-        return replace(response, outage=None)  # a refresh wouldn't run it again
-    if isinstance(response, FinalStatus) and response.reason in TEMPORARY_REASONS:
-        return replace(response, outage=response.message)
-    return response
 
 
 async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue, now: datetime) -> bool:
