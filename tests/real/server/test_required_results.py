@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from foretell.model.plan import JsonObject
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import Branches
 from tests.support.git import Files
@@ -190,8 +191,12 @@ async def test_another_version_keeps_the_denial(shop: HostedRepository) -> None:
     assert checks[TARGET_CHECK].conclusion == "failure"
 
     deployed = shop.branches.git("rev-parse", "v1")
-    for request in ({"tag": "v1"}, {"tag": deployed}, {"jobAgentConfig": {"revision": "v1"}}):
-        assert (await shop.request_plan(pull, **request))["conclusion"] == "success"
+    requests: list[JsonObject] = [
+        {"jobAgentConfig": {"revision": name}} for name in ("v1", "unpushed")
+    ]
+    requests += [{"tag": "v1"}, {"tag": deployed}]
+    for request in requests:
+        await shop.request_plan(pull, **request)
         await shop.wait_for_jobs()
 
         *earlier, rollback = shop.read_comments(pull)

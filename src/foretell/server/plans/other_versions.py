@@ -25,33 +25,36 @@ from foretell.model.plan import CommitRef, Plan, PlanStatus, make_supersede_key
 from foretell.server.plans.git_sources import group_by_source, retry_briefly
 from foretell.server.plans.progress import make_first_report_job
 from foretell.server.store.postgres import Tx
+from foretell.system.git.checkouts import RevisionNotFound
 
 
-async def list_requested_commits(targets: Sequence[PlannedTarget], agents: Agents) -> set[str]:
-    """Return the revisions that a request selects in the repository that it reports on.
+async def list_other_revisions(targets: Sequence[PlannedTarget], agents: Agents) -> set[str]:
+    """Return the revisions that a request selects in place of `github.sha`, in that repository.
 
     Raises AgentRejected if git stays unavailable.
     """
     revisions = set()
     for agent, contexts in group_by_source(targets, agents):
-        for context in contexts:
-            # Skip a broken target, which reports its own error. The group's others may still pass.
-            revision = await retry_briefly(partial(_find_requested_commit, agent, context))
-            if revision:
-                revisions.add(revision)
-                break
+        if revision := await retry_briefly(partial(_find_other_revision, agent, contexts)):
+            revisions.add(revision)
     return revisions
 
 
-async def _find_requested_commit(agent: Agent, context: DispatchContext) -> str | None:
-    """Return the head's commit unless the request selects another, or None after an error."""
-    assert context.head is not None
-    head = context.head.sha
-    with suppress(AgentRejected), mask_errors():
-        source = await agent.find_git_source(context)
-        revision = await source.resolve(context.plan_id) if source else None
-        is_other = source and revision and revision != head and await source.has_commit(head)
-        return revision if is_other else head
+async def _find_other_revision(agent: Agent, contexts: Sequence[DispatchContext]) -> str | None:
+    """Use the first target whose config works. A broken one fails its own check."""
+    for context in contexts:
+        assert context.head is not None
+        with suppress(AgentRejected), mask_errors():
+            source = await agent.find_git_source(context)
+            if source is None or source.revision in (None, context.head.sha):
+                return None
+            if not await source.has_commit(context.head.sha):
+                return None  # another repository
+
+            try:
+                return await source.resolve(context.plan_id)
+            except RevisionNotFound:
+                return source.revision  # it could be pushed before the render
     return None
 
 
@@ -67,6 +70,7 @@ async def attach(tx: Tx, plan: Plan, *, now: datetime, retention: timedelta) -> 
     """Give a detached plan its pull request's comment and checks. Only the newest plan stays."""
     request = replace(plan.request, webhook=replace(plan.request.webhook, is_detached=False))
     key = make_supersede_key(plan.deployment_id, request)
+    # This locks the key, so no other transaction takes these plans in another order.
     others = await tx.list_plans_to_supersede(key) if key else []
 
     locked = await tx.get_plan(plan.id, lock=True)

@@ -22,7 +22,7 @@ from foretell.model.commit import RepositoryRecord
 from foretell.model.context import TargetBranch, make_version
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanRequest, PlanStatus
 from foretell.server.plans.observations import save_repository_targets
-from foretell.server.plans.other_versions import are_all_head, attach, list_requested_commits
+from foretell.server.plans.other_versions import are_all_head, attach, list_other_revisions
 from foretell.server.plans.outages import fail_plan
 from foretell.server.plans.outdated import find_previous, lock_refreshed_plans
 from foretell.server.plans.progress import make_progress_job
@@ -56,6 +56,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     """Save the plan's targets and enqueue the next jobs. Does nothing if it already has targets.
 
     Invalid input, such as a broken selector, fails the plan: a retry would give the same error.
+    A detached request supersedes earlier plans here: see `server/plans/other_versions.py`.
     """
     async with store.begin() as tx:
         plan = await tx.get_plan(plan_id)
@@ -80,9 +81,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
                 targets = await build_targets(plan, inputs, agents, selectors)
             targets = await apply_policies(selectors, inputs.inventory.policies, targets)
             _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
-            is_head = await _plans_reported_commit(
-                plan, targets, record, agents=agents, forge=forge
-            )
+            is_head = await _verify_version(plan, targets, record, agents=agents, forge=forge)
     except (InvalidRequest, AgentRejected, MachineFailure) as error:
         # `str` appends the individual problems, such as the invalid fields of an inventory file.
         message = str(error) if inputs.deployment.repository else error.message
@@ -120,7 +119,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             await tx.enqueue([Job(Step.SETTLE, plan.id)])
 
 
-async def _plans_reported_commit(
+async def _verify_version(
     plan: Plan,
     targets: Sequence[PlannedTarget],
     record: RepositoryRecord | None,
@@ -139,7 +138,7 @@ async def _plans_reported_commit(
     if record:
         revisions = {record.revisions.head.revision}
     else:
-        revisions = await list_requested_commits(targets, agents)
+        revisions = await list_other_revisions(targets, agents)
     is_head = await are_all_head(forge, request.github, revisions)
     if not (is_head or request.webhook.is_detached):
         raise InvalidRequest(f"the version {request.tag} is now another commit: request a new plan")

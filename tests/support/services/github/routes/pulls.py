@@ -50,7 +50,10 @@ def _compare(github: GithubState, request: Request) -> Response:
     """Return the base, the merge base and the files. Without git, a pull request supplies them."""
     repo, basehead = request.repo(github), request.path_params["basehead"]
     if repo.git:
-        return Response(200, _compare_with_git(repo.git, *basehead.split("...")))
+        try:
+            return Response(200, _compare_with_git(repo.git, *basehead.split("...")))
+        except AssertionError:  # git has no such revision
+            raise ApiError(404, "Not Found") from None
 
     for pull in github.pulls.values():
         if pull.repo is repo and f"{pull.base_ref}...{pull.sha}".startswith(basehead):
