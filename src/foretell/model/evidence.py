@@ -120,7 +120,8 @@ class Evidence:
     """Set by the engine if the pull request is proven not to cause the diff, which its base branch
     has too."""
     changed_files: tuple[str, ...] | None = None
-    """The changed files that were read, or None if the agent doesn't track reads."""
+    """The changed files that were read, or None if the target's inputs are unknown: the agent
+    doesn't track reads, hasn't opened the repository, or has a path that doesn't exist."""
     uses: tuple[SourceUse, ...] = ()
     lacks_only_deployers: bool = False
     """For `planning/fallback/`: the result is unknown only because of the `uses` that have a

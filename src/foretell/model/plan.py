@@ -230,7 +230,7 @@ class Plan:
 
     @property
     def is_pending_refresh(self) -> bool:
-        """Whether it's an unfinished refresh. Until it ends, the previous plan counts."""
+        """Whether it's an unfinished refresh. Meanwhile, the previous plan counts."""
         return self.request.webhook.refresh is not None and self.status is PlanStatus.COMPUTING
 
     @property

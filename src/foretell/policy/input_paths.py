@@ -320,5 +320,5 @@ def _make_example_input() -> dict[str, Any]:
         for kind in kinds
     ]
     document = dict(make_policy_input(context, results))
-    document["manifest"]["changes"][0]["after_unknown"].append("p")
+    document["manifest"]["changes"][0]["after_unknown"].append("p")  # an empty list has no shape
     return document

@@ -290,7 +290,7 @@ async def test_recording_compares_names_while_git_is_down(
 
     warnings = await record(shop, "--tag", "v1")
 
-    assert "only its name was compared" in warnings
+    assert "compared by name only" in warnings
     assert "its snapshot was kept" in warnings
     assert_absent(CANARY, warnings)
 

@@ -32,8 +32,11 @@ from foretell.system.toolchain import Toolchain
 
 EQUAL_INPUTS = Done((), is_affected=False, changed_files=())
 """The result of `compare_with_target_branch` if both revisions provably have the same inputs."""
-EQUAL_CONFIG = Done((), is_affected=False)
-"""Its result if the config is the same for both, so that the agent hasn't read any file."""
+EQUAL_CONFIG = Done((), is_affected=False, changed_files=None)
+"""Its result if the config is the same for both, so that the agent hasn't read any file.
+
+That proves less: a typo can be the reason why the config ignores the pull request.
+"""
 
 
 class Agent(ABC):

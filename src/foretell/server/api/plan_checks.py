@@ -26,7 +26,7 @@ async def check_plan_request(
 
     Raises InvalidRequest if the deployment can't plan the request, or may not report to the GitHub
     repository that it names. That check also adds the number of the repository's other deployments
-    to the returned request.
+    to the returned request, and detaches it until a worker has resolved its version.
     """
     async with services.store.begin() as tx:
         deployment = await require_deployment(tx, access)
@@ -48,7 +48,7 @@ async def check_plan_request(
 
 
 async def _reads_git(services: Services, tx: Tx, access: Access, deployment: Deployment) -> bool:
-    """Return whether a request for the deployment may select a commit."""
+    """Return whether the deployment, or any agent in its workspace, reads a git repository."""
     inventory = await tx.get_inventory(access.workspace.id)
     agents = (services.agents.find(spec.type) for spec in inventory.agents)
     return bool(deployment.repository) or any(agent and agent.source_keys for agent in agents)

@@ -62,6 +62,7 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
         await save_observed_versions(tx, plan, report)
         outage = find_outage(report, previous)
         if outage and await schedule_retry(tx, plan, outage):
+            # The previous plan keeps counting. Only earlier attempts are replaced.
             replaced = [older for older in replaced if older is not previous_plan]
         for older in replaced:
             await tx.mark_superseded(

@@ -49,8 +49,8 @@ def find_outage(report: PlanReport, previous: PlanReport | None) -> str | None:
                 return outage
 
             cause = _get_outage(rollup) or _find_failed_download(rollup)
-            is_new = (rollup.target.deployment, rollup.target.ref) in were_readable
-            if cause and is_new and not rollup.is_undeployed:
+            was_readable = (rollup.target.deployment, rollup.target.ref) in were_readable
+            if cause and was_readable and not rollup.is_undeployed:
                 return cause
     return None
 

@@ -112,15 +112,14 @@ async def _resolve_version(
         except AgentError as error:
             causes.append(error.message)
         else:
-            for side in (context.side for context in contexts if commit):
-                commits[side.environment["id"], side.resource["id"]] = commit
+            for context in contexts:
+                ids = context.side.environment["id"], context.side.resource["id"]
+                commits[ids] = commits.get(ids) or commit
 
-    consequence = (
-        "can't be looked up in git, so only its name was compared with the previous record"
-    )
-    return commits, [
-        f"{abbreviate_hashes(version.tag)} {consequence}: {cause}" for cause in causes[:1]
-    ]
+    if not causes:
+        return commits, []
+    tag = abbreviate_hashes(version.tag)
+    return commits, [f"{tag} can't be looked up in git, so it's compared by name only: {causes[0]}"]
 
 
 async def _build_targets(

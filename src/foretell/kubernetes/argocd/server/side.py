@@ -5,7 +5,6 @@ The template can use the side's variables and version, as in `targetRevision: "{
 On a Foretell server, the template must also pass the checks in `untrusted.py`.
 """
 
-from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 
@@ -73,28 +72,21 @@ async def find_other_revision(context: DispatchContext, tools: AgentTools) -> Gi
 
     async def list_sources(side: Side) -> list[ApplicationSource]:
         configured = await configure_side(side, tools, context.workspace_id, head)
-        return [
-            source
-            for source in configured.application.pinned_sources
-            if is_same_repository(f"{head.owner}/{head.repo}", source.repo_url)
-            and not (source.chart or source.revision == head.sha)
-        ]
+        return configured.application.pinned_sources
 
-    sources = await list_sources(context.side)
-    if not sources:
-        return None
+    for index, source in enumerate(await list_sources(context.side)):
+        is_in_repository = is_same_repository(f"{head.owner}/{head.repo}", source.repo_url)
+        if not is_in_repository or source.chart or source.revision == head.sha:
+            continue
 
-    # A revision that stays the same for another version is pinned by the template.
-    probe = Version(**map_strings(context.side.version.to_dict(), lambda text: f"{text}-0"))
-    with suppress(AgentRejected):
-        pinned = await list_sources(replace(context.side, version=probe))
-        counts = Counter(source.revision for source in sources)
-        counts -= Counter(source.revision for source in pinned)
-        sources = [source for source in sources if source.revision in counts]
-
-    if not sources:
-        return None
-    return GitSource(None, parse_url_or_path(sources[0].repo_url), sources[0].revision)
+        # A revision that stays the same for another version is pinned by the template.
+        probe = Version(**map_strings(context.side.version.to_dict(), lambda text: f"{text}-0"))
+        with suppress(AgentRejected, IndexError):
+            probed = await list_sources(replace(context.side, version=probe))
+            if probed[index].revision == source.revision:
+                continue
+        return GitSource(None, parse_url_or_path(source.repo_url), source.revision)
+    return None
 
 
 async def read_unchecked_application(
