@@ -121,7 +121,7 @@ class Evidence:
     has too."""
     changed_files: tuple[str, ...] | None = None
     """The changed files that were read, or None if the target's inputs are unknown: the agent
-    doesn't track reads, hasn't opened the repository, or has a path that doesn't exist."""
+    doesn't track reads, or hasn't opened the repository."""
     uses: tuple[SourceUse, ...] = ()
     lacks_only_deployers: bool = False
     """For `planning/fallback/`: the result is unknown only because of the `uses` that have a

@@ -119,7 +119,14 @@ async def test_a_typo_blocks_only_changes_of_deployment_input(
 
     assert await shop.conclude(DELETION) == "failure"
     assert (await shop.read_newest_plan())["summary"]["errored"] == 1
+    assert await shop.conclude({"charts/web/templates/openapi.yaml": "kind: Job"}) == "failure"
     assert await shop.conclude(README) == "neutral"
+
+
+async def test_application_files_pass_beside_a_missing_chart(shop: HostedRepository) -> None:
+    await configure(shop, chart="charts/cart")
+    edits = {"requirements.txt": "flask", "src/templates/index.html": "<p>"}
+    assert await shop.conclude(edits) == "neutral"
 
 
 async def test_a_target_without_an_agent_does_not_pass_a_rule(shop: HostedRepository) -> None:

@@ -13,7 +13,7 @@ A file that is wrongly ruled out can cause a false "No changes", so if in doubt,
 
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Protocol, TypeAlias
 
@@ -93,6 +93,8 @@ _WITHOUT_OBJECTS = frozenset(
 _DOCS_OR_CI_FILE = re.compile(
     r"(?:docs?|(?:.*/)?\.(?:github|gitlab|gitea|forgejo|circleci|buildkite|woodpecker))/.*"
 )
+_CHART_CONTENT = re.compile(r"(?:.*/)?(?:templates|crds|files)/.*")
+"""Helm renders or embeds these files, whatever their names are."""
 _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|scala|swift|tsx?)")
 
 
@@ -141,14 +143,25 @@ def may_be_input(path: str) -> bool:
     ['web/nginx.conf']
     """
     name = posixpath.basename(path)
+    if _CHART_CONTENT.fullmatch(path):
+        return True
     if _TEST_OR_EDITOR_FILE.fullmatch(path) or _NO_INPUT_NAME.fullmatch(name):
         return False
     if _DOCS_OR_CI_FILE.fullmatch(path):
         is_documentation = path.startswith(("doc/", "docs/"))
         return _is_values_name(name) or (is_documentation and name.endswith((".yaml", ".yml")))
     if _is_settings_dotfile(path):
-        return bool(_ENV_FILE.fullmatch(name))
+        return bool(_ENV_FILE.fullmatch(name)) or name.endswith(".json")
     return not _SOURCE_CODE.fullmatch(name)
+
+
+def has_deployment_input(paths: Iterable[str], files: ComparedFiles) -> bool:
+    """Return whether any of the files looks like deployment input, or is a chart's content."""
+    return any(
+        classify_file(path, files)
+        or (_CHART_CONTENT.fullmatch(path) and _find_tool_nearby(path, files))
+        for path in paths
+    )
 
 
 def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> InputType | None:

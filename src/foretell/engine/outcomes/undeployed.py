@@ -93,7 +93,7 @@ def _may_hide_change(
 ) -> bool:
     """Return whether the plan has failed, and may have missed the files that really change.
 
-    With `chart: chart/web` in place of `charts/web`, both revisions have the same inputs: none.
+    With a typo such as `revision: "{ version.tag }"`, both revisions have the same config.
     """
     assert context.target_branch is not None
     has_failed = isinstance(response, FinalStatus) or bool(response.failure)

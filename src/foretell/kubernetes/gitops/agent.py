@@ -7,6 +7,7 @@ both sides of a plan. `ComparisonMode` defines where the sides come from:
     VERSIONS     the deployed version and a requested one, such as the tags v1 and v2
 """
 
+import asyncio
 from abc import abstractmethod
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -18,7 +19,9 @@ from pydantic import BaseModel
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import EQUAL_CONFIG, AgentTools
 from foretell.engine.agent.registry import Registry
+from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.config_paths import list_required_paths
+from foretell.engine.coverage.inputs import has_deployment_input
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
@@ -59,6 +62,7 @@ from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.git.versions import GitSource
 from foretell.system.memory_cache import MemoryCache
+from foretell.system.reads import compare_directories
 from foretell.system.tree import is_empty_directory, safe_join
 
 C = TypeVar("C", bound=BaseModel)
@@ -294,8 +298,13 @@ class SourceAgent(KubernetesAgent[C]):
             for path in outcome.changed_files or ():
                 if is_empty_directory(base.root / path) or is_empty_directory(head.root / path):
                     return None
+
+        # With `chart: chart/web` in place of `charts/web`, both sides have the same inputs: none.
         if _lacks_configured_path(sides.latest, head):
-            return replace(compared, changed_files=None)  # a mistyped path can stand for any file
+            paths = await asyncio.to_thread(compare_directories, base.root, head.root)
+            files = ComparedCheckouts(base.root, head.root)
+            if await self.tools.isolation.run(has_deployment_input, paths, files):
+                return None
         return compared
 
     async def _open_sides(self, sides: ConfiguredSides[C]) -> Sides[OpenSide]:

@@ -19,8 +19,9 @@ from foretell.text.wording import format_count
 
 NEXT: Final = "**Next:** "
 ADD_DEPLOYMENT_STEP: Final = (
-    "Add a deployment for these files to the server's inventory, or list them in the policy's "
-    "`undeployedPaths`, and run `foretell inventory apply`. This check then updates by itself."
+    "Add a deployment for these files to the server's inventory, with `github/paths` so that it "
+    "doesn't block other pull requests. If nothing deploys them, list them in the policy's "
+    "`undeployedPaths`. After `foretell inventory apply`, this check updates by itself."
 )
 
 _STEPS_BY_CAUSE: Final = {
