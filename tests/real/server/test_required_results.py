@@ -412,3 +412,13 @@ async def test_a_stuck_plan_shows_its_cause_and_can_be_canceled(
     shop.git_host.responds.set()
     await shop.wait_for_jobs()
     assert shop.read_checks(pull)[HEAD_CHECK].conclusion == "cancelled"
+
+
+async def test_a_selector_without_a_match_lifts_no_denial(shop: HostedRepository) -> None:
+    await shop.deploy()
+    typo = {"resourceSelector": 'resource.name == "ue"'}
+    await shop.server.client.put("/v1/workspaces/shop/environments/production", json=typo)
+
+    assert await shop.conclude(DELETION) == "failure"
+    assert (await shop.read_newest_plan())["targets"] == []
+    assert await shop.conclude(README) == "neutral"

@@ -79,6 +79,8 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             else:
                 record = None
                 targets = await build_targets(plan, inputs, agents, selectors)
+                if inputs.deployed and not targets:
+                    _reject_unchecked_change(plan.request)
             targets = await apply_policies(selectors, inputs.inventory.policies, targets)
             _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
             is_head = await _verify_version(plan, targets, record, agents=agents, forge=forge)
@@ -166,6 +168,15 @@ async def _lock_waiting_plan(tx: Tx, plan_id: PlanId) -> Plan | None:
 
 def _needs_targets(plan: Plan) -> bool:
     return plan.status is PlanStatus.COMPUTING and plan.fanned_out_at is None
+
+
+def _reject_unchecked_change(request: PlanRequest) -> None:
+    """Keep a typo in a selector from passing the check of something that is deployed."""
+    if request.is_from_webhook and request.webhook.may_change_input:
+        raise InvalidRequest(
+            "the deployment has recorded versions, but its selectors match no target. Fix them in "
+            "the inventory, or set `plan.enabled` to false if it's no longer deployed"
+        )
 
 
 def _check_request_size(request: PlanRequest, invocation_count: int) -> None:
