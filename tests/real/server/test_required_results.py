@@ -422,3 +422,13 @@ async def test_a_selector_without_a_match_lifts_no_denial(shop: HostedRepository
     assert await shop.conclude(DELETION) == "failure"
     assert (await shop.read_newest_plan())["targets"] == []
     assert await shop.conclude(README) == "neutral"
+
+
+async def test_recording_a_moved_tag_outdates_plans(shop: HostedRepository) -> None:
+    await record(shop, "--tag", "v1")
+    plan = await shop.server.plan(WEB, {"tag": "v1"})
+
+    shop.branches.git("tag", "--force", "v1", shop.commit_to_main(RECOLORING))
+    await record(shop, "--tag", "v1")
+
+    assert (await shop.server.wait_for_plan(f"{WEB}/plan/{plan['id']}"))["outdated"]

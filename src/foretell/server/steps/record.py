@@ -165,6 +165,8 @@ def _describe_kept_snapshots(
 def _differs(old: Deployed | None, new: Deployed) -> bool:
     if old is None or old != new:
         return True
+    if old.commit and old.commit != new.commit:  # the tag has moved
+        return True
 
     # Equal records can still render differently, because `1 == True` in Python.
     old = replace(old, recorded_by=new.recorded_by, commit=new.commit)
