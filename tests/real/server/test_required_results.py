@@ -234,7 +234,8 @@ async def test_other_requests_write_the_check(
 
 
 @pytest.mark.parametrize(
-    ("revision", "has_check"), [("{{ version.tag }}", False), ("v1.0.0", True)]
+    ("revision", "has_check"),
+    [("{{ version.tag }}", False), ("{{ version.tag[:6] }}", False), ("v1.0.0", True)],
 )
 async def test_argo_cd_reports_another_version_without_a_check(
     shop: HostedRepository, revision: str, has_check: bool, monkeypatch

@@ -80,7 +80,7 @@ async def find_other_revision(context: DispatchContext, tools: AgentTools) -> Gi
             continue
 
         # A revision that stays the same for another version is pinned by the template.
-        probe = Version(**map_strings(context.side.version.to_dict(), lambda text: f"{text}-0"))
+        probe = Version(**map_strings(context.side.version.to_dict(), lambda text: f"x{text}x"))
         with suppress(AgentRejected, IndexError):
             probed = await list_sources(replace(context.side, version=probe))
             if probed[index].revision == source.revision:
