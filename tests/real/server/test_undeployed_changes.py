@@ -191,8 +191,9 @@ async def test_each_application_of_a_cluster_needs_its_own_proof(shop: HostedRep
 
 
 @pytest.mark.parametrize("revision", ["main", "{{ version.tag }}"])
+@pytest.mark.parametrize("has_secret", [False, True])
 async def test_argo_cd_compares_with_the_merge_base(
-    shop: HostedRepository, revision: str, monkeypatch
+    shop: HostedRepository, revision: str, has_secret: bool, monkeypatch
 ) -> None:
     monkeypatch.setenv("ARGOCD_TOKEN", "token")
     url = "https://github.com/acme/shop.git"
@@ -200,6 +201,8 @@ async def test_argo_cd_compares_with_the_merge_base(
 
     def publish(sha: str, *names: str) -> None:
         objects = [yaml.safe_load(make_config_map(name)) for name in names]
+        if has_secret:
+            objects.append(yaml.safe_load(FILES["chart/templates/db.yaml"]))
         argocd.repository(url).release(sha, {"app": Directory(objects)})
 
     source = {"repoURL": url, "path": "app", "targetRevision": shop.branches.main}
@@ -221,6 +224,7 @@ async def test_argo_cd_compares_with_the_merge_base(
             publish(pull.sha, *names)
             await shop.announce(pull, "opened")
             assert (await shop.wait_for_check(pull.sha)).conclusion == conclusion
+            assert not (has_secret and "No changes" in shop.read_comments(pull)[0])
     assert list(argocd.applications) == ["web"]
 
 

@@ -212,12 +212,16 @@ def _limits_rules(diagnostic: Diagnostic) -> bool:
     """Return whether rules may get other objects than those that will be deployed."""
     if diagnostic.reason is Reason.ASSUMED_INVENTORY:  # it concerns only the old side
         return False
+    if diagnostic.reason is Reason.HIDDEN_SECRET:  # they get it as modified
+        return False
     return is_unknown([diagnostic]) or diagnostic.is_assumption
 
 
 def _is_unchanged(vs_branch: Done) -> bool:
     """Return whether a conclusive comparison found equal inputs, or equal renders."""
-    if Consequence.OUTSIDE_DIFF in assess_completeness(vs_branch.diagnostics):
+    if assess_completeness(vs_branch.diagnostics) & (
+        Consequence.OUTSIDE_DIFF | Consequence.UNKNOWN
+    ):
         return False
     return not vs_branch.is_affected or all(map(_has_identical_renders, vs_branch.results))
 
