@@ -367,6 +367,8 @@ async def test_checks_recover_from_a_git_outage(
         await shop.apply({"repository": {"url": shop.url}}, policies=[NO_DELETES])
     else:
         await record(shop, "--tag", "v1")
+    unrelated = await shop.open(README)
+    await shop.wait_for_check(unrelated.sha)
     good, denied = await shop.open(RECOLORING), await shop.open(DELETION)
     assert (await shop.wait_for_check(good.sha)).conclusion == "neutral"
     await shop.wait_for_check(denied.sha)
@@ -386,6 +388,13 @@ async def test_checks_recover_from_a_git_outage(
 
     shop.git_host.is_down = False
     assert (await shop.wait_for_check(good.sha)).conclusion == "neutral"
+    assert (await shop.wait_for_check(unrelated.sha)).conclusion == "success"
+
+
+async def test_a_missing_repository_is_no_outage(shop: HostedRepository) -> None:
+    await configure(shop, repoURL=shop.url.replace("/shop/", "/typo/"))
+    (target,) = (await shop.server.plan(WEB, {"tag": "v1"}))["targets"]
+    assert target["reason"] == "rejected"
 
 
 async def test_a_stuck_plan_shows_its_cause_and_can_be_canceled(

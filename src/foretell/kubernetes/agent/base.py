@@ -122,9 +122,14 @@ class KubernetesAgent(Agent, Generic[C]):
 
         # This raises again if the proposed side has an error, and else gives the rules its objects.
         done = await self._configure_and_diff(replace(context, current=None))
+        advice = (
+            "Plan again later, or replace the record if its URL is gone"
+            if outage
+            else REPLACE_RECORD_HINT
+        )
         detail = (
-            f"the recorded version {abbreviate_hashes(recorded.tag)} can't be rendered. "
-            f"{REPLACE_RECORD_HINT}. The error is: {cause}"
+            f"the recorded version {abbreviate_hashes(recorded.tag)} can't be rendered. {advice}. "
+            f"The error is: {cause}"
         )
         done = _make_changes_unknown(done, Diagnostic(Reason.UNUSABLE_RECORD, detail))
         return replace(done, outage=outage)

@@ -50,7 +50,7 @@ def find_outage(report: PlanReport, previous: PlanReport | None) -> str | None:
 
             cause = _get_outage(rollup) or _find_failed_download(rollup)
             was_readable = (rollup.target.deployment, rollup.target.ref) in were_readable
-            if cause and was_readable and not rollup.is_undeployed:
+            if cause and was_readable:
                 return cause
     return None
 

@@ -74,6 +74,7 @@ _PERMANENT_ERRORS: Final = (
     "returned error: 403",
     "returned error: 404",
     "repository not found",
+    "/' not found",  # HTTP status 404: `repository 'https://host/typo/' not found`
     "does not appear to be a git repository",
     "host key verification failed",
     "not allowed",
