@@ -147,7 +147,8 @@ class ReportLayout:
                 or self.report.changed_outside_diff
             ):
                 return []
-            return [explain_no_changes(self.targets, self.destinations, len(self.report.files))]
+            file_count = len(self.report.files) if self.report.lists_files else 0
+            return [explain_no_changes(self.targets, self.destinations, file_count)]
 
         sentences: list[str] = []
         if self.changes and not self.has_table:  # a table has a column for the destinations

@@ -319,7 +319,12 @@ async def test_a_new_chart_blocks_until_it_has_a_deployment(shop: HostedReposito
     assert "No rule can check `charts/cart/Chart.yaml`" in shop.read_comments(pull)[0]
     plan = await shop.read_newest_plan()
     assert "No plan covers" in await shop.server.read_page("/")
-    assert "cart/Chart.yaml" in await shop.server.read_page(f"/w/shop/web/plans/{plan['id']}")
+    assert "to the server's inventory" in shop.read_comments(pull)[0]
+    assert "files changed" not in shop.read_comments(pull)[0], "only the uncovered ones are known"
+    for path in (f"/w/shop/web/plans/{plan['id']}", "/w/shop/pulls/acme/shop/1"):
+        page = await shop.server.read_page(path)
+        assert "cart/Chart.yaml" in page
+        assert "Check:" not in page
 
     await add_cart(shop)
     assert (await shop.wait_for_check(pull.sha, after=blocked)).conclusion == "neutral"

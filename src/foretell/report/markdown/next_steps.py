@@ -18,7 +18,7 @@ from foretell.report.markdown.escape import format_code, format_code_block
 from foretell.text.wording import format_count
 
 NEXT: Final = "**Next:** "
-ADD_DEPLOYMENT_STEP: Final = (
+_ADD_DEPLOYMENT_STEP: Final = (
     "Add a deployment for these files to the server's inventory, with `github/paths` so that it "
     "doesn't block other pull requests. If nothing deploys them, list them in the policy's "
     "`undeployedPaths`. After `foretell inventory apply`, this check updates by itself."
@@ -88,6 +88,8 @@ def list_server_steps(report: CommitReport) -> list[str]:
 
 
 def _list_fix_or_override(report: CommitReport) -> list[str]:
+    if report.blocking_files and not report.lists_files:
+        return [_ADD_DEPLOYMENT_STEP]
     if step := explain_why_no_override_helps(report, retry="run the check again"):
         return [step]
 

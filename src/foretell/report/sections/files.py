@@ -46,7 +46,7 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
             items=report.inventory_changes,
         )
 
-    yield from _list_uncovered_lines(report.uncovered_files)
+    yield from _list_uncovered_lines(report)
 
     for file in report.files:
         if file.coverage in (Coverage.NO_INPUT, Coverage.PLANNED) and file.note:
@@ -55,17 +55,17 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
         yield FindingLine(Severity.NOTE, "Ambiguous", f": {ambiguity}")
 
 
-def _list_uncovered_lines(files: Sequence[ChangedFile]) -> Iterator[FindingLine]:
+def _list_uncovered_lines(report: CommitReport) -> Iterator[FindingLine]:
+    files = report.uncovered_files
     blocking = tuple(_format_file(file) for file in files if file.blocks)
     if blocking:
-        yield FindingLine(
-            Severity.FAILS,
-            "Not covered, and blocked",
-            ". No target reads these changed files, so mandatory rules can't see their effect. Add "
-            "a target for them, or say on the target branch that they aren't deployed, in "
-            "`discovery.exclude` or the policy's `undeployedPaths`:",
-            items=blocking,
-        )
+        text = ". No target reads these changed files, so mandatory rules can't see their effect"
+        if report.lists_files:  # a server's own inventory isn't on any branch
+            text += (
+                ". Add a target for them, or say on the target branch that they aren't deployed, "
+                "in `discovery.exclude` or the policy's `undeployedPaths`"
+            )
+        yield FindingLine(Severity.FAILS, "Not covered, and blocked", f"{text}:", items=blocking)
 
     others = tuple(_format_file(file) for file in files if not file.blocks)
     if others:

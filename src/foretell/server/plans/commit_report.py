@@ -52,7 +52,6 @@ class HeadReport(Frozen):
         needs_comment: Whether to create a comment if there is none yet.
         is_refresh: Whether the newest plan is a refresh, which must not repeat an unchanged text.
         is_outdated: Whether a plan is outdated, and no refresh will change that.
-        lacks_deployment: Whether a file blocks because the server's inventory doesn't cover it.
     """
 
     report: CommitReport | None
@@ -61,7 +60,6 @@ class HeadReport(Frozen):
     needs_comment: bool = False
     is_refresh: bool = False
     is_outdated: bool = False
-    lacks_deployment: bool = False
 
 
 def choose_check(heads: Sequence[HeadReport]) -> CommitReport | CheckNotice:
@@ -126,7 +124,6 @@ async def load_head_report(
         needs_comment=should_comment,
         is_refresh=plans[0].request.webhook.refresh is not None,
         is_outdated=any(plan.stays_outdated for plan in plans),
-        lacks_deployment=any(file.blocks for file in uncovered),
     )
 
 
@@ -144,9 +141,9 @@ def _merge_reports(
         inventory_changes=tuple(text for part in parts for text in part.inventory_changes),
         entry_problems=tuple(problem for part in parts for problem in part.entry_problems),
         files_url=f"{request.webhook.repository_url}/blob/{request.tag}/",
-        lists_files=True,
+        lists_files=any(part.lists_files for part in parts),
     )
-    if merged.is_computing or not any(part.lists_files for part in parts):
+    if merged.is_computing or not merged.lists_files:
         return merged
     # While plans are missing, `is_whole=False` keeps the risk at "unknown" or worse.
     merged = replace(merged, is_whole=all_submitted)

@@ -35,8 +35,6 @@ from foretell.system.git.versions import check_out_pull_request
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.reads import Changes
 
-_NOTE = "no deployment in the server's inventory reads it"
-
 
 def find_uncovered_files(plans: Sequence[Plan]) -> tuple[ChangedFile, ...]:
     """Return the deployment input that none of a head's current plans reads."""
@@ -49,7 +47,7 @@ def find_uncovered_files(plans: Sequence[Plan]) -> tuple[ChangedFile, ...]:
     for path, entries in sorted(entries_by_path.items()):
         if len(entries) == len(plans) and any(file.is_input for file in entries):
             blocks = any(file.blocks for file in entries)
-            uncovered.append(ChangedFile(path, Coverage.NOT_COVERED, note=_NOTE, blocks=blocks))
+            uncovered.append(ChangedFile(path, Coverage.NOT_COVERED, blocks=blocks))
     return tuple(uncovered)
 
 

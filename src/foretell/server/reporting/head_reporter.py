@@ -19,7 +19,7 @@ from foretell.model.plan_report import OUTDATED_NOTE
 from foretell.model.pull_request import PullRequest
 from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.report.markdown.next_steps import ADD_DEPLOYMENT_STEP, list_server_steps
+from foretell.report.markdown.next_steps import list_server_steps
 from foretell.server.plans.commit_report import HeadReport, choose_check, load_head_report
 from foretell.server.reporting.plan_checks import NamedCheck
 from foretell.server.reporting.plan_writer import (
@@ -94,7 +94,7 @@ class HeadReporter(Frozen):
 
 async def _write_comment(writer: PlanWriter, report: HeadReport) -> None:
     if commit := report.report:
-        steps = [ADD_DEPLOYMENT_STEP] if report.lacks_deployment else list_server_steps(commit)
+        steps = list_server_steps(commit)
         outdated_note = f"{OUTDATED_NOTE} Comment `foretell plan` to update it."
         await writer.write_comment(
             partial(format_commit_comment, commit, footer=FOOTER, next_steps=steps),

@@ -20,6 +20,8 @@ from foretell.report.sections.headline.model import DisplayStatus, Headline
 from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.items import ItemLookup
 from foretell.server.api.services import get_services, require_deployment, require_uuid
+from foretell.server.plans.commit_report import list_current_plans
+from foretell.server.plans.unread_files import find_uncovered_files
 from foretell.server.store.pages import DeploymentPlan
 from foretell.server.store.postgres import Tx
 from foretell.server.web.access import authorize
@@ -102,6 +104,8 @@ async def show_pull_request(request: Request) -> Response:
     name = f"{owner}/{repo}#{number}"
     async with services.store.begin() as tx:
         pull = await tx.find_pull_request(workspace.id, name)
+        state = await tx.get_pull_request_state(pull.key) if pull else None
+        head_plans = await list_current_plans(tx, state) if state else []
         plans = await tx.list_newest_plans_of_pull_request(workspace.id, owner, repo, int(number))
         rows = await load_plan_rows(tx, plans, services.clock.now())
 
@@ -112,6 +116,7 @@ async def show_pull_request(request: Request) -> Response:
         workspace=workspace,
         rows=sorted(rows, key=lambda row: row.headline.status.rank),
         name=name,
+        uncovered_files=find_uncovered_files(head_plans),
         title=pull and pull.title,
         github_url=host and f"https://{host}/{owner}/{repo}/pull/{number}",
     )
