@@ -64,10 +64,15 @@ async def update_pull_request(
         if state != stored or not is_only_refresh:
             # The id makes submitting idempotent. Use the oldest: more events may precede a retry.
             state = await _plan_head(services, tx, update, delivery_id=deliveries[0].id)
-        if update.changed_ids:
+
+        changed_ids = update.changed_ids
+        if stored and stored.is_head_planned and not passes_fork_filter(services.filters, stored):
+            # A new authorization makes up for the refreshes that the fork has missed.
+            changed_ids |= set(state.planned_deployments)
+        if changed_ids:
             # Use the newest id here: a later change can have outdated an earlier attempt's plans.
             state = await refresh_head(
-                services, tx, state, update.changed_ids, delivery_id=deliveries[-1].id
+                services, tx, state, changed_ids, delivery_id=deliveries[-1].id
             )
         # This comes last because it locks the old plans until `tx` ends. Submitting updates them
         # in another transaction, which would wait for `tx` while `tx` waits for it.
