@@ -4,9 +4,11 @@ import re
 from collections.abc import AsyncIterator
 from datetime import timedelta
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from foretell.engine.agent.interface import EQUAL_INPUTS
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.forges.comment import ReportLocation
 from foretell.frozen import replace
@@ -509,3 +511,20 @@ async def test_the_footer_names_the_deployment_of_each_version(server: SteppedSe
     await server.drain()
 
     assert re.search(r"version v2 \(db\b.* version v1 \(web\b", read_comment(server))
+
+
+async def test_an_exempt_target_recovers_from_an_outage(server: SteppedServer, monkeypatch) -> None:
+    monkeypatch.setattr(
+        server.agent, "compare_with_target_branch", AsyncMock(return_value=EQUAL_INPUTS)
+    )
+    await open_pull(server)
+    server.agent.script = [AgentUnavailable("the host is down")]
+    await record(server, "v1")
+    for _ in range(40):
+        await server.run_job()
+
+    server.agent.script = [CHANGED]
+    await server.drain()
+
+    assert read_check(server) == "neutral"
+    assert "the host is down" not in read_comment(server)

@@ -71,12 +71,13 @@ async def _plan_and_evaluate(
         await abandon_invocation(agents, invocation)
         response = FinalStatus(Status.ERRORED, AgentUnavailable.reason, response.message)
 
+    outage = describe_temporary_failure(response)  # an exemption would hide the error
+
     # Changes that are merged but not yet deployed must not count against this pull request.
     response = await exempt_undeployed_changes(agents, invocation, response)
     agent = agents.find(invocation.context.agent.type)
     is_repeatable = agent and not agent.is_costly  # a refresh doesn't run the others
-    outage = describe_temporary_failure(response) if is_repeatable else None
-    response = replace(response, outage=outage)
+    response = replace(response, outage=(outage or response.outage) if is_repeatable else None)
 
     policies: Sequence[Policy] = ()
     if invocation.has_policies:
