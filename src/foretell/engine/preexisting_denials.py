@@ -23,7 +23,7 @@ from foretell.engine.outcomes.evaluation import EvaluatedResponse
 from foretell.engine.outcomes.undeployed import (
     compare_with_target_branch,
     is_conclusive,
-    list_changed_objects,
+    list_all_changed_objects,
     list_outcomes,
     make_branch_context,
 )
@@ -77,8 +77,10 @@ async def exempt_preexisting_denials(
         context, proposed=own_context.current, invocation_id=InvocationId(new_id())
     )
     undeployed = await _plan(agents, clock, replace(invocation, context=undeployed_context))
-    if not _is_complete(undeployed) or _list_objects(own) & _list_objects(undeployed):
+    if not _is_complete(undeployed):
         return _add_outage(whole, undeployed)
+    if list_all_changed_objects(own) & list_all_changed_objects(undeployed):
+        return whole
     return _mark_preexisting(whole, await evaluate(undeployed_context, undeployed), candidates)
 
 
@@ -129,10 +131,6 @@ def _mark_preexisting(
 
 def _is_complete(response: object) -> TypeGuard[Done]:
     return isinstance(response, Done) and all(map(is_conclusive, list_outcomes(response)))
-
-
-def _list_objects(done: Done) -> set[str]:
-    return {title for outcome in list_outcomes(done) for title in list_changed_objects(outcome)}
 
 
 def _list_verdicts(evaluated: EvaluatedResponse) -> list[Verdict]:

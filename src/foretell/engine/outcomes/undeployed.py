@@ -131,12 +131,10 @@ def _exempt_unchanged_applications(*, vs_deployed: Done, vs_branch: Done) -> Don
     """Return `vs_deployed`, in which each outcome that is unchanged in `vs_branch` is exempt."""
     # The target branch may have moved an object to another application. The two comparisons then
     # list it under different names, so the objects are matched too.
-    changed_by_pull_request = set[str]()
-    for outcome in list_outcomes(vs_branch):
-        changed_by_pull_request |= list_changed_objects(outcome)
+    changed_by_pull_request = list_all_changed_objects(vs_branch)
 
     def reconcile(*, vs_deployed: Done, vs_branch: Done) -> Done:
-        objects = list_changed_objects(vs_deployed)
+        objects = _list_changed_objects(vs_deployed)
         if _is_unchanged(vs_branch) and changed_by_pull_request.isdisjoint(objects):
             return _exempt(vs_deployed)
         return _accept_unreachable_sources(vs_deployed=vs_deployed, vs_branch=vs_branch)
@@ -165,8 +163,8 @@ def _accept_unreachable_sources(*, vs_deployed: Done, vs_branch: Done) -> Done:
         return vs_deployed
 
     # The rules evaluate `vs_deployed`, so it must have every object that the pull request changes.
-    changed_objects = list_changed_objects(vs_branch)
-    if not changed_objects or not changed_objects.issubset(list_changed_objects(vs_deployed)):
+    changed_objects = _list_changed_objects(vs_branch)
+    if not changed_objects or not changed_objects.issubset(_list_changed_objects(vs_deployed)):
         return vs_deployed
 
     diagnostics = [
@@ -219,9 +217,8 @@ def _limits_rules(diagnostic: Diagnostic) -> bool:
 
 def _is_unchanged(vs_branch: Done) -> bool:
     """Return whether a conclusive comparison found equal inputs, or equal renders."""
-    if assess_completeness(vs_branch.diagnostics) & (
-        Consequence.OUTSIDE_DIFF | Consequence.UNKNOWN
-    ):
+    consequences = assess_completeness(vs_branch.diagnostics)
+    if Consequence.OUTSIDE_DIFF in consequences or Consequence.UNKNOWN in consequences:
         return False
     return not vs_branch.is_affected or all(map(_has_identical_renders, vs_branch.results))
 
@@ -254,6 +251,11 @@ def list_outcomes(done: Done) -> list[Done]:
     return [done, *done.applications.values()]
 
 
-def list_changed_objects(outcome: Done) -> set[str]:
+def list_all_changed_objects(done: Done) -> set[str]:
+    """Return the changed objects of a target and of its applications."""
+    return {title for outcome in list_outcomes(done) for title in _list_changed_objects(outcome)}
+
+
+def _list_changed_objects(outcome: Done) -> set[str]:
     """Return titles such as `ConfigMap/shop/menu`."""
     return {change.title for result in outcome.results for change in result.resources}
