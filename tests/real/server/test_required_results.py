@@ -123,6 +123,15 @@ async def test_a_typo_blocks_only_changes_of_deployment_input(
     assert await shop.conclude(README) == "neutral"
 
 
+async def test_the_path_of_another_chart_lifts_no_denial(shop: HostedRepository) -> None:
+    await shop.deploy()
+    shop.commit_to_main(make_chart("cart"))
+    await configure(shop, chart="charts/cart")
+
+    assert await shop.conclude(DELETION) == "failure"
+    assert await shop.conclude(dict.fromkeys(make_chart("web"))) == "neutral", "it has moved"
+
+
 async def test_application_files_pass_beside_a_missing_chart(shop: HostedRepository) -> None:
     await configure(shop, chart="charts/cart")
     edits = {"requirements.txt": "flask", "src/templates/index.html": "<p>"}

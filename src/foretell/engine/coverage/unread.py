@@ -16,6 +16,7 @@ from foretell.model.inventory import Policy
 from foretell.model.plan import UnreadFile
 from foretell.system.reads import Changes
 from foretell.text.globs import matches_any
+from foretell.text.paths import list_parents
 
 UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
 """Files that have no Kubernetes objects, aren't named like values, and belong to no known tool."""
@@ -27,11 +28,13 @@ def mark_blocking_files(
     head: Path,
     policies: Sequence[Policy],
     excluded_globs: Sequence[str] = (),
+    *,
+    deployed_directories: Collection[str] = (),
 ) -> tuple[ChangedFile, ...]:
     """Block on the files that may deploy objects which no mandatory rule has seen (ADR 30).
 
     Such a file has no target to evaluate a policy's selector on, so every policy applies, and every
-    policy has to exempt it. A deleted file never blocks.
+    policy has to exempt it. A deleted file blocks only in one of the `deployed_directories`.
     """
     exemptions_per_policy = []
     for policy in policies:
@@ -40,7 +43,8 @@ def mark_blocking_files(
 
     marked = []
     for file in files:
-        may_deploy = file.may_have_objects and os.path.lexists(head / file.path)
+        is_deployed = any(parent in deployed_directories for parent in list_parents(file.path))
+        may_deploy = file.may_have_objects and (is_deployed or os.path.lexists(head / file.path))
         is_exempt = all(matches_any(file.path, globs) for globs in exemptions_per_policy)
         marked.append(replace(file, blocks=may_deploy and not is_exempt))
     return tuple(marked)
@@ -63,11 +67,17 @@ def exempt_if_undeployed(
 
 
 def list_unread_files(
-    changes: Changes, untracked: Sequence[DispatchContext], policies: Sequence[Policy]
+    changes: Changes,
+    untracked: Sequence[DispatchContext],
+    former_paths: Collection[str],
+    policies: Sequence[Policy],
 ) -> tuple[UnreadFile, ...]:
     """Classify files for a server's own inventory, given that no agent has reported reading them.
 
     Omits those that the config of an `untracked` invocation names. Run this in the sandbox.
+
+    Args:
+        former_paths: Paths that are recorded as deployed, but are no longer in the inventory.
     """
     checkouts = ComparedCheckouts(changes.base, changes.head)
     named = [find_side_paths(context.agent.type, context.side, checkouts) for context in untracked]
@@ -77,7 +87,9 @@ def list_unread_files(
 
     inventory_paths = [path for path in paths if _is_workspace_inventory(path, checkouts)]
     files = CoverageCalculator((), (), checkouts, inventory_paths).compute(paths)
-    files = mark_blocking_files(files, changes.head, policies)
+    # A directory that is gone has moved. If it remains, the inventory's new path may be a mistake.
+    remaining = {path for path in former_paths if os.path.lexists(changes.head / path)}
+    files = mark_blocking_files(files, changes.head, policies, deployed_directories=remaining)
     files = tuple(exempt_if_undeployed(file, excluded_by={}, likely_inputs=()) for file in files)
     return tuple(
         UnreadFile(file.path, is_input=file.coverage is Coverage.NOT_COVERED, blocks=file.blocks)

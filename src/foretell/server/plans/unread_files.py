@@ -19,6 +19,7 @@ from pathlib import Path
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import Agents
+from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.engine.coverage.unread import list_unread_files
 from foretell.errors import AgentRejected, Forbidden
 from foretell.forges.github.forge import Forge
@@ -82,9 +83,24 @@ class UnreadFileFinder(Frozen):
         unread = changes.files.difference(*(rollup.changed_files for rollup in targets))
         if not unread:
             return ()
+
+        has_deletions = any(not os.path.lexists(changes.head / path) for path in unread)
+        former_paths = await self._list_former_paths(states) if has_deletions else set()
         return await self.isolation.run(
-            list_unread_files, replace(changes, files=unread), untracked, policies
+            list_unread_files, replace(changes, files=unread), untracked, former_paths, policies
         )
+
+    async def _list_former_paths(self, states: Iterable[InvocationState]) -> set[str]:
+        """Return the paths that a target's recorded config names, and its present one doesn't."""
+        async with self.store.begin() as tx:
+            contexts = await _load_contexts(tx, states)
+
+        paths = set[str]()
+        for context in contexts:
+            if context.current:
+                recorded = set(list_required_paths(context.current))
+                paths |= recorded.difference(list_required_paths(context.side))
+        return paths
 
     async def _check_out(self, contexts: Iterable[DispatchContext]) -> Changes | None:
         """Return the pull request's files, with the credentials of any agent that can read them."""
