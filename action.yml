@@ -17,7 +17,7 @@ inputs:
     description: The directory of the checkout.
     default: .
   token:
-    description: A token that can write to pull requests, checks and issues.
+    description: A token that can write to pull requests, commit statuses and issues.
     default: ${{ github.token }}
   allow-provisioners:
     description: If true, an apply runs Terraform's provisioners.
@@ -204,7 +204,7 @@ runs:
         # The runner would read a line of a diff that starts with :: as a command.
         resume=$(head -c 32 /dev/urandom | git hash-object --stdin)
         echo "::stop-commands::$resume"
-        trap 'echo "::$resume::"' EXIT
+        trap 'printf "\n::%s::\n" "$resume"; sed -n "s/^annotation=//p" "$GITHUB_OUTPUT"' EXIT
         # Unlike `working-directory`, this keeps the directory's name if it has become a link.
         cd -- "$DIRECTORY"
         foretell=$RUNNER_TEMP/foretell/bin/foretell

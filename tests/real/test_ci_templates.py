@@ -20,6 +20,7 @@ from tests.support.forges.ci_jobs import (
     make_github_variables,
     make_gitlab_variables,
     read_component,
+    read_statuses,
     write_event,
 )
 from tests.support.forges.workflows import read_documented_workflow
@@ -118,11 +119,11 @@ async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
     assert "color: blue" in comment.body
     assert "production is frozen" in comment.body
     assert "upstream" not in comment.body
-    (check,) = github.list_checks("acme/shop", branches.head)
-    assert check.conclusion == "failure"
-    assert "web/templates/config.yaml" in [annotation["path"] for annotation in check.annotations]
+    assert read_statuses(github, branches.head) == {"foretell / plan (with rules.yaml)": "failure"}
 
-    assert re.search(r"::stop-commands::(\w+)\n.*?color: blue.*?\n::\1::", log, re.S)
+    stopped = re.search(r"::stop-commands::(\w+)\n.*?color: blue.*?\n::\1::", log, re.S)
+    assert stopped
+    assert "\n::notice file=web/templates/config.yaml," in log[stopped.end() :]
     summary = runner.summary.read_text()
     assert "Secret web (new)" in summary
     published = log + summary + str([call.body for call in github.calls])

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from foretell.errors import Forbidden
+from foretell.forges.github.workflow_commands import format_annotation_commands
 from foretell.forges.pipeline import (
     AttachRecord,
     CiJob,
@@ -32,6 +33,7 @@ from foretell.model.commit import CommitReport
 from foretell.model.conclusion import EXIT_CHANGES, EXIT_OK
 from foretell.planning.local import describe_scope, locate_inventory
 from foretell.planning.options import LocalPlanOptions
+from foretell.report.markdown.annotations import make_annotations
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import explain_why_no_override_helps
 from foretell.system.agent_settings import AgentSettings
@@ -62,7 +64,7 @@ async def publish_pull_request(
     agent_settings = make_agent_settings(settings, trusted=False)
     async with open_pull_request(settings, os.environ) as client:
         scope = describe_scope(options.inventory, options.deployment)
-        publisher = Publisher(client, scope, show, log=log)
+        publisher = Publisher(client, scope, show, log=log, is_app=bool(settings.github_app_id))
         if not agent_settings.get(TerraformSettings).plan_key:
             return await publisher.publish_unsigned(report)
 
@@ -78,12 +80,14 @@ class Publisher(Frozen):
 
     Attributes:
         scope: Names the part of the repository that the job plans, or is "" for all of it.
+        is_app: Whether it writes as a GitHub App, whose check run has the annotations.
     """
 
     client: PullRequestClient
     scope: str
     show: ShowReport
     log: Callable[[str], None]
+    is_app: bool
 
     async def publish_unsigned(self, report: CommitReport) -> int:
         """Publish the report of a job that has no plan key."""
@@ -152,6 +156,8 @@ class Publisher(Frozen):
         job = self.client.job
         summary = format_commit_comment(report, next_steps=steps)
         _append_to_job_file("GITHUB_STEP_SUMMARY", f"{summary}\n")
+        if not self.is_app:
+            _save_annotations(report)
         for step in steps:
             self.log(step)
 
@@ -185,6 +191,12 @@ def _describe_update(job: CiJob, *, is_written: bool) -> str:
     if job.is_queued:
         return f"Updated the merge queue's check for pull request {job.ref.pr_number}."
     return f"Updated pull request {job.ref.pr_number}."
+
+
+def _save_annotations(report: CommitReport) -> None:
+    """Leave the annotations for `action.yml`, which turns commands off while Foretell runs."""
+    for command in format_annotation_commands(make_annotations(report.targets, report.files)):
+        _append_to_job_file("GITHUB_OUTPUT", f"annotation={command}\n")
 
 
 def _append_to_job_file(variable: str, text: str) -> None:

@@ -28,6 +28,7 @@ from tests.support.forges.ci_jobs import (
     make_github,
     make_github_variables,
     make_gitlab_variables,
+    read_statuses,
     write_event,
 )
 from tests.support.services.github import FakeGithub, Fault, serve_github
@@ -100,8 +101,7 @@ async def test_all_deployments_share_one_comment_and_one_check(github, branches)
     assert "**Error** in Broken: the test runner failed" in web
     assert f"-version: {branches.main}\n+version: {branches.merge}" in web
     assert f" · {branches.head[:7]} · compared with {branches.main[:7]}</sub>" in web
-    checks = github.list_checks("acme/shop", branches.head)
-    assert {check.name: check.conclusion for check in checks} == {"foretell / plan": "failure"}
+    assert read_statuses(github, branches.head) == {"foretell / plan": "failure"}
 
 
 async def test_a_job_on_another_machine_updates_the_comment(github, tmp_path, monkeypatch) -> None:
@@ -143,7 +143,7 @@ async def test_a_job_for_one_deployment_has_its_own_comment_and_check(github, br
     await run_plan("-d", "web")
     await run_plan("-d", "broken")
     assert len(list_comments(github)) == 2
-    names = {check.name for check in github.list_checks("acme/shop", branches.head)}
+    names = set(read_statuses(github, branches.head))
     assert names == {"foretell / plan (web)", "foretell / plan (broken)"}
 
 
@@ -198,13 +198,13 @@ async def test_a_lost_response_does_not_duplicate_the_comment(github) -> None:
 
 
 async def test_a_rejected_comment_fails_the_job_after_plan_and_check(github, capsys) -> None:
-    github.add_token(GITHUB_TOKEN, "bot", {"checks": "write", "pull_requests": "read"})
+    github.add_token(GITHUB_TOKEN, "bot", {"statuses": "write", "pull_requests": "read"})
     assert await run_plan("-d", "web") == 1
     output, errors = capsys.readouterr()
     assert "+version" in output
     assert "pull_requests=write" in errors
     assert GITHUB_TOKEN not in output + errors
-    assert len(github.checks) == 1
+    assert len(github.statuses) == 1
 
 
 async def test_a_fork_keeps_the_exit_code_of_its_plan(github, branches, tmp_path, capsys) -> None:
@@ -317,7 +317,9 @@ async def test_a_wrong_pipeline_is_explained(
     assert message in capsys.readouterr().err
 
 
-async def test_a_file_that_is_not_covered_gets_a_comment_and_no_success(github, branches) -> None:
+async def test_a_file_that_is_not_covered_is_in_the_comment_and_the_status(
+    github, branches
+) -> None:
     options = LocalPlanOptions(Path("foretell.yaml"), "HEAD", "HEAD", "web")
     report = await plan_locally(options, read_settings(), PlanObserver(print))
     file = ChangedFile("main.jsonnet", Coverage.NOT_COVERED, note="Jsonnet")
@@ -326,8 +328,8 @@ async def test_a_file_that_is_not_covered_gets_a_comment_and_no_success(github, 
         await publish_report(client, report, passed=True)
     [comment] = list_comments(github)
     assert ">   - `main.jsonnet` (Jsonnet)" in comment
-    [check] = github.list_checks("acme/shop", branches.head)
-    assert check.conclusion == "neutral"
+    [status] = github.statuses
+    assert "no plan covers" in status.description.lower()
 
 
 async def test_the_step_has_the_risk_and_the_commit(github, branches, tmp_path, monkeypatch):
@@ -355,6 +357,15 @@ async def test_a_merge_queue_gets_the_check_and_no_comment(github, branches, tmp
     }
     (tmp_path / "event.json").write_text(json.dumps({"merge_group": group}))
     assert await run_plan() == 1
-    [check] = github.list_checks("acme/shop", branches.merge)
-    assert (check.name, check.conclusion) == ("foretell / plan", "failure")
+    assert read_statuses(github, branches.merge) == {"foretell / plan": "failure"}
     assert list_comments(github) == []
+
+
+async def test_a_missing_permission_for_the_status_is_named(github, capsys) -> None:
+    permissions = {"checks": "write", "pull_requests": "write"}
+    github.add_token(GITHUB_TOKEN, "github-actions[bot]", permissions)
+
+    assert await run_plan("-d", "web") == 1
+
+    assert "add `statuses: write`" in capsys.readouterr().err
+    assert len(list_comments(github)) == 1

@@ -17,6 +17,7 @@ from tests.support.forges.ci_jobs import (
     Branches,
     make_github,
     make_github_variables,
+    read_statuses,
     write_event,
 )
 from tests.support.git import Files
@@ -141,7 +142,7 @@ async def test_only_the_reaction_of_another_writer_overrides(review: Review) -> 
     assert await review.plan() == "review"
     assert "immutable-field, overridden by kim" in review.report
     assert "blocks" not in review.offers[0].body
-    assert review.github.list_checks("acme/shop", review.pull.sha)[-1].conclusion == "neutral"
+    assert read_statuses(review.github, review.pull.sha) == {"foretell / plan": "success"}
 
     queued = review.branches.commit({"other.md": ""})
     group = {"head_sha": queued, "head_ref": "queue/pr-7-0", "base_ref": "refs/heads/main"}

@@ -34,6 +34,7 @@ from tests.support.forges.ci_jobs import (
     Branches,
     make_github,
     make_github_variables,
+    read_statuses,
     write_event,
 )
 from tests.support.git import SUBMODULE, Files
@@ -685,8 +686,7 @@ async def test_a_job_needs_few_variables_and_no_remote_branch(tmp_path, monkeypa
             monkeypatch.delenv(f"GITHUB_{name}")
         arguments = ["plan", "--local", "--comment", "--base", "main", "--head", "feature"]
         assert await asyncio.to_thread(run, arguments) == 0
-    checks = github.list_checks("acme/shop", branches.head)
-    assert [check.conclusion for check in checks] == ["success"]
+    assert read_statuses(github, branches.head) == {"foretell / plan": "success"}
 
 
 async def test_a_tag_cannot_pose_as_the_target_branch(tmp_path, monkeypatch) -> None:
@@ -746,6 +746,5 @@ async def test_a_job_has_limits_one_check_and_runs_no_file_of_the_head(
     (comment,) = github.comments.values()
     assert "The rule host denies" in comment.body
     assert "bytes of memory" in comment.body
-    checks = github.list_checks("acme/shop", branches.head)
-    assert [(check.name, check.conclusion) for check in checks] == [("foretell / plan", "failure")]
+    assert read_statuses(github, branches.head) == {"foretell / plan": "failure"}
     assert not (tmp_path / "ran").exists()

@@ -147,7 +147,7 @@ async def test_the_comment_is_that_of_a_pipeline(
     variables = make_github_variables(server.github_url, tmp_path / "event.json")
     for name, value in {**variables, "GITHUB_TOKEN": GITHUB_TOKEN}.items():
         monkeypatch.setenv(name, value)
-    permissions = {"checks": "write", "pull_requests": "write"}
+    permissions = {"statuses": "write", "pull_requests": "write"}
     server.github.add_token(GITHUB_TOKEN, "github-actions[bot]", permissions)
     revisions = ["--head", branches.head]
     assert await asyncio.to_thread(run, ["plan", "--local", "--comment", *revisions]) == 0

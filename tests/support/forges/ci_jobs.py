@@ -39,10 +39,15 @@ def make_github(head: str) -> FakeGithub:
     fake = FakeGithub(SystemClock())
     fake.add_repository("acme/shop")
     fake.add_pull("acme/shop", 7, head)
-    permissions = {"checks": "write", "issues": "write", "pull_requests": "write"}
+    permissions = {"issues": "write", "pull_requests": "write"}
     permissions |= {"actions": "read", "contents": "read", "metadata": "read", "statuses": "write"}
     fake.add_token(GITHUB_TOKEN, "github-actions[bot]", permissions)
     return fake
+
+
+def read_statuses(github: FakeGithub, commit: str) -> dict[str, str]:
+    """Return the state of each commit status, by name."""
+    return {name: status.state for name, status in github.get_statuses("acme/shop", commit).items()}
 
 
 def write_event(path: Path, head: str, source: str = "acme/shop", number: int = 7) -> None:

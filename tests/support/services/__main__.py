@@ -20,11 +20,11 @@ from tests.support.services.terraform_cloud.server import FakeTerraformCloud
 from tests.support.services.terraform_cloud.state import Access, Script
 
 REPOSITORY: Final = "acme/shop"
-# The prefix `ghs_` marks a workflow's token, which can create check runs.
+# The prefix `ghs_` marks a workflow's token.
 GITHUB_TOKEN: Final = "ghs_of_the_fake"
 TOKEN: Final = "of-the-fake"
 _HOST: Final = "127.0.0.1"
-_WORKFLOW_PERMISSIONS: Final = {"checks": "write", "metadata": "read", "pull_requests": "write"}
+_WORKFLOW_PERMISSIONS: Final = {"statuses": "write", "metadata": "read", "pull_requests": "write"}
 
 
 @asynccontextmanager

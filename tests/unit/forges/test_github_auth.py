@@ -226,13 +226,12 @@ async def test_the_api_of_an_enterprise_server_has_a_path() -> None:
         assert await auth.get_author() == Author("foretell[bot]", 77)
 
 
-async def test_a_personal_token_writes_as_its_owner_without_checks() -> None:
+async def test_a_personal_token_writes_as_its_owner() -> None:
     fake = make_fake_github()
     fake.add_token("ghp_1", "octocat", {})
     async with make_http(fake) as http:
         auth = TokenAuth(http, "ghp_1")
         assert await auth.get_author() == Author("octocat")
-        assert not auth.can_create_check_runs
 
 
 async def test_a_workflows_token_belongs_to_an_app() -> None:
@@ -241,5 +240,4 @@ async def test_a_workflows_token_belongs_to_an_app() -> None:
     async with make_http(fake) as http:
         auth = TokenAuth(http, "ghs_1")
         assert await auth.get_author() == Author("github-actions[bot]")
-        assert auth.can_create_check_runs
     assert fake.calls == []

@@ -28,9 +28,9 @@ async def test_without_credentials_there_is_no_github() -> None:
 async def test_a_token_makes_no_checks_and_an_app_does(tmp_path: Path) -> None:
     file = tmp_path / "app.pem"
     file.write_text(app_key())
-    assert not (await connect(github_token="ghp_1")).can_create_check_runs
-    assert (await connect(github_app_id="7", github_private_key=app_key())).can_create_check_runs
-    assert (await connect(github_app_id="7", github_private_key_file=file)).can_create_check_runs
+    assert not (await connect(github_token="ghp_1")).app
+    assert (await connect(github_app_id="7", github_private_key=app_key())).app
+    assert (await connect(github_app_id="7", github_private_key_file=file)).app
 
 
 @pytest.mark.parametrize(

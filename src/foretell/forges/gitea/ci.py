@@ -41,7 +41,9 @@ async def open_pull_request(
     if job.refused_write:  # unlike on GitHub, a fork's token can comment
         job = replace(job, refused_write="set the commit status")
     async with open_repository(settings, environ) as client:
-        yield GithubPullRequest(replace(job, url=client.job_url), client)
+        yield GithubPullRequest(
+            replace(job, url=client.job_url), client, status_permission="contents"
+        )
 
 
 @asynccontextmanager

@@ -64,9 +64,6 @@ class Author(Frozen):
 class Auth(Protocol):
     """Credentials for a repository."""
 
-    can_create_check_runs: bool
-    """Whether these credentials can create check runs, which requires a GitHub App."""
-
     async def get_token(self, repository: GithubRepository) -> str:
         """Return a valid token.
 
@@ -92,7 +89,6 @@ class TokenAuth:
         self._forge_name = forge_name
         self._author: Author | None = None
         self._is_installation_token = token.startswith("ghs_")  # an App's or a workflow's token
-        self.can_create_check_runs = self._is_installation_token
 
     async def get_token(self, repository: GithubRepository) -> str:
         return self._token
@@ -136,8 +132,6 @@ class AppAuth:
     restart. The PEM text can contain several keys: if GitHub rejects one, the next is tried. If
     GitHub rejects a JWT and its clock differs from ours, JWTs use GitHub's time from then on.
     """
-
-    can_create_check_runs = True
 
     def __init__(
         self, http: HttpClient, app_id: str, read_pem: Callable[[], str], clock: Clock

@@ -29,6 +29,7 @@ from foretell.report.markdown.check import (
     CheckContent,
     truncate_with_hash,
 )
+from foretell.text.wording import shorten
 
 MAX_ANNOTATIONS_PER_CALL = 50
 """GitHub rejects more (REST docs, "Check runs")."""
@@ -78,8 +79,12 @@ class CheckWriter(Protocol):
 
 
 def make_check_writer(github: Github, repository: GithubRepository) -> CheckWriter:
-    """Return a writer for check runs, or for commit statuses if check runs aren't permitted."""
-    if github.can_create_check_runs:
+    """Return a writer for an App's check runs, or for a token's commit statuses.
+
+    A workflow's token can create check runs too. But they join the commit's first check suite,
+    which branch protection no longer reads after a pull request is edited or reopened (ADR 73).
+    """
+    if github.app:
         return CheckRunWriter(github, repository)
     return CommitStatusWriter(github, repository)
 
@@ -179,7 +184,7 @@ class CommitStatusWriter(Frozen):
         body = {
             "context": name,
             "state": _convert_to_commit_state(check.conclusion),
-            "description": truncate_with_hash(check.title, DESCRIPTION_LIMIT),
+            "description": _make_description(check.title),
             **({"target_url": check.url} if check.url else {}),
         }
         body_digest = digest("status1", body)[-_DIGEST_DIGITS:]
@@ -188,6 +193,12 @@ class CommitStatusWriter(Frozen):
 
         await self.github.post(self.repository, f"statuses/{previous.commit}", body)
         return replace(previous, name=name, digest=body_digest, is_open=check.conclusion is None)
+
+
+def _make_description(title: str) -> str:
+    """Return a status's description. GitHub refuses characters of four bytes, such as emoji."""
+    text = "".join(character for character in title if ord(character) <= 0xFFFF)
+    return shorten(text, DESCRIPTION_LIMIT - len("…"))
 
 
 def _can_skip_update(previous: PublishedCheck, check: CheckContent, body_digest: str) -> bool:

@@ -14,7 +14,7 @@ from typing import Any
 
 from pydantic import SecretStr
 
-from foretell.errors import InvalidRequest
+from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.comment import Comments
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.checks import PublishedCheck, make_check_writer
@@ -59,10 +59,13 @@ class GithubRepositoryClient(Frozen):
 class GithubPullRequest:
     """Implements `PullRequestClient` for GitHub, with the same code that a server reports with."""
 
-    def __init__(self, job: CiJob, client: GithubRepositoryClient) -> None:
+    def __init__(
+        self, job: CiJob, client: GithubRepositoryClient, status_permission: str = "statuses"
+    ) -> None:
         assert job.ref.pr_number is not None, "a job has a pull request"
         self._github = client.github
         self._repository = client.repository
+        self._status_permission = status_permission
         self.job = job
         self.comments = client.get_comments(job.ref.pr_number)
         self.history: MergeHistory = client.history
@@ -75,7 +78,15 @@ class GithubPullRequest:
     async def write_check(self, external_id: str, name: str, check: CheckContent) -> None:
         writer = make_check_writer(self._github, self._repository)
         check = replace(check, url=check.url or self.job.url)
-        await writer.write(PublishedCheck(external_id, self.job.ref.sha), name, check)
+        try:
+            await writer.write(PublishedCheck(external_id, self.job.ref.sha), name, check)
+        except Forbidden as error:
+            if self._github.app:
+                raise
+            raise Forbidden(
+                f"cannot set the status `{name}`: add `{self._status_permission}: write` to the "
+                f"job's permissions. {error.message}"
+            ) from error
 
     async def write_overall_result(self, *, passed: bool) -> None:
         """Do nothing: GitHub already shows the job itself as a check that passes or fails."""

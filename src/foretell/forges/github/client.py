@@ -87,11 +87,6 @@ class Github:
         """The GitHub App, unless the credentials are a token."""
         return self._auth if isinstance(self._auth, AppAuth) else None
 
-    @property
-    def can_create_check_runs(self) -> bool:
-        """Return whether these credentials can create check runs."""
-        return self._auth.can_create_check_runs
-
     async def get_author(self) -> Author:
         """Return the account of these credentials."""
         with self._apply_auth_grace_period("author"):

@@ -19,6 +19,7 @@ from foretell.frozen import Frozen, replace
 from foretell.model.change import Action
 from foretell.model.change_summary import PAST_TENSE
 from foretell.model.changed_file import ChangedFile, find_causes
+from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.finding import Finding, Severity
 from foretell.model.rollup import TargetRollup, pair_findings_with_files
 from foretell.model.summary_text import format_target_name
@@ -77,7 +78,7 @@ def make_annotations(
         annotations.sort(key=lambda annotation: list(Level).index(annotation.level))
         del annotations[ANNOTATIONS_LIMIT:]
     return tuple(
-        _add_target_names(annotation, target_names[annotation]) for annotation in annotations
+        _prepare_for_display(annotation, target_names[annotation]) for annotation in annotations
     )
 
 
@@ -152,10 +153,14 @@ def _annotate_changes(rollup: TargetRollup) -> Iterator[Annotation]:
             yield Annotation(path, line=1, end_line=1, level=Level.NOTICE, title=text, message=text)
 
 
-def _add_target_names(annotation: Annotation, target_names: Sequence[str]) -> Annotation:
+def _prepare_for_display(annotation: Annotation, target_names: Sequence[str]) -> Annotation:
     targets = join_names(target_names, limit=1)
     message = replace_invisible(f"{annotation.message}\n{targets}")[:MESSAGE_LIMIT]
-    return replace(annotation, title=replace_invisible(annotation.title), message=message)
+    title = replace_invisible(annotation.title)
+    # Nobody must copy a forged hash from an object's name to `foretell apply`.
+    return replace(
+        annotation, title=abbreviate_plan_hashes(title), message=abbreviate_plan_hashes(message)
+    )
 
 
 def _parse_repository_path(value: Any) -> str | None:

@@ -124,10 +124,6 @@ def _abbreviate_hashes(check: CheckContent) -> CheckContent:
         title=cut(check.title),
         summary=cut(check.summary),
         text=cut(check.text),
-        annotations=tuple(
-            replace(annotation, title=cut(annotation.title), message=cut(annotation.message))
-            for annotation in check.annotations
-        ),
     )
 
 
