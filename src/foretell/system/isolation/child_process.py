@@ -12,6 +12,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from foretell.system.isolation.python_library import add_python_library
+
 
 class ChildProcess:
     """A process that is the leader of a new session. Create it in a running event loop.
@@ -41,7 +43,7 @@ class ChildProcess:
             stdout=stdout,
             stderr=stderr,
             cwd=cwd,
-            env=env,
+            env=add_python_library(env),
             start_new_session=True,
             umask=-1 if umask is None else umask,
         )

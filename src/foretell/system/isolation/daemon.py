@@ -10,6 +10,7 @@ from pathlib import Path
 from threading import Thread
 
 from foretell.frozen import Frozen
+from foretell.system.isolation.python_library import add_python_library
 
 _LOG_TAIL_BYTES = 4_000
 
@@ -69,7 +70,7 @@ def spawn(  # noqa: PLR0913 - the options of `Popen`
         child = subprocess.Popen(
             [str(arg) for arg in argv],
             cwd=cwd,
-            env=dict(env),
+            env=add_python_library(env),
             stdin=stdin,
             stdout=out,
             stderr=subprocess.STDOUT,
