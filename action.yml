@@ -50,28 +50,17 @@ runs:
       env:
         COMMAND: ${{ inputs.command }}
         LOAD_TERRAFORM: ${{ inputs.load-terraform }}
-        EVENT_ACTION: ${{ github.event.action }}
         USES_CACHE: ${{ inputs.cache }}
         MAIN: refs/heads/${{ github.event.repository.default_branch || github.ref_name }}
       run: |
-        # A plan needs the merge commit, and 21 commits of the target branch to recognize a revert.
-        # Apply and drift need the tip of the branch, also when an old job is run again.
         case "${COMMAND:-$GITHUB_EVENT_NAME}" in
-          plan | pull_request* | merge_group) command=plan depth=22 ref= ;;
-          apply | push | issue_comment) command=apply depth=0 ref=$GITHUB_REF ;;
-          drift | schedule) command=drift depth=1 ref=$GITHUB_REF ;;
+          plan | pull_request* | merge_group) command=plan ;;
+          apply | push | issue_comment) command=apply ;;
+          drift | schedule) command=drift ;;
           *)
             echo "::error::Cannot choose a command for ${COMMAND:-$GITHUB_EVENT_NAME}. Set the input command to plan, apply or drift"
             exit 1 ;;
         esac
-        # Gitea and Forgejo have no merge commit, so the merge base needs the history.
-        if [ -n "${GITEA_ACTIONS:-}" ] && [ "$command" = plan ]; then depth=0; fi
-        # So does a merge group, which can contain several pull requests.
-        if [ "${GITHUB_EVENT_NAME:-}" = merge_group ]; then depth=0; fi
-        # And an edit, after which the merge commit may still have the old target branch.
-        if [ "$command ${EVENT_ACTION:-}" = "plan edited" ]; then depth=0; fi
-        # actions/checkout would delete the files of earlier steps.
-        if [ -n "$(ls -A)" ]; then checkout=false; else checkout=true; fi
         # An apply has the credentials that write, so it trusts no cache.
         case "$command $GITHUB_EVENT_NAME $GITHUB_REF" in
           apply*) cache=none ;;
@@ -85,15 +74,37 @@ runs:
         fi
         # Gitea doesn't say who saved a cache. Terraform without isolation could have saved one.
         if [ "$USES_CACHE" != true ] || [ -n "${GITEA_ACTIONS:-}$LOAD_TERRAFORM" ]; then cache=none; fi
-        printf '%s\n' "command=$command" "depth=$depth" "ref=$ref" "checkout=$checkout" \
-          "cache=$cache" >> "$GITHUB_OUTPUT"
+        printf '%s\n' "command=$command" "cache=$cache" >> "$GITHUB_OUTPUT"
 
-    - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
-      if: steps.job.outputs.checkout == 'true'
-      with:
-        ref: ${{ steps.job.outputs.ref }}
-        fetch-depth: ${{ steps.job.outputs.depth }}
-        persist-credentials: false
+    - name: Fetch the history
+      shell: bash
+      working-directory: ${{ inputs.working-directory }}
+      env:
+        COMMAND: ${{ steps.job.outputs.command }}
+        BRANCH: ${{ github.event.pull_request.base.ref || github.event.merge_group.base_ref || github.ref_name }}
+        # Otherwise, the merge commit may have an old tip, or the old target branch.
+        HAS_NEW_MERGE: ${{ github.event_name == 'pull_request' && github.event.action != 'edited' && github.run_attempt == 1 }}
+        TOKEN: ${{ github.token }}
+        HELPER: '!f() { echo username=x-access-token; echo "password=$TOKEN"; }; f'
+        GIT_TERMINAL_PROMPT: "0"
+      run: |
+        # The empty helper keeps the machine's own helpers from storing the token.
+        git() { command git -c safe.directory='*' -c credential.helper= -c "credential.$GITHUB_SERVER_URL.helper=$HELPER" "$@"; }
+        fail() { echo "::error::$1"; exit 1; }
+        # In a subdirectory, a pull request's files could pose as a bare repository with a config.
+        until [ -e .git ] || [ "$PWD" = / ]; do cd ..; done
+        head=$(git rev-parse HEAD) || fail "The workspace has no clone. Install git, and run actions/checkout before Foretell"
+        branch=${BRANCH#refs/heads/}
+        history=--unshallow
+        # This is enough to recognize a revert. Gitea has no merge commit.
+        if [[ $HAS_NEW_MERGE = true && $head = "$GITHUB_SHA" && -z ${GITEA_ACTIONS:-} ]]; then history=--depth=22; fi
+        if [[ $COMMAND =~ drift|none || $(git rev-parse --is-shallow-repository) = false ]]; then history=; fi
+        git fetch --quiet --no-tags $history origin "$head" "+refs/heads/$branch:refs/remotes/origin/$branch" ||
+          fail "Cannot fetch the branch $branch. The job must run on a branch or a pull request, with the permission contents: read"
+        # Foretell checks the commit of a plan, and applies the tip in any case.
+        if [[ $COMMAND =~ plan|apply || ($head = "$GITHUB_SHA" && ${GITHUB_RUN_ATTEMPT:-1} = 1) ]]; then exit 0; fi
+        [ "$head" = "$(git rev-parse "refs/remotes/origin/$branch")" ] ||
+          fail "The checkout isn't the tip of $branch. Start a new job, and run actions/checkout before Foretell, with ref: $branch"
 
     # Ubuntu 24.04 restricts the user namespaces that keep this job's secrets from Terraform. Only a
     # machine that is discarded after the job is changed. Without them, Foretell says what to do.
@@ -105,19 +116,37 @@ runs:
         setting=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
         if [ -e "$setting" ]; then echo 0 | sudo -n tee "$setting" > /dev/null || true; fi
 
-    - id: python
+    - id: setup
       uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
+      continue-on-error: true # it has no build for most Linux distributions
       with:
         python-version: "3.13"
-        update-environment: false
+        update-environment: false # Terraform's scripts and later steps keep the job's Python
+
+    - id: python
+      name: Choose Python
+      shell: bash
+      working-directory: .
+      env:
+        PYTHON: ${{ steps.setup.outputs.python-path }}
+      run: |
+        # Outside of the hosted tool cache, that build needs the path of its library.
+        libraries=${PYTHON%/bin/*}/lib${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}
+        if ! LD_LIBRARY_PATH=$libraries "$PYTHON" -V 2> /dev/null; then
+          libraries=${LD_LIBRARY_PATH:-}
+          # In the workspace, a `.python-version` could choose it.
+          PYTHON=$(cd / && python3 -I -c 'import sys; print(sys.executable)')
+        fi
+        printf '%s\n' "python-path=$PYTHON" "libraries=$libraries" >> "$GITHUB_OUTPUT"
 
     - id: cache
       name: Find the cache
       if: steps.job.outputs.cache != 'none'
       shell: bash
-      working-directory: ${{ github.action_path }}
+      working-directory: .
       env:
         PYTHON: ${{ steps.python.outputs.python-path }}
+        LD_LIBRARY_PATH: ${{ steps.python.outputs.libraries }}
         MODE: ${{ steps.job.outputs.cache }}
         COMMAND: ${{ steps.job.outputs.command }}
         MAIN: refs/heads/${{ github.event.repository.default_branch || github.ref_name }}
@@ -125,7 +154,7 @@ runs:
         FILE: ${{ inputs.file }}
         DEPLOYMENT: ${{ inputs.deployment }}
         GITHUB_TOKEN: ${{ inputs.token }}
-      run: '"$PYTHON" -I tools/action_cache.py find'
+      run: '"$PYTHON" -I "$GITHUB_ACTION_PATH/tools/action_cache.py" find'
 
     # A forged cache could write any file. So tar writes only this one, which the next step checks.
     - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
@@ -140,50 +169,30 @@ runs:
       name: Unpack the cache
       if: steps.cache.outputs.key
       shell: bash
-      working-directory: ${{ github.action_path }}
+      working-directory: .
       env:
         PYTHON: ${{ steps.python.outputs.python-path }}
+        LD_LIBRARY_PATH: ${{ steps.python.outputs.libraries }}
         KEY: ${{ steps.cache.outputs.key }}
-      run: '"$PYTHON" -I tools/action_cache.py unpack'
+      run: '"$PYTHON" -I "$GITHUB_ACTION_PATH/tools/action_cache.py" unpack'
 
     - id: install
       name: Install Foretell
       if: steps.unpack.outputs.installed != 'true' && (steps.job.outputs.command != 'none' || steps.cache.outputs.prefix)
       shell: bash
-      working-directory: ${{ github.action_path }}
+      working-directory: .
       env:
         PYTHON: ${{ steps.python.outputs.python-path }}
-        INSTALLER: ${{ runner.temp }}/foretell-installer
-        VIRTUAL_ENV: ${{ runner.temp }}/foretell
+        LD_LIBRARY_PATH: ${{ steps.python.outputs.libraries }}
         UV_SYSTEM_CERTS: "1"
       run: |
+        cd "$GITHUB_ACTION_PATH"
+        INSTALLER=$RUNNER_TEMP/foretell-installer VIRTUAL_ENV=$RUNNER_TEMP/foretell
         "$PYTHON" -I -m venv --clear "$INSTALLER"
         "$INSTALLER/bin/pip" install --quiet --disable-pip-version-check uv==0.13.9
         "$PYTHON" -I -m venv --clear --without-pip "$VIRTUAL_ENV"
         "$INSTALLER/bin/uv" pip install --quiet --no-cache --compile-bytecode \
           --python "$VIRTUAL_ENV" --constraints requirements.lock .
-
-    # By default, actions/checkout fetches the merge commit without its parents.
-    - name: Fetch the base
-      if: steps.job.outputs.command == 'plan' || steps.job.outputs.command == 'apply'
-      shell: bash
-      working-directory: ${{ inputs.working-directory }}
-      env:
-        DEPTH: ${{ steps.job.outputs.depth }}
-        GIT_TERMINAL_PROMPT: "0"
-      run: |
-        if [ "$(git rev-parse --is-shallow-repository)" = false ]; then exit 0; fi
-        if [ "$DEPTH" = 0 ]; then
-          git fetch --quiet --no-tags --unshallow origin "$(git rev-parse HEAD)" \
-            ${GITHUB_BASE_REF:+"+refs/heads/$GITHUB_BASE_REF:refs/remotes/origin/$GITHUB_BASE_REF"}
-        elif [ "$(git rev-list --first-parent --count HEAD --)" -lt "$DEPTH" ]; then
-          # The clone may have no credentials. Then the base is enough for all plans but a revert's.
-          git fetch --quiet --no-tags --depth="$DEPTH" origin "$(git rev-parse HEAD)" ||
-            git rev-parse --quiet --verify HEAD^ > /dev/null
-        fi || {
-          echo "::error::Cannot fetch the base. Run actions/checkout first, with fetch-depth: $DEPTH"
-          exit 1
-        }
 
     - id: foretell
       name: Run Foretell
@@ -192,6 +201,7 @@ runs:
       working-directory: .
       env:
         COMMAND: ${{ steps.job.outputs.command }}
+        LD_LIBRARY_PATH: ${{ steps.python.outputs.libraries }}
         CACHE_KEY: ${{ steps.cache.outputs.key || steps.cache.outputs.prefix }}
         ALLOW_PROVISIONERS: ${{ inputs.allow-provisioners }}
         DIRECTORY: ${{ inputs.working-directory }}
@@ -229,11 +239,11 @@ runs:
       working-directory: ${{ inputs.working-directory }}
       env:
         PYTHON: ${{ steps.python.outputs.python-path }}
-        ACTION: ${{ github.action_path }}
+        LD_LIBRARY_PATH: ${{ steps.python.outputs.libraries }}
         PREFIX: ${{ steps.cache.outputs.prefix }}
         FILE: ${{ inputs.file }}
         DEPLOYMENT: ${{ inputs.deployment }}
-      run: '"$PYTHON" -I "$ACTION/tools/action_cache.py" fill'
+      run: '"$PYTHON" -I "$GITHUB_ACTION_PATH/tools/action_cache.py" fill'
 
     - uses: actions/cache/save@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       if: ${{ !cancelled() && steps.fill.outputs.key }}

@@ -30,7 +30,7 @@ MAX_AGE = timedelta(days=2)
 """Longer than the time between two jobs for drift, whose cache also has the providers."""
 FILL_SECONDS = 900
 PUBLIC_VARIABLES = (
-    *("PATH", "LANG", "SSL_CERT_FILE", "SSL_CERT_DIR", "KUBEBUILDER_ASSETS"),
+    *("PATH", "LD_LIBRARY_PATH", "LANG", "SSL_CERT_FILE", "SSL_CERT_DIR", "KUBEBUILDER_ASSETS"),
     *("HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "https_proxy", "http_proxy", "no_proxy"),
     *("FORETELL_DOWNLOAD_TOOLS", "FORETELL_TOOL_CHANNEL"),
 )
@@ -121,7 +121,8 @@ def download_without_logins() -> None:
         env = {name: os.environ[name] for name in PUBLIC_VARIABLES if name in os.environ}
         env |= {"HOME": home, "FORETELL_CACHE_DIR": str(DOWNLOADS)}
         env["FORETELL_TERRAFORM"] = os.devnull  # stops the stacks that set no `bin`
-        git = ["git", "-c", "user.name=Foretell", "-c", "user.email=foretell@example.com"]
+        git = ["git", "-c", "safe.directory=*"]  # in a container, another user owns the clone
+        git += ["-c", "user.name=Foretell", "-c", "user.email=foretell@example.com"]
         tree = subprocess.check_output([*git, "mktree"], input="", text=True).strip()
         empty = subprocess.check_output([*git, "commit-tree", "-m", "Empty", tree], text=True)
         command = [ENVIRONMENT / "bin/foretell", "plan", "--local", "--head=HEAD"]

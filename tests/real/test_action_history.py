@@ -7,9 +7,16 @@ from pathlib import Path
 import pytest
 
 from foretell.planning.reverts import _RECENT_COMMITS
-from tests.support.forges.act import Runner, make_workflow
-from tests.support.forges.ci_jobs import Branches, make_github, make_github_variables, write_event
+from tests.support.forges.act import CHECKOUT, Runner, make_workflow
+from tests.support.forges.ci_jobs import (
+    GITHUB_TOKEN,
+    Branches,
+    make_github,
+    make_github_variables,
+    write_event,
+)
 from tests.support.forges.workflows import ACTION_NAME, read_documented_workflow
+from tests.support.server.installation import FORETELL
 from tests.support.services.github import serve_github
 
 HINT = "fetch the history"
@@ -51,18 +58,17 @@ async def plan_claim(
         return await asyncio.to_thread(runner.run_workflow, workflow, variables)
 
 
-def make_workflow_with_checkout(depth: int, *, keeps_credentials: bool) -> str:
-    inputs = {"fetch-depth": depth, "persist-credentials": keeps_credentials}
-    steps = [{"uses": "actions/checkout@v6", "with": inputs}, {"uses": ACTION_NAME, "with": {}}]
+def make_workflow_with_checkout(depth: int) -> str:
+    steps = [{**CHECKOUT, "with": {"fetch-depth": depth}}, {"uses": ACTION_NAME, "with": {}}]
     return make_workflow("pull_request", steps)
 
 
 @pytest.mark.parametrize(
     "workflow",
     [
-        pytest.param(read_documented_workflow("github-actions"), id="no checkout"),
-        pytest.param(make_workflow_with_checkout(1, keeps_credentials=True), id="depth 1"),
-        pytest.param(make_workflow_with_checkout(2, keeps_credentials=True), id="depth 2"),
+        pytest.param(read_documented_workflow("github-actions"), id="documented"),
+        pytest.param(make_workflow_with_checkout(0), id="all history"),
+        pytest.param(make_workflow_with_checkout(2), id="depth 2"),
     ],
 )
 async def test_a_revert_passes(runner: Runner, workflow: str) -> None:
@@ -77,15 +83,9 @@ async def test_another_value_is_blocked_without_a_hint(runner: Runner) -> None:
     assert HINT not in runner.summary.read_text()
 
 
-async def test_without_credentials_the_base_is_enough_to_plan(runner: Runner) -> None:
-    workflow = make_workflow_with_checkout(2, keeps_credentials=False)
-    process = await plan_claim(runner, workflow, "old")
+async def test_without_the_action_a_short_history_gets_a_hint(runner: Runner) -> None:
+    script = f"GITHUB_TOKEN={GITHUB_TOKEN} {FORETELL} plan --local --comment"
+    steps = {**CHECKOUT, "with": {"fetch-depth": 2}}, {"shell": "bash", "run": script}
+    process = await plan_claim(runner, make_workflow("pull_request", steps), "old")
     assert process.returncode == 3, process.stdout
     assert HINT in runner.summary.read_text()
-
-
-async def test_without_credentials_a_missing_base_is_an_error(runner: Runner) -> None:
-    workflow = make_workflow_with_checkout(1, keeps_credentials=False)
-    process = await plan_claim(runner, workflow, "old")
-    assert process.returncode == 1
-    assert "Run actions/checkout first, with fetch-depth: 22" in process.stdout

@@ -99,6 +99,7 @@ async def test_after_a_push_the_first_job_of_a_pull_request_downloads_nothing(
             process = await asyncio.to_thread(runner.run_workflow, workflow, variables | push)
             assert process.returncode == 0, process.stdout
             assert "Install Foretell" in process.stderr
+            assert "/tool-cache/" in (runner.home / "job/temp/foretell/pyvenv.cfg").read_text()
             assert re.search("Charts in the cache: 1.*etcd.*kube-api.*opa", process.stdout)
             (cache,) = runner.caches.iterdir()
             github.add_cache(MAIN, cache.name)

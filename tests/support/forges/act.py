@@ -17,10 +17,11 @@ from typing import Any
 import yaml
 
 from tests.support.forges.ci_jobs import GITHUB_TOKEN
-from tests.support.forges.workflows import ACTION_NAME
+from tests.support.forges.workflows import ACTION_NAME, read_documented_workflow
 from tests.support.paths import ROOT
 
 STAND_INS = Path(__file__).parent / "stand_ins"
+CHECKOUT = yaml.safe_load(read_documented_workflow("terraform-ci"))["jobs"]["foretell"]["steps"][0]
 _TIMEOUT_SECONDS = 600
 _USER = 1001
 _ENTER_DEBIAN = """

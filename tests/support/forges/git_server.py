@@ -12,7 +12,9 @@ from tests.support.git import copy_environment
 
 
 @contextmanager
-def serve_git(root: Path, before_request: Callable[[], object] = lambda: None) -> Iterator[str]:
+def serve_git(
+    root: Path, before_request: Callable[[], object] = lambda: None, authorization: str = ""
+) -> Iterator[str]:
     """Serve every repository below `root`, and return the address."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -21,6 +23,12 @@ def serve_git(root: Path, before_request: Callable[[], object] = lambda: None) -
 
         def do_GET(self) -> None:
             before_request()
+            if authorization and self.headers.get("Authorization") != authorization:
+                self.send_response(401)
+                self.send_header("WWW-Authenticate", "Basic")
+                self.end_headers()
+                return
+
             path, _, query = self.path.partition("?")
             size = int(self.headers.get("Content-Length", 0))
             environment = {

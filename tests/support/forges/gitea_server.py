@@ -25,7 +25,7 @@ import httpx
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from tests.support.forges.act import Runner, make_workflow
+from tests.support.forges.act import CHECKOUT, Runner, make_workflow
 from tests.support.forges.workflows import ACTION_NAME, read_documented_workflow
 from tests.support.processes import Processes, find_free_ports, is_listening
 from tests.support.waiting import TIMEOUT
@@ -275,13 +275,12 @@ class GiteaJob:
         _run_git(self.checkout, "checkout", "--detach", "refs/pull" if ref else self.context["sha"])
 
     def run_action(self, **inputs: str) -> subprocess.CompletedProcess[str]:
-        """Run the action in a new workspace, which has a copy of what `check_out` has fetched.
+        """Run the action in a new workspace.
 
         Call it again to model a re-run. `Runner.run_workflow` describes the result.
         """
-        copy_checkout = {"shell": "bash", "run": f"cp -a '{self.checkout}/.' ."}
         action = {"uses": ACTION_NAME, "with": inputs}
-        workflow = make_workflow(self.variables["GITHUB_EVENT_NAME"], [copy_checkout, action])
+        workflow = make_workflow(self.variables["GITHUB_EVENT_NAME"], [CHECKOUT, action])
         source = {"GITHUB_SHA": self.context["sha"], "ORIGIN_URL": self.context["repositoryUrl"]}
         runner = Runner(self._act, self._directory)
         return runner.run_workflow(workflow, source | self.variables, self.context["token"])

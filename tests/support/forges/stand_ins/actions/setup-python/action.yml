@@ -1,5 +1,5 @@
 name: Stand-in for actions/setup-python
-description: Return the system's Python, or one that installs nothing if TEST_ENVIRONMENT is set.
+description: Return a copy of Debian's Python, or one that installs nothing if TEST_ENVIRONMENT is set.
 inputs:
   python-version: {description: The version.}
 outputs:
@@ -11,7 +11,18 @@ runs:
   steps:
     - id: find
       shell: bash
+      env:
+        NAME: python${{ inputs.python-version }}
       run: |
-        path=/usr/bin/python${{ inputs.python-version }}
-        if [ -n "$TEST_ENVIRONMENT" ]; then path=$GITHUB_ACTION_PATH/python-without-installs; fi
-        echo "path=$path" >> "$GITHUB_OUTPUT"
+        if [ -n "$TEST_ENVIRONMENT" ]; then
+          echo "path=$GITHUB_ACTION_PATH/python-without-installs" >> "$GITHUB_OUTPUT"
+          exit
+        fi
+        # Like the real build in a tool cache at another path, it can't find one of its libraries.
+        prefix=$HOME/tool-cache
+        mkdir -p "$prefix/bin" "$prefix/lib"
+        sed 's/libz\.so\.1/libq.so.1/' "/usr/bin/$NAME" | install /dev/stdin "$prefix/bin/python"
+        ln -sf /usr/lib/*/libz.so.1 "$prefix/lib/libq.so.1"
+        ln -sf "/usr/lib/$NAME" /usr/lib/python3 "$prefix/lib"
+        if "$prefix/bin/python" -V; then exit 1; fi
+        echo "path=$prefix/bin/python" >> "$GITHUB_OUTPUT"
