@@ -185,14 +185,15 @@ runs:
         PYTHON: ${{ steps.python.outputs.python-path }}
         LD_LIBRARY_PATH: ${{ steps.python.outputs.libraries }}
         UV_SYSTEM_CERTS: "1"
+        # One job imports few of the modules, so compiling all of them pays off only in a cache.
+        UV_COMPILE_BYTECODE: ${{ steps.cache.outputs.prefix != '' }}
       run: |
         cd "$GITHUB_ACTION_PATH"
-        INSTALLER=$RUNNER_TEMP/foretell-installer VIRTUAL_ENV=$RUNNER_TEMP/foretell
-        "$PYTHON" -I -m venv --clear "$INSTALLER"
-        "$INSTALLER/bin/pip" install --quiet --disable-pip-version-check uv==0.13.9
-        "$PYTHON" -I -m venv --clear --without-pip "$VIRTUAL_ENV"
-        "$INSTALLER/bin/uv" pip install --quiet --no-cache --compile-bytecode \
-          --python "$VIRTUAL_ENV" --constraints requirements.lock .
+        "$PYTHON" -I -m pip install --quiet --disable-pip-version-check --no-cache-dir --upgrade \
+          --target "$RUNNER_TEMP/foretell-installer" uv==0.13.9
+        "$PYTHON" -I -m venv --clear --without-pip "$RUNNER_TEMP/foretell"
+        "$RUNNER_TEMP/foretell-installer/bin/uv" pip install --quiet --no-cache \
+          --python "$RUNNER_TEMP/foretell" --constraints requirements.lock .
 
     - id: foretell
       name: Run Foretell
@@ -202,6 +203,7 @@ runs:
       env:
         COMMAND: ${{ steps.job.outputs.command }}
         LD_LIBRARY_PATH: ${{ steps.python.outputs.libraries }}
+        PYTHONDONTWRITEBYTECODE: ""
         CACHE_KEY: ${{ steps.cache.outputs.key || steps.cache.outputs.prefix }}
         ALLOW_PROVISIONERS: ${{ inputs.allow-provisioners }}
         DIRECTORY: ${{ inputs.working-directory }}

@@ -12,9 +12,10 @@ import pytest
 
 from foretell.bugs import SandboxBug, format_stack, name_type
 from foretell.errors import InvalidRequest
+from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.findings.cluster import Address
-from foretell.system.isolation import process
+from foretell.system.isolation import process, sandbox_pool
 from foretell.system.isolation.process import Limits, MemoryExceeded
 from foretell.system.isolation.process_tree import can_measure_memory, measure_tree_memory
 from foretell.system.isolation.sandbox import (
@@ -240,3 +241,17 @@ async def test_a_child_that_gets_no_call_leaves_no_open_pipes() -> None:
     async with FunctionSandbox() as sandbox:
         sandbox.start()
     assert len(os.listdir("/dev/fd")) <= len(before)
+
+
+async def test_a_child_saves_bytecode_only_before_its_first_call(
+    tmp_path: Path, monkeypatch
+) -> None:
+    (tmp_path / "early.py").write_text("def run(value): import late")
+    (tmp_path / "late.py").write_text("")
+    script = f"import sys; sys.path.append({str(tmp_path)!r}); {sandbox_pool._CHILD_SCRIPT}"
+    monkeypatch.setattr(sandbox_pool, "_CHILD_SCRIPT", script)
+
+    async with Sandbox("early:run", replace(LIMITS, file_bytes=MIB)) as sandbox:
+        await sandbox.call(None)
+
+    assert [path.name.split(".")[0] for path in tmp_path.glob("__pycache__/*")] == ["early"]

@@ -58,7 +58,7 @@ def main() -> None:
     _silence_standard_streams()
 
     gc.set_threshold(300_000, 20, 20)  # with the defaults, collecting takes a tenth of the time
-    _set_fixed_limits(limits.memory_bytes, limits.file_bytes)
+    _set_fixed_limits(limits.memory_bytes)
     extend_cpu_limit(limits.cpu_seconds)
 
     try:
@@ -66,6 +66,8 @@ def main() -> None:
     except BaseException as error:
         _send(responses, _encode_failure(type(error).__name__, str(error)))
         return
+    # Up to here, there was no untrusted input, and imports saved their bytecode for the next child.
+    _limit_files(limits.file_bytes)
     _send(responses, _READY_MESSAGE)
 
     while (request := _receive(requests)) is not None:
@@ -73,13 +75,17 @@ def main() -> None:
         _send(responses, _reject_if_too_large(handle(request), limits.response_bytes))
 
 
-def _set_fixed_limits(memory_bytes: int, max_file_bytes: int) -> None:
+def _set_fixed_limits(memory_bytes: int) -> None:
     """Set the limits that last for all calls. They are hard limits, which a call can't raise."""
     with suppress(OSError, ValueError):  # macOS refuses it
         resource.setrlimit(resource.RLIMIT_AS, (memory_bytes, memory_bytes))
-    resource.setrlimit(resource.RLIMIT_FSIZE, (max_file_bytes, max_file_bytes))
     resource.setrlimit(resource.RLIMIT_NOFILE, (_MAX_OPEN_FILES, _MAX_OPEN_FILES))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+
+
+def _limit_files(max_bytes: int) -> None:
+    sys.dont_write_bytecode = True  # at the limit, Python would leave a truncated file
+    resource.setrlimit(resource.RLIMIT_FSIZE, (max_bytes, max_bytes))
 
 
 def extend_cpu_limit(seconds: int) -> None:

@@ -217,7 +217,7 @@ def _start_process(entry_point: str, limits: Limits) -> ChildProcess:
         response_bytes=limits.output_bytes,
         file_bytes=limits.file_bytes or 0,
     )
-    python = [sys.executable, "-I", "-B", "-c", _CHILD_SCRIPT]
+    python = [sys.executable, "-I", "-c", _CHILD_SCRIPT]
     return ChildProcess(
         isolate_network([*python, entry_point, *map(str, child_limits)]),
         stdin=subprocess.PIPE,
