@@ -367,8 +367,11 @@ def test_an_apply_cannot_read_the_key_or_the_token(repo: Repository, tmp_path: P
     provisioner = f'provisioner "local-exec" {{ command = "{command}" }}'
     repo.commit({"infra/main.tf": resource("1", provisioner)})
     options = f"--expect-plan {repo.approve()} --plan-key-file {key_file} --allow-provisioners"
-    script = f"ALIAS={KEY} GITHUB_TOKEN={GITHUB_TOKEN} {FORETELL} apply infra {options}; true"
-    subprocess.run(["sh", "-ec", script], check=True, capture_output=True)
+    copies = f"ALIAS={KEY} CI_JOB_TOKEN=canary-job CI_REGISTRY_PASSWORD=canary-job"
+    copies += " FORETELL_GITLAB_TOKEN=canary-own TF_VAR_url=https://ci:canary-own@example.com"
+    script = f"{copies} GITHUB_TOKEN={GITHUB_TOKEN} {FORETELL} apply infra {options}; true"
+    process = subprocess.run(["sh", "-ec", script], check=True, capture_output=True)
+    assert b"Terraform doesn't get TF_VAR_url" in process.stderr
     assert b"TF_IN_AUTOMATION" in loot.read_bytes()
     assert b"canary" not in loot.read_bytes()
 

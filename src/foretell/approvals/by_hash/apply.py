@@ -20,6 +20,7 @@ from pathlib import Path
 from foretell.approvals.by_hash.source import ApplySource, open_source
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
+from foretell.secrets.common_values import MIN_SECRET_LENGTH
 from foretell.system.settings import PREFIX, Settings
 from foretell.system.toolchain import Toolchain
 from foretell.system.tree import make_private_directory
@@ -93,6 +94,9 @@ async def prepare_apply(
 
     make_private_directory(settings.cache_dir)
     environment = _select_environment(request.plan_key)
+    for name in sorted(os.environ.keys() - environment.keys()):
+        if name.startswith(("TF_VAR_", "TF_HTTP_")):
+            log(f"warning: Terraform doesn't get {name}, which has the plan key or the job's token")
     workspace = environment.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
     backend = StateBackend("", request.make_run_options().backend_values, workspace)
 
@@ -155,12 +159,18 @@ def _is_from_foretell_plan(request: HashApplyRequest, settings: Settings) -> boo
 
 def _select_environment(plan_key: bytes) -> dict[str, str]:
     """Return this process's variables, without those that Terraform must not get."""
+    # CI systems also copy their tokens, as GitLab does to `CI_REGISTRY_PASSWORD`.
+    own_names = (f"{PREFIX}{name}" for name in ("TOKEN", "GITHUB_TOKEN", "GITLAB_TOKEN"))
+    token_names = *FORGE_TOKEN_VARIABLES, *own_names
+    tokens = (os.fsencode(os.environ.get(name, "").strip()) for name in token_names)
+    secrets = [plan_key, *(token for token in tokens if len(token) >= MIN_SECRET_LENGTH)]
+
     environment = {}
     for name, value in os.environ.items():
         is_ours = name.startswith(PREFIX) or name in FORGE_TOKEN_VARIABLES
-        has_key = plan_key in os.fsencode(value)
+        has_secret = any(secret in os.fsencode(value) for secret in secrets)
         enables_debug_log = name.startswith("TF_LOG")  # that log has unmasked values
-        if not (is_ours or has_key or enables_debug_log):
+        if not (is_ours or has_secret or enables_debug_log):
             environment[name] = value
     return environment
 
