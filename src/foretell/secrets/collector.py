@@ -46,6 +46,10 @@ _MAX_NESTED_DOCUMENTS: Final = 8
 
 # Decoded basic authentication: `me:PASSWORD`, but not `https://host`.
 _USER_AND_PASSWORD: Final = re.compile(r"[\w.@+-]+:(?!//)(?P<password>\S+)")
+# The parts of a line of YAML, JSON, XML or a script.
+_LINE_WORD: Final = re.compile(r"""[^\s"',:;<>{}\[\]]++""")
+# `password: abc`, `- "password":"abc"` or `password abc`.
+_NAME_AND_VALUE: Final = re.compile(r"""[-{"' ]*+([\w.-]++)["']?[:\s]++(.+)""")
 # `abc` in `https://abc.hooks.test`, but nothing in `https://localhost`.
 _SUBDOMAIN: Final = re.compile(r"https?://([\w-]++)\.")
 
@@ -105,6 +109,9 @@ class Collector(Walker):
         """Collect an entry of a Kubernetes Secret, or a value that Terraform marks as sensitive."""
         self.walk(value)  # first as an ordinary value, which finds a password in a URL, for example
 
+        if isinstance(value, str):
+            self._collect_misread_line(key, value)
+
         if isinstance(value, dict | list):
             self._collect_sensitive_tree(value, key)
         elif value is not None:
@@ -161,6 +168,32 @@ class Collector(Walker):
         if not self._is_config:
             return False
         return self._collection.inputs.is_public_setting(str(value), key, self.names)
+
+    def _collect_misread_line(self, key: str, value: str) -> None:
+        """Collect the `abc` in a key such as `password: abc`.
+
+        Kustomize splits each line of an `envs` file at its first `=`, even if the file is YAML.
+        """
+        match = _NAME_AND_VALUE.fullmatch(key.strip())
+        name, start = match.groups() if match else ("", "")
+        has_value = value not in ("", "=", "PQ==")  # a line may end with the padding of base64
+        if has_value and not (match and (": " in key or self.names.is_secret(name))):
+            return  # an ordinary entry, even if its key is `export TOKEN`
+
+        words = _LINE_WORD.findall(key)
+        if len(words) == 2 and not has_value and self._holds_only_a_name(*words):
+            return  # `username: shop-admin`
+
+        for word in words:
+            if word not in (key, name) or find_random_words(word):
+                self._collect_sensitive_text(word, "")
+
+        encoded = decode_text(value)
+        end = encoded.text if encoded else value
+        for text in (start, f"{start}={end}") if has_value else (start,):
+            unquoted = text.partition(" #")[0].rstrip(",; ").strip("\"'")
+            if unquoted:
+                self._collect_sensitive_text(unquoted, name)
 
     def _collect_sensitive_tree(self, tree: dict[str, Any] | list[Any], tree_key: str) -> None:
         for key, value in list_descendants(tree, tree_key):

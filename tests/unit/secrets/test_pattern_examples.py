@@ -366,6 +366,8 @@ EXAMPLES = {
     ),
     "secret_set._PREFIX_SEPARATOR": search(["Bearer« »abc", "me«:»abc"], ["plum7-harbor"]),
     "secret_set._TRAILING_COMMENT": search(["abc« ; »rotated", "abc« # »old"], ["abc #10"]),
+    "collector._LINE_WORD": search(['{"«a-1»":', "<«b»>"], ['": ']),
+    "collector._NAME_AND_VALUE": fullmatch(["password: «abc»", '- "a":«"b"»'], ["tls.key"]),
     "collector._SUBDOMAIN": match(["https://«abc».hooks.test"], ["https://localhost"]),
     "secret_set._URL_AUTHORITY": search(["http«://me:pw@db:80»/path"], ["db:80/path"]),
     **table("credentials._EXTRA_FORMATS", EXTRA_TOKENS),
