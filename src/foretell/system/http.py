@@ -267,15 +267,19 @@ class HttpClient:
             raise httpx.DecodingError("expected gzip or no Content-Encoding")
 
         body = bytearray()
-        async for chunk in response.aiter_bytes():
-            body += chunk
-            if len(body) > self._options.max_bytes:
-                url = self._format_masked_url(request.url.path)
-                raise InvalidRequest(
-                    f"{request.method} {url}: the response has more than "
-                    f"{self._options.max_bytes:,} bytes"
-                )
-        return bytes(body)
+        try:
+            async for chunk in response.aiter_bytes():
+                body += chunk
+                del chunk
+                if len(body) > self._options.max_bytes:
+                    url = self._format_masked_url(request.url.path)
+                    raise InvalidRequest(
+                        f"{request.method} {url}: the response has more than "
+                        f"{self._options.max_bytes:,} bytes"
+                    )
+            return bytes(body)
+        finally:
+            body.clear()  # an error's traceback keeps this frame's variables in memory
 
     def _build_url(self, path: str) -> str:
         """Append `path` to the base URL.

@@ -1,6 +1,9 @@
 """Downloading charts: versions, the cache, credentials and proxies."""
 
+import asyncio
+import gzip
 import json
+import tracemalloc
 from base64 import b64encode
 from collections.abc import AsyncIterator, Iterator
 from datetime import timedelta
@@ -302,3 +305,49 @@ def test_a_filter_of_tags_takes_linear_time() -> None:
     """With backtracking, this test would never end."""
     tags = [f"1.0.0-{'a' * 100}", "1.0.0-aab"]
     assert _choose_tag(tags, ">=0.0.0-0", "(a+)+b") == "1.0.0-aab"
+
+
+@pytest.mark.parametrize(
+    ("large_file", "status", "limit"),
+    [
+        ("index.yaml", 200, 10**7),
+        ("web.tgz", 200, 10**7),
+        ("index.yaml", 200, 10**6),
+        ("index.yaml", 404, 10**7),
+    ],
+)
+async def test_many_large_downloads_are_not_in_memory_at_once(
+    tools, server: Server, monkeypatch, *, large_file: str, status: int, limit: int
+) -> None:
+    monkeypatch.setattr("foretell.kubernetes.helm.pull.puller.MAX_CHART_BYTES", limit)
+    count = 48
+    size = 2 * 1024**2
+    index = b"entries:\n  web:\n  - {version: 1.0.0, urls: [web.tgz]}\ngenerated: now\n"
+    packed = status, {"Content-Encoding": "gzip"}, gzip.compress(index + b"#" * size)
+    chart = server.name_chart("1.0.0")
+    await pull(tools, chart)  # for the imports
+    charts = []
+    for number in range(count):
+        server.pages |= {f"/{number}/index.yaml": index, f"/{number}/web.tgz": b"chart"}
+        server.pages[f"/{number}/{large_file}"] = packed
+        charts.append(replace(chart, url=chart.url.add_path(str(number))))
+
+    tracemalloc.start()
+    try:
+        results = await asyncio.gather(
+            *(pull(tools, chart) for chart in charts), return_exceptions=True
+        )
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert set(map(type, results)) == {
+        PulledChart if status == 200 and size < limit else AgentRejected
+    }
+    assert peak < count * size / 2
+
+
+async def test_oversized_entries_do_not_leave_the_sandbox(tools, server: Server) -> None:
+    server.publish("1.0.0", address="a" * 5_000_000)
+    with pytest.raises(AgentRejected, match="too long"):
+        await pull(tools, server.name_chart("1.0.0"))

@@ -11,6 +11,8 @@ from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.yaml import check_key_case, find_entry_lines, load_documents
 
 _ENTRY_FIELDS = ("name", "version", "urls", "digest")
+_MAX_ENTRY_CHARS = 4_000_000
+"""About 20,000 versions of one chart."""
 _LINE_BREAK = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
 """The line breaks of the YAML parser, whose line numbers `find_entry_lines` returns."""
 
@@ -33,6 +35,11 @@ def read_versions(index: bytes, chart: str) -> dict[str, IndexEntry]:
         url = next(find_strings(entry.get("urls")), "")
         sha256 = str(entry.get("digest") or "").removeprefix("sha256:")
         versions.setdefault(str(entry.get("version")), IndexEntry(url, sha256))
+
+    # The result leaves the sandbox, and stays in memory for the whole plan.
+    size = sum(len(version + entry.url + entry.sha256) for version, entry in versions.items())
+    if size > _MAX_ENTRY_CHARS:
+        raise AgentRejected("its index.yaml lists too many versions, or URLs that are too long")
     return versions
 
 

@@ -8,6 +8,7 @@ Throughout, `wanted` is the requested version, range, tag or digest, or "" for t
 """
 
 import asyncio
+import zlib
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
@@ -53,6 +54,8 @@ from foretell.text.patterns import make_matcher
 from foretell.text.urls import parse_url
 
 _TAG_LIST_KEY = "?tags"
+_MAX_DOWNLOADS = 4
+"""Each can hold `MAX_CHART_BYTES` in memory, and a pull request chooses how many there are."""
 T = TypeVar("T")
 
 
@@ -123,16 +126,17 @@ class _Puller(Frozen):
         wanted = reference.version.rpartition("@")[2]
         find = self._find_in_registry if reference.is_oci else self._find_in_repository
 
-        async def download_on_cache_miss() -> bytes:
-            exact = await find(wanted)
-            return await exact.download()
-
         if EXACT_VERSION.fullmatch(wanted) or DIGEST.fullmatch(wanted):
-            path = await self._download_cached(wanted, download_on_cache_miss)
+            path = await self._find_cached(wanted)
+            if path is None:
+                exact = await find(wanted)
+                path = await self._download(wanted, exact.download)
             return PulledChart(path, reference.describe(reference.version))
 
         resolved = await find(wanted)
-        path = await self._download_cached(resolved.version, resolved.download)
+        path = await self._find_cached(resolved.version)
+        if path is None:
+            path = await self._download(resolved.version, resolved.download)
         return PulledChart(path, reference.describe(resolved.version, follows=wanted or "(latest)"))
 
     async def _find_in_repository(self, wanted: str) -> _ResolvedVersion:
@@ -153,11 +157,14 @@ class _Puller(Frozen):
         url = self.reference.url
 
         async def read_index() -> bytes:
-            return read_body(await downloader.request(url.add_path("index.yaml")))
+            index = read_body(await downloader.request(url.add_path("index.yaml")))
+            # It stays in memory for the repository's other charts.
+            return await asyncio.to_thread(zlib.compress, index, zlib.Z_BEST_SPEED)
 
         key = digest("index", str(url), downloader.authorization)
-        index = await self._run_once(key, read_index)
-        return await self.tools.isolation.run(read_versions, index, self.reference.chart)
+        async with await self._get_download_slots():
+            index = await self._run_once(key, read_index)
+            return await self.tools.isolation.run(_read_packed_index, index, self.reference.chart)
 
     async def _download_entry(self, downloader: Downloader, entry: IndexEntry) -> bytes:
         url = self.reference.url
@@ -215,7 +222,7 @@ class _Puller(Frozen):
             except AgentError as error:
                 if isinstance(error, AgentUnavailable) and not is_local:
                     raise
-                return error
+                return error.with_traceback(None)  # its frames may hold a large response
 
         scoped_key = digest("pull", "" if is_local else self.plan_id, key)
         result = await self.tools.downloads.get_or_create(scoped_key, try_create)
@@ -257,17 +264,31 @@ class _Puller(Frozen):
         source = str(url), self.reference.chart, repr(self.reference.choice)
         return digest("chart", source, subject, access).partition(":")[2]
 
-    async def _download_cached(
-        self, version: str, download: Callable[[], Awaitable[bytes]]
-    ) -> Path:
-        cache = self.tools.settings.cache_dir / "charts"
-        key = self._make_key(version)
-        if path := await asyncio.to_thread(find_archive, cache, key):
-            return path
+    @property
+    def _cache(self) -> Path:
+        return self.tools.settings.cache_dir / "charts"
 
-        content = await download()
-        await CacheLimit.from_settings(self.tools.settings).evict_if_full()
-        return await asyncio.to_thread(store_archive, cache, key, content)
+    async def _find_cached(self, version: str) -> Path | None:
+        return await asyncio.to_thread(find_archive, self._cache, self._make_key(version))
+
+    async def _download(self, version: str, download: Callable[[], Awaitable[bytes]]) -> Path:
+        key = self._make_key(version)
+        async with await self._get_download_slots():
+            content = await download()
+            await CacheLimit.from_settings(self.tools.settings).evict_if_full()
+            return await asyncio.to_thread(store_archive, self._cache, key, content)
+
+    async def _get_download_slots(self) -> asyncio.Semaphore:
+        """Return this plan's own slots, so that its slow host can't delay other plans."""
+
+        async def create() -> asyncio.Semaphore:
+            return asyncio.Semaphore(_MAX_DOWNLOADS)
+
+        return await self._run_once("slots", create)
+
+
+def _read_packed_index(packed: bytes, chart: str) -> dict[str, IndexEntry]:
+    return read_versions(zlib.decompress(packed), chart)
 
 
 def _choose_tag(tags: Collection[str], wanted: str, tag_filter: str) -> str:
