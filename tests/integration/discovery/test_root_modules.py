@@ -265,3 +265,31 @@ def test_only_a_real_comment_hides_the_flags_of_a_step(tmp_path: Path, command: 
     assert list_stacks(tmp_path, {"db/main.tf": BACKEND, "atlantis.yaml": text}) == [
         "db @default b"
     ]
+
+
+@pytest.mark.parametrize(
+    ("block", "own_files", "expected"),
+    [
+        ('key = "db"', {}, ["infra/db ../scripts/prod.s3.tfbackend"]),
+        ('\nassume_role = { a = 1 }\nbucket = "db"\n', {}, ["infra/db"]),
+        ("", {"backend.hcl": 'bucket = "db"'}, ["infra/db backend.hcl"]),
+        ('bucket = "db"', {}, ["infra/db"]),
+        ("", {"dev.s3.tfbackend": 'bucket = "db"'}, ["infra/db dev.s3.tfbackend"]),
+        ("", {"prod.s3.tfbackend": 'bucket = "db"'}, ["infra/db prod.s3.tfbackend"]),
+        ("", {"prod.tfvars": ""}, ["infra/db prod.tfvars ../scripts/prod.s3.tfbackend"]),
+    ],
+)
+def test_a_shared_backend_file_adds_no_stack_to_a_modules_own(
+    tmp_path: Path, block: str, own_files: dict[str, str], expected: list[str]
+) -> None:
+    files = {f"infra/db/{name}": text for name, text in own_files.items()}
+    files["infra/db/main.tf"] = f'terraform {{\n backend "s3" {{ {block} }}\n}}\n'
+    files["infra/scripts/prod.s3.tfbackend"] = 'bucket = "states"'
+    assert list_stacks(tmp_path, files) == expected
+
+
+def test_a_directory_of_backends_overrides_a_modules_default(tmp_path: Path) -> None:
+    files = {f"backends/{name}.tfbackend": f'bucket = "{name}"' for name in ("dev", "prod")}
+    expected = [f"db ../{path}" for path in files]
+    files["db/main.tf"] = 'terraform {\n backend "s3" { bucket = "dev" }\n}\n'
+    assert list_stacks(tmp_path, files) == expected

@@ -9,16 +9,18 @@
 
 A file's *scope* is the nearest parent directory that is or contains a root module: `db` for the
 files in it, and the repository root for those in `vars`. Only modules in its scope can use a file.
+A file is *shared* if it's outside of a module, and isn't named after it. If the module has backend
+files of its own, shared ones neither override them nor add environments.
 """
 
 import posixpath
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from foretell.discovery.layout import is_skipped_for_terraform
 from foretell.discovery.names import is_stage, read_stack_names
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
@@ -43,6 +45,8 @@ _LOCATION_KEYS = {"address", "bucket", "conn_str", "key", "path", "prefix", "sto
 _EXAMPLE = re.compile(r"(?i)(?:^|[._-])(?:example|sample|template|dist)s?[._-]")
 _ASSIGNED = re.compile(r'(?m)^(?:([\w-]++) *+=|[ \t{]{1,4}"([\w-]++)" *+:)')
 """A top-level `size =` in HCL (group 1), or a JSON `"size":` indented by at most four (group 2)."""
+_BACKEND_BODY = re.compile(r'\bbackend ++"?\w++"? *+\{((?>[^{}]++|\{[^{}]*+\})*+)')
+_NONEMPTY_SETTING = re.compile(r'(?m)^[ \t]*+(\w++) *+= *+"[^"]')
 _DECLARED = re.compile(r'(?m)^variable ++"?([\w-]++)')
 
 
@@ -69,6 +73,7 @@ def find_stack_files(
     scopes = {*modules, *modules_below}
 
     files_by_module = defaultdict(list)
+    shared_by_module = defaultdict(list)
     for path in sorted(files.files):
         is_backend = _is_backend_file(files, path)
         is_input = is_backend or path.endswith(VAR_FILE_SUFFIXES)
@@ -83,14 +88,69 @@ def find_stack_files(
             continue
 
         stem = _EXTENSION.sub("", posixpath.relpath(path, scope or "."))
-        users = [scope] if scope in modules else _select_modules(modules_below[scope], stem)
+        users = [scope] if scope in modules else list(_select_modules(modules_below[scope], stem))
         for module in users:
             is_local_var_file = module == scope and not is_backend
             sets_variables = is_local_var_file or _sets_variable(files, path, module)
             if sets_variables or is_backend:
                 file = StackFile(path, _read_environment(stem, module), is_backend, sets_variables)
-                files_by_module[module].append(file)
+                is_own = module == scope or _has_words(stem, posixpath.basename(module))
+                if is_own or not file.environment:
+                    files_by_module[module].append(file)
+                else:
+                    shared_by_module[module].append(file)
+
+    for module, shared in shared_by_module.items():
+        own = files_by_module[module]
+        files_by_module[module] = [*own, *_select_shared(files, module, shared, own)]
     return files_by_module
+
+
+def _select_shared(
+    files: RepositoryFiles, module: str, shared: Sequence[StackFile], own: Sequence[StackFile]
+) -> Iterator[StackFile]:
+    """Yield the shared files that a module may need in addition to its own ones."""
+    backends = [file for file in own if file.is_backend and file.environment]
+    environments = {file.environment for file in backends}
+    has_variables = any(file.environment and file.sets_variables for file in own)
+
+    for file, name in zip(shared, _name_environments(shared), strict=True):
+        adds_environment = bool(environments) and name not in environments
+        if file.is_backend:
+            settings = list_assigned(files, (backend.path for backend in backends))
+            # A file in `backends/` may override the module's defaults, unlike one in `scripts/`.
+            if name != file.environment:
+                settings |= _list_location_settings(files, module, own)
+            is_needed = not adds_environment and settings.isdisjoint(
+                list_assigned(files, [file.path])
+            )
+        else:
+            is_needed = not (adds_environment and has_variables)
+
+        if is_needed:
+            yield replace(file, environment=name)
+
+
+def _name_environments(shared: Sequence[StackFile]) -> list[str]:
+    """Name `scripts/prod.tfvars` just `prod`, unless directories distinguish it from another."""
+    stems = (_EXTENSION.sub("", posixpath.basename(file.path)) for file in shared)
+    names = [_read_environment(stem, "") for stem in stems]
+    roles = {(name, file.is_backend) for file, name in zip(shared, names, strict=True)}
+    if len(roles) == len(shared) and all(map(is_stage, names)):
+        return names
+    return [file.environment for file in shared]
+
+
+def _list_location_settings(
+    files: RepositoryFiles, module: str, own: Sequence[StackFile]
+) -> set[str]:
+    """Return the `_LOCATION_KEYS` in a module's backend block and in its own backend files."""
+    settings = list_assigned(files, (file.path for file in own if file.is_backend))
+    for path in files.list_children(module):
+        if path.endswith(CONFIGURATION_SUFFIXES):
+            for body in _BACKEND_BODY.findall(files.read(path)):
+                settings.update(_NONEMPTY_SETTING.findall(body))
+    return settings & _LOCATION_KEYS
 
 
 def list_assigned(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
