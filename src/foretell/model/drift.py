@@ -37,10 +37,12 @@ class DriftReport:
     Attributes:
         report: The plans, reduced to the targets that were checked.
         unchecked: The names of the deployments that have unsupported targets.
+        unlisted: The directories that look like stacks, but have no target.
     """
 
     report: CommitReport
     unchecked: tuple[str, ...] = ()
+    unlisted: tuple[str, ...] = ()
 
     @classmethod
     def from_plans(cls, report: CommitReport) -> "DriftReport":
@@ -91,13 +93,19 @@ class DriftReport:
         return drift if self.status is DriftStatus.DRIFT else f"{drift}, and maybe in more"
 
     def describe_unchecked(self) -> str:
-        """Return a sentence about the deployments that can't show drift, or ""."""
-        if not self.unchecked:
-            return ""
-        return (
-            f"Not checked: {join_names(self.unchecked, _MAX_NAMES)}. Foretell detects drift only "
-            "for Terraform deployments whose plans are turned on."
-        )
+        """Return sentences about the deployments and directories that can't show drift, or ""."""
+        sentences = []
+        if self.unchecked:
+            sentences.append(
+                f"Not checked: {join_names(self.unchecked, _MAX_NAMES)}. Foretell detects drift "
+                "only for Terraform deployments whose plans are turned on."
+            )
+        if self.unlisted:
+            sentences.append(
+                f"Not checked: the Terraform code in {join_names(self.unlisted, _MAX_NAMES)}. "
+                "To check it, list its stacks in the inventory."
+            )
+        return " ".join(sentences)
 
     def compute_digest(self) -> str:
         """Hash the drift, so that a later run can detect whether it has changed.
@@ -112,4 +120,4 @@ class DriftReport:
             if classify_target(rollup) is not TargetCategory.UNCHANGED
         ]
         failed = [plan.deployment_slug for plan in self.report.failed_plans]
-        return digest(_DIGEST_SCHEME, results, failed)
+        return digest(_DIGEST_SCHEME, results, failed, *self.unlisted)

@@ -7,17 +7,26 @@ falsely report that nothing differs, so they are left out.
 
 from pathlib import Path
 
+from foretell.discovery.layout import read_layout
+from foretell.discovery.terraform.directories import StackDirectories
+from foretell.discovery.terraform.listed import StackList
 from foretell.engine.agent.interface import Agents
+from foretell.engine.coverage.checkouts import ComparedCheckouts
+from foretell.engine.coverage.readers import ReaderIndex
 from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
+from foretell.kubernetes.sources.files import open_checkouts
+from foretell.model.commit import CommitReport
 from foretell.model.drift import DriftReport
 from foretell.model.plan import PlanRequest
+from foretell.planning.change import PlannedChange
 from foretell.planning.commit import plan_commit
 from foretell.planning.local import read_local_change
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.settings import Settings
+from foretell.text.globs import matches_any
 
 
 async def check_drift(
@@ -41,7 +50,24 @@ async def check_drift(
             "there is nothing to check: Foretell detects drift only for Terraform deployments. To "
             "turn on their plans, set `plan.enabled` in the inventory that `foretell init` writes"
         )
-    return result
+    return result if deployment else replace(result, unlisted=_list_unlisted(change, report))
+
+
+def _list_unlisted(change: PlannedChange, report: CommitReport) -> tuple[str, ...]:
+    """Return the root modules and units that the inventory neither plans nor excludes."""
+    root = change.changes.head
+    directories = StackDirectories(read_layout(open_checkouts(root, root)))
+    candidates = directories.likely | directories.skipped
+    if stacks := change.discovery.stacks:
+        candidates -= StackList(stacks, directories).entries.keys()  # includes those with `[]`
+
+    readers = ReaderIndex(report.plans, change.all_inputs, ComparedCheckouts(root, root))
+    unlisted = []
+    for directory in sorted(candidates, key=lambda path: (path in directories.skipped, path)):
+        has_target = any(map(readers.may_be_configured, directories.list_code(directory)))
+        if not has_target and not matches_any(directory, change.discovery.exclude):
+            unlisted.append(directory or ".")
+    return tuple(unlisted)
 
 
 def _keep_drift_agents(inputs: PlanInputs, agents: Agents) -> PlanInputs:

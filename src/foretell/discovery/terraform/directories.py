@@ -80,10 +80,14 @@ class StackDirectories:
         if directory in self.units.revisions:
             return sorted(self.units.revisions[directory])
         revisions: set[RevisionIndex] = set()
-        for path in self.files.list_children(directory):
-            if path.endswith((*CONFIGURATION_SUFFIXES, *UNIT_FILES)):
-                revisions |= self.files.list_revisions(path)
+        for path in self.list_code(directory):
+            revisions |= self.files.list_revisions(path)
         return sorted(revisions)
+
+    def list_code(self, directory: str) -> list[str]:
+        """Return a directory's Terraform and Terragrunt files, in any revision."""
+        suffixes = *CONFIGURATION_SUFFIXES, *UNIT_FILES
+        return [path for path in self.files.list_children(directory) if path.endswith(suffixes)]
 
     def read_code(self, directory: str, revision: RevisionIndex) -> dict[str, str]:
         """Return the text of the files that Terraform loads from a directory, by name."""

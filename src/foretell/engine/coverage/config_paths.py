@@ -36,8 +36,9 @@ _APPLICATION_PATH = re.compile(r"""\bpath: *["']?([^\s"',}]+)""")
 """Matches `path: apps/web` in the text of an Argo CD Application."""
 _MODULE_FILE = re.compile(
     r".*\.(?:tf|tofu)(?:\.json)?|(?:terraform|.*\.auto)\.tfvars(?:\.json)?|\.terraform\.lock\.hcl"
+    r"|terragrunt\.(?:stack\.)?hcl(?:\.json)?"
 )
-"""The files that Terraform loads from a directory automatically."""
+"""The files that Terraform or Terragrunt loads from a directory automatically."""
 _LOCAL_MODULE = re.compile(r'\bsource"?[ \t]*[=:][ \t]*"(\.\.?/[^"]*)"')
 """Matches `source = "../modules/disk"`."""
 _FILE_CALL = re.compile(r'file\w{0,20}\(\s{0,80}"(?:\$\{(path\.\w+)\}/)?([^"$]+)"')

@@ -79,6 +79,9 @@ class TargetReader:
         reports_no_changes = self.agent.has_changes is False
         if reports_no_changes:
             return any(paths.contains(path) for paths in self._config_paths)
+        return self.config_may_cover(path)
+
+    def config_may_cover(self, path: str) -> bool:
         return any(paths.may_contain(path) for paths in self._config_paths)
 
     @cached_property
@@ -135,6 +138,10 @@ class ReaderIndex:
 
     def find_untracked(self, path: str) -> list[TargetReader]:
         return [reader for reader in self._untracked if reader.config_covers(path)]
+
+    def may_be_configured(self, path: str) -> bool:
+        """Return whether any target's config may name a file, which needn't have changed."""
+        return any(reader.config_may_cover(path) for reader in self._readers)
 
     def list_crashed(self) -> list[TargetReader]:
         """Return the untracked readers that a bug or a machine failure has ended."""

@@ -41,8 +41,8 @@ def format_drift_issue(drift: DriftReport, limit: int = COMMENT_LIMIT, footer: s
     introduction.append(format_finding_lines(list(list_commit_notices(report)), limit // 8))
 
     ending = []
-    if drift.unchecked:
-        ending.append(escape_inline(drift.describe_unchecked()))
+    if unchecked := drift.describe_unchecked():
+        ending.append(escape_inline(unchecked))
     if report.summary.changed:
         ending.append(format_next_steps(_list_drift_steps(targets), limit // 8))
 
