@@ -19,8 +19,8 @@ _MAX_WARNINGS: Final = 5
 _MAX_WARNING_CHARS: Final = 250
 _WARNINGS_IN_PLAN: Final = ("Check block assertion failed",)
 """Warnings to skip, because the plan's JSON reports them too."""
-_BOX: Final = re.compile(r"(?m)^[╷│╵] ?|\x1b\[[0-9;]*m")
-"""The frame around an error, and color codes."""
+_BOX: Final = re.compile(r"(?m)^(?:  )?[╷│╵] ?|\x1b\[[0-9;]*m")
+"""The frame around an error, which Terragrunt may indent, and color codes."""
 _SOURCE_EXCERPT: Final = re.compile(
     r"(?m)^(?: +\d+:|\d{4,}:| +[├│]).*\n?"  # a numbered line of code, or a value below it
     r"|^ *with\s+\S+ (?:as|set to) (?s:.*?)(?:\.$|\Z)"  # Terragrunt's values, up to a final period
@@ -39,10 +39,13 @@ _PREAMBLE: Final = re.compile(
 )
 """`init` prints this before the errors of a configuration."""
 _BLANK_LINES: Final = re.compile(r"\n\s*\n+")
-_FIRST_ERROR: Final = re.compile(r"(?m)^Error: ")
-_WARNING: Final = re.compile(r"(?ms)^Warning: .*?(?=^Error: |\Z)")
+_FIRST_ERROR: Final = re.compile(r"(?m)^Error\b")
+"""Some errors have no title, such as `Error refreshing state: …`."""
+_WARNING: Final = re.compile(r"(?ms)^Warning: .*?(?=^Error\b|\Z)")
 _TERRAGRUNT_SUMMARY: Final = re.compile(r"(?ms)^(?:error|\d+ errors) occurred:$.*")
-"""Terragrunt repeats the errors that it has printed."""
+"""Terragrunt's final list of errors, which mostly repeats those that it has printed."""
+_NO_DEPENDENCY: Final = 'There is no variable named "dependency"'
+"""Terragrunt prints this if it can't read a dependency. The cause may only be in its summary."""
 _NO_OUTPUTS: Final = re.compile(r"(?<!\S)(\S+) is a dependency of \S+ but detected no outputs")
 """This error of Terragrunt is replaced, because it recommends `mock_outputs`."""
 _ASSIGNMENT: Final = re.compile(
@@ -70,6 +73,11 @@ _ADVICE: Final[tuple[tuple[str, str], ...]] = (
         "no file exists at",
         "Terraform gets only files that are in git, and that are in its module's directory or "
         "referenced in its code",
+    ),
+    (
+        "External Program",
+        "the program runs in a sandbox, on a copy of only this stack's files and without `.git`. "
+        "Name any other path in a comment such as `# reads ../data`, and list variables in env",
     ),
     ("Provider registry", "check the provider's source and version, and the network"),
     ("Could not retrieve the list of available", "check the provider's source and version"),
@@ -180,11 +188,25 @@ def _select_errors(text: str) -> str:
     if match := _NO_OUTPUTS.search(text):
         return f"{match[1]} has no outputs: apply it first. Foretell never uses mock_outputs"
 
+    summary = _TERRAGRUNT_SUMMARY.search(text)
+    if summary and _NO_DEPENDENCY in summary[0]:
+        causes = [entry for entry in summary[0].split("\n* ")[1:] if _NO_DEPENDENCY not in entry]
+        if causes:
+            return "\n".join(
+                ["cannot read the outputs of a dependency:", *map(_describe_cause, causes)]
+            )
+
     first_error = _FIRST_ERROR.search(text)
     if first_error is None:
         return text
     errors = _WARNING.sub("", text[first_error.start() :])
     return _TERRAGRUNT_SUMMARY.sub("", errors)
+
+
+def _describe_cause(entry: str) -> str:
+    """Return an entry of Terragrunt's summary: a line, and the indented output of a command."""
+    title, _, output = entry.replace("\n  ", "\n").partition("\n")
+    return f"{title.partition('/.terragrunt-cache/')[0]}\n{_select_errors(output)}"
 
 
 def _mask_assignments(text: str, secret_names: SecretNames) -> str:

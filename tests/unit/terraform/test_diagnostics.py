@@ -151,3 +151,11 @@ def test_configured_names_decide_what_is_masked() -> None:
 def test_a_part_of_a_value_that_looks_like_a_template_is_masked() -> None:
     output = 'Error: Invalid keyword\n\n"canary" is not a valid template control keyword.\n'
     assert "canary" not in read_diagnostics(output)
+
+
+def test_a_failed_external_program_gets_a_hint_about_the_sandbox() -> None:
+    output = "Error: External Program Execution Failed\nError Message: fatal: not a git repository"
+    error = make_error("tofu plan", output, mask=str, secret_names=SecretNames())
+    assert "not a git repository" in error.message
+    assert "sandbox" in error.message
+    assert "# reads" in error.message
