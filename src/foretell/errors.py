@@ -107,12 +107,21 @@ class AgentError(ForetellError):
 
     `reason` is the value of the target's `reason` field, such as `timeout` or `unavailable`.
     `run_url` is the page of a failed run in another system, like `Evidence.run_url`.
+    `changed_files` keeps the files of a failed target covered, like `Evidence.changed_files`.
     """
 
     reason = "rejected"
 
-    def __init__(self, message: str, *, reason: str | None = None, run_url: str = "") -> None:
+    def __init__(
+        self,
+        message: str,
+        *,
+        reason: str | None = None,
+        run_url: str = "",
+        changed_files: tuple[str, ...] | None = None,
+    ) -> None:
         super().__init__(message)
+        self.changed_files = changed_files
         self.run_url = run_url
         if reason is not None:
             self.reason = reason

@@ -79,7 +79,13 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
     except AgentUnavailable as error:
         return _requeue_with_backoff(invocation, clock, error)
     except (AgentRejected, MachineFailure) as error:
-        return FinalStatus(Status.ERRORED, error.reason, error.message, error.run_url)
+        return FinalStatus(
+            Status.ERRORED,
+            error.reason,
+            error.message,
+            error.run_url,
+            changed_files=error.changed_files,
+        )
     except Exception as error:
         if timeout.expired():
             await abandon_invocation(agents, invocation)

@@ -176,11 +176,12 @@ class FinalStatus(Frozen):
     message: str = ""
     run_url: str = ""
     outage: str | None = None
+    changed_files: tuple[str, ...] | None = None
 
     @property
     def evidence(self) -> Evidence:
         """The evidence of an invocation that has no results."""
-        return Evidence(run_url=self.run_url, outage=self.outage)
+        return Evidence(run_url=self.run_url, outage=self.outage, changed_files=self.changed_files)
 
     @classmethod
     def from_state(cls, state: InvocationState) -> "FinalStatus":

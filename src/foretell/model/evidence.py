@@ -122,6 +122,9 @@ class Evidence:
     changed_files: tuple[str, ...] | None = None
     """The changed files that were read, or None if the target's inputs are unknown: the agent
     doesn't track reads, or hasn't opened the repository."""
+    job_variables: tuple[str, ...] = ()
+    """The names of the CI job's environment variables that the target reads. The job may set them
+    from a changed file, which the agent can't see."""
     uses: tuple[SourceUse, ...] = ()
     lacks_only_deployers: bool = False
     """For `planning/fallback/`: the result is unknown only because of the `uses` that have a

@@ -18,7 +18,12 @@ from foretell.model.plan import PlanRequest
 from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.change import DeploymentSet, PlannedChange
-from foretell.planning.coverage import compute_coverage, list_entry_problems
+from foretell.planning.coverage import (
+    compute_coverage,
+    find_unplanned_readers,
+    flag_variable_files,
+    list_entry_problems,
+)
 from foretell.planning.fallback.draft import DraftReport
 from foretell.planning.fallback.renderer import render_remaining_files
 from foretell.planning.guessed_targets import (
@@ -101,6 +106,9 @@ async def conclude_commit(
     draft = DraftReport(reports, files)
     if is_whole:
         draft = await render_remaining_files(change, planner, draft)
+    if readers := find_unplanned_readers(draft.reports):
+        flagged = await planner.isolation.run(flag_variable_files, change, draft.files, readers)
+        draft = replace(draft, files=flagged)
 
     # Only CI pipelines use these hashes, to authorize an apply. A server's lack the first round.
     approvals = {

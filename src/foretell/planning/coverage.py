@@ -7,12 +7,12 @@
 import os
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
-from foretell.engine.coverage.inputs import InputType
+from foretell.engine.coverage.inputs import InputType, may_set_variable
 from foretell.engine.coverage.lines import locate_findings
 from foretell.engine.coverage.unread import (
     UNLIKELY_INPUTS,
@@ -32,6 +32,7 @@ from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses, remove_targets
 from foretell.text.globs import matches_any
+from foretell.text.wording import join_names
 
 _FILE_FROM_VARIABLE = re.compile(r'[eE]nv "[^\n]{0,80}?\.ya?ml')
 """Matches a helmfile's `{{ env "VALUES" | default "dev.yaml" }}`, which can select any file."""
@@ -120,6 +121,46 @@ def _mark_files_of_helm_commands(
             file = replace(uncovered, note=note)
         marked.append(file)
     return tuple(marked)
+
+
+def find_unplanned_readers(reports: Sequence[PlanReport]) -> dict[str, set[str]]:
+    """Map each of the job's variables to the deployments whose unaffected stacks read it."""
+    readers: dict[str, set[str]] = {}
+    for report in reports:
+        invocations = (state for rollup in report.targets for state in rollup.target.invocations)
+        for invocation in invocations:
+            if not invocation.evidence.is_affected:
+                for name in invocation.evidence.job_variables:
+                    readers.setdefault(name, set()).add(report.deployment_name)
+    return readers
+
+
+def flag_variable_files(
+    change: PlannedChange, files: Sequence[ChangedFile], readers: Mapping[str, set[str]]
+) -> tuple[ChangedFile, ...]:
+    """Warn about each unread file from which the job may set one of the variables in `readers`."""
+    checkouts = ComparedCheckouts(change.changes.base, change.changes.head)
+
+    def flag(file: ChangedFile) -> ChangedFile:
+        is_unread = file.coverage is Coverage.NO_INPUT or file.is_unread
+        if (
+            not is_unread
+            or file.may_have_objects
+            or matches_any(file.path, change.discovery.exclude)
+        ):
+            return file
+        names = [name for name in sorted(readers) if may_set_variable(file.path, name, checkouts)]
+        if not names:
+            return file
+
+        stacks = sorted({stack for name in names for stack in readers[name]})
+        note = (
+            f"Foretell can't tell where your job gets {join_names(names)}. If it's from this file, "
+            f"add a `# reads PATH` comment to every stack that uses it: {join_names(stacks)}"
+        )
+        return ChangedFile(file.path, Coverage.NOT_COVERED, note=note)
+
+    return tuple(map(flag, files))
 
 
 def list_entry_problems(

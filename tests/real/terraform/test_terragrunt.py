@@ -413,3 +413,69 @@ def test_a_unit_cannot_hide_a_failed_apply(units: Units) -> None:
     output = units.apply_target("dev/dns", units.plan(), "--allow-provisioners")
 
     assert "`errors`" in output
+
+
+@pytest.mark.parametrize(
+    ("backend", "cause"),
+    [
+        ('"http" {\n address = "http://127.0.0.1:1"\n retry_max = 0\n}', "connection refused"),
+        ('"http" {\n passwort = "canary-of-the-state"\n}', "Unsupported argument"),
+    ],
+)
+def test_the_error_of_a_dependency_is_shown(units: Units, backend: str, cause: str) -> None:
+    config = (
+        'dependency "up" { config_path = "../up" }\ninputs = { note = dependency.up.outputs.a }\n'
+    )
+    units.add_unit("up", "", f"terraform {{\n backend {backend}\n}}\n")
+    units.add_unit("reader", 'terraform { source = "../../../modules//reader" }\n' + config, "")
+    units.write("modules/reader/main.tf", _RESOURCE)
+    list_units(units)
+    units.replace("live/dev/reader/terragrunt.hcl", "outputs.a", "outputs.b")
+    units.write("modules/reader/more.tf", "")
+
+    output, _ = units.run_foretell("plan", "--local", "--base", "HEAD", "-o", "markdown")
+
+    assert cause in output
+    assert "no variable named" not in output
+    assert "Not covered" not in output
+
+
+@pytest.mark.parametrize("name", ["RELEASE", "TF_VAR_note"])
+def test_a_file_that_may_set_a_variable_is_not_covered(
+    units: Units, monkeypatch, name: str
+) -> None:
+    config = INCLUDE + 'inputs = { note = get_env("RELEASE", ""), b = get_env("API_TOKEN", "") }\n'
+    units.add_unit("app", config)
+    stacks = f"{{env: [{name}, API_TOKEN], paths: {{live/dev/app: [dev]}}}}"
+    units.write("foretell.yaml", f"discovery: {{stacks: {stacks}}}")
+    units.commit()
+    monkeypatch.setenv(name, "v2")
+    monkeypatch.setenv("API_TOKEN", "canary-token")
+
+    def plan_edit(path: str, text: str) -> str:
+        units.write(path, text)
+        units.commit()
+        return units.run_foretell("plan", "--local", "--base", "HEAD~", "-o", "markdown")[0]
+
+    workflow = ".github/workflows/plan.yml"
+    for path, text in (
+        ("README.md", name),
+        (workflow, "name: Plan"),
+        ("app.py", ""),
+        ("web/docs/a.json", ""),
+    ):
+        assert "Foretell: No changes\n" in plan_edit(path, text)
+    for path, text in (
+        ("releases.yml", "app: v1"),
+        (".version", "1"),
+        (workflow, f"env: {{{name}: v2}}"),
+    ):
+        comment = plan_edit(path, text).replace("\\", "")
+        assert "No changes" not in comment
+        assert f"where your job gets {name}." in comment
+        assert "# reads" in comment
+
+    plan_edit("live/dev/app/terragrunt.hcl", f"# reads ../../../releases.yml\n{config}")
+    comment = plan_edit("releases.yml", "app: v2")
+    assert '"v2"' in comment
+    assert "Not covered" not in comment

@@ -118,7 +118,12 @@ def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]
         except AgentError as error:  # must follow its two subclasses above
             error_type = MachineFailure if isinstance(error, MachineFailure) else AgentRejected
             run_url = error.run_url if mask(error.run_url) == prefix + error.run_url else ""
-            raise error_type(mask(str(error)), reason=error.reason, run_url=run_url) from None
+            raise error_type(
+                mask(str(error)),
+                reason=error.reason,
+                run_url=run_url,
+                changed_files=error.changed_files,
+            ) from None
         except ForetellError as error:
             raise AgentRejected(mask(str(error))) from None
         except OSError as error:

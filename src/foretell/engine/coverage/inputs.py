@@ -96,6 +96,16 @@ _DOCS_OR_CI_FILE = re.compile(
 _CHART_CONTENT = re.compile(r"(?:.*/)?(?:templates|crds|files)/.*")
 """Helm renders or embeds these files, whatever their names are."""
 _SOURCE_CODE = re.compile(r".*\.(?:c|cc|cpp|cs|go|h|java|jsx?|kt|php|py|rb|rs|scala|swift|tsx?)")
+_PROSE_FILE = re.compile(
+    r"""(?:.*/)?(?: docs?/.* | [^/]*\.(?:mdx?|rst|adoc)
+                  | (?:authors|changes|changelog|contributing|copying|readme)(?:\.txt)? )""",
+    re.VERBOSE | re.IGNORECASE,
+)
+_DATA_NAME = re.compile(r".*\.(?:ya?ml|json|toml|env|ini|conf|cfg|properties)|\.env.*|[^.]+")
+_VERSION_NAME = re.compile(r"(?i)\.?[\w-]{0,50}(?:version|release|tag)s?(?:\.txt)?")
+_TOOL_DATA = re.compile(
+    r"\.\w+/(?:workflows/.*|ISSUE_TEMPLATE/.*|(?:dependabot|labeler)\.ya?ml)|(?:.*/)?src/.*"
+)
 
 
 def classify_file(path: str, files: ComparedFiles) -> FileType | None:
@@ -153,6 +163,25 @@ def may_be_input(path: str) -> bool:
     if _is_settings_dotfile(path):
         return bool(_ENV_FILE.fullmatch(name)) or name.endswith(".json")
     return not _SOURCE_CODE.fullmatch(name)
+
+
+def may_set_variable(path: str, name: str, files: ComparedFiles) -> bool:
+    """Return whether an edit may change the value that a CI job gives to an environment variable.
+
+    A job can export any data file, such as `releases.yml`. In a workflow, a script or a tool's
+    settings, the edited lines have to name the variable.
+    """
+    if _PROSE_FILE.fullmatch(path) or _TEST_OR_EDITOR_FILE.fullmatch(path):
+        return False
+
+    file_name = posixpath.basename(path)
+    is_for_tool = _NO_INPUT_NAME.fullmatch(file_name) or _TOOL_DATA.fullmatch(path)
+    if _VERSION_NAME.fullmatch(file_name) or (_DATA_NAME.fullmatch(file_name) and not is_for_tool):
+        return True
+
+    old_text, new_text = files.read(path)
+    changed_lines = set(old_text.splitlines()) ^ set(new_text.splitlines())
+    return any(name in re.findall(r"\w+", line) for line in changed_lines)
 
 
 def has_deployment_input(paths: Iterable[str], files: ComparedFiles) -> bool:

@@ -57,6 +57,7 @@ from foretell.terraform.local.side import (
 )
 from foretell.terraform.local.stacks import read_stacks
 from foretell.terraform.local.target_stack import (
+    TargetStack,
     compare_inputs,
     read_target_stack,
 )
@@ -168,31 +169,30 @@ class TerraformAgent(Agent):
         return CONFIG.read((await CONFIG.resolve(side, self._tools, context.workspace_id)).value)
 
     async def _plan_and_report(self, context: DispatchContext) -> Done:
-        outcome, changed_files = await self._find_outcome(context)
+        outcome, target = await self._find_outcome(context)
         done = await report_outcome(context, outcome, self._tools)
         phases = self._phases.pop(context.invocation_id, None)
-        return replace(
-            done, changed_files=changed_files, phases=phases.list_phases() if phases else ()
-        )
+        return replace(_add_reads(done, target), phases=phases.list_phases() if phases else ())
 
-    async def _find_outcome(
-        self, context: DispatchContext
-    ) -> tuple[StackOutcome, tuple[str, ...] | None]:
-        """Return the stack's outcome, and its changed files (None if they are unknown)."""
+    async def _find_outcome(self, context: DispatchContext) -> tuple[StackOutcome, TargetStack]:
+        """Return the stack's outcome, and what is known about its inputs."""
+        target = TargetStack(context)
         try:
             with limit_attempts(context.attempt, is_local=self._tools.settings.is_local):
                 if all(peer.invocation_id != context.invocation_id for peer in self._peers):
-                    return await self._plan_standalone(context), None
+                    return await self._plan_standalone(context), target
 
                 schedule = await self._get_schedule(context)
                 name = schedule.stacks.names[context.invocation_id]
-                return await schedule.take_outcome(name), schedule.stacks.stacks[name].changed_files
+                target = schedule.stacks.stacks[name]
+                return await schedule.take_outcome(name), target
         except AgentRejected as error:
             if error.reason == EXCLUDED:  # Terragrunt's config excludes this stack
-                return StackOutcome(None, (error.message,)), None
+                return StackOutcome(None, (error.message,)), target
             if isinstance(error.__cause__, UpstreamUnavailableError):
                 diagnostic = Diagnostic(Reason.OTHER_STACK, error.__cause__.message)
-                return StackOutcome(diagnostics=(diagnostic,)), None
+                return StackOutcome(diagnostics=(diagnostic,)), target
+            error.changed_files = target.changed_files
             raise
 
     async def _plan_standalone(self, context: DispatchContext) -> StackOutcome:
@@ -274,17 +274,21 @@ class TerraformAgent(Agent):
     async def _load(self, context: DispatchContext, transfer: "PlanTransfer") -> Done:
         """Return the result of a saved plan. This job has none of Terraform's credentials."""
         stack = await self._check_out_without_secrets(context)
-        outcome = await asyncio.to_thread(transfer.load, context, stack)
+        target = await read_target_stack(context, self._tools)
+        try:
+            outcome = await asyncio.to_thread(transfer.load, context, stack)
+        except AgentRejected as error:
+            error.changed_files = target.changed_files
+            raise
 
         # The other job ran the pull request's code, so its claim of "unaffected" is verified. An
         # outcome with a note, as for an excluded unit, is shown as affected, with that note.
-        target = await read_target_stack(context, self._tools)
         claims_unaffected = outcome == StackOutcome()
         if claims_unaffected and target.is_changed:
             raise AgentRejected("the stack changes, but the job that runs Terraform didn't plan it")
 
         done = await report_outcome(context, outcome, self._tools, Omit.CREDENTIALS)
-        return replace(done, changed_files=target.changed_files)
+        return _add_reads(done, target)
 
     async def _check_out_without_secrets(self, context: DispatchContext) -> Stack:
         """Return the stack as both jobs can read it, although they have different secrets."""
@@ -322,3 +326,7 @@ class TerraformAgent(Agent):
             )
         if not settings.is_local:  # a local plan gets the warning as a note in its result
             get_log().warning("terraform.not_isolated", reason=NOT_ISOLATED)
+
+
+def _add_reads(done: Done, target: TargetStack) -> Done:
+    return replace(done, changed_files=target.changed_files, job_variables=target.job_variables)

@@ -13,6 +13,7 @@ from functools import partial
 from foretell.engine.agent.interface import AgentTools
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.context import DispatchContext
+from foretell.secrets.names import get_name_patterns
 from foretell.system.git.changes import list_ignored
 from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
@@ -45,16 +46,40 @@ async def run_preflight_checks(
         list_files = partial(list_ignored, checkout)
         ignored_files = await tools.cache.get_or_create(f"ignored-files:{checkout}", list_files)
 
-    # A variable that `env` lists only for another environment is withheld on purpose.
-    listed = {entry if isinstance(entry, str) else entry.name for entry in config.env}
-    available = {name for name in tools.secrets.list_set_names() if not is_reserved_variable(name)}
     return await tools.isolation.run(
         _list_problems,
         stack,
         config_keys=set(context.side.agent_config),
         ignored_files=ignored_files,
-        withheld_variables=available - listed,
+        withheld_variables=_list_withheld_variables(config, tools.secrets),
     )
+
+
+async def list_job_variables(
+    context: DispatchContext, config: TerraformConfig, stack: Stack, tools: AgentTools
+) -> tuple[str, ...]:
+    """Return the job's variables that the stack's code reads, other than credentials."""
+    if not tools.settings.is_local:
+        return ()  # a pull request can't change a server's variables
+
+    sources = {name: name for name in _list_withheld_variables(config, tools.secrets)}
+    for entry in config.list_variables(str(context.side.environment.get("name"))):
+        if entry.value is None:
+            sources[entry.name] = entry.source_name
+
+    secret_names = get_name_patterns(context.compare)
+    read = await tools.isolation.run(_find_read_variables, stack, set(sources))
+    return tuple(
+        sources[name] for name in read if not secret_names.is_secret(name, is_variable=True)
+    )
+
+
+def _list_withheld_variables(config: TerraformConfig, environment: SecretResolver) -> set[str]:
+    # A variable that `env` lists only for another environment is withheld on purpose.
+    listed = {entry if isinstance(entry, str) else entry.name for entry in config.env}
+    return {
+        name for name in environment.list_set_names() if not is_reserved_variable(name)
+    } - listed
 
 
 def _find_job_options(config: TerraformConfig, environment: SecretResolver) -> str | None:

@@ -33,7 +33,7 @@ from foretell.terraform.graph.interface import read_interface as read_module_int
 from foretell.terraform.graph.states import TREE, make_address
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
-from foretell.terraform.local.preflight import run_preflight_checks
+from foretell.terraform.local.preflight import list_job_variables, run_preflight_checks
 from foretell.terraform.local.side import (
     Omit,
     PreparedSide,
@@ -59,6 +59,7 @@ class TargetStack(Frozen):
         directory: The root module, or None if the stack can't be read.
         depends_on: The config's `dependsOn`, relative to `directory`.
         changed_files: Its files that differ between the revisions, or None if that's unknown.
+        job_variables: The job's environment variables that it reads. Empty if its files change.
         error: If not empty, the plan fails with this message.
         is_target: False for a stack that targets may read, but that this agent doesn't plan. It
             borrows the `context` of a target.
@@ -74,6 +75,7 @@ class TargetStack(Frozen):
     depends_on: tuple[str, ...] = ()
     is_changed: bool = True
     changed_files: tuple[str, ...] | None = None
+    job_variables: tuple[str, ...] = ()
     error: str = ""
     unit: Unit | None = None
     is_target: bool = True
@@ -163,7 +165,10 @@ async def _compare_with_base(
     )
     has_new_config = digest_config("", base_side) != digest_config("", context.side)
     if not changed_files and head.inputs == base.inputs:
-        return replace(target, is_changed=has_new_config, changed_files=changed_files)
+        variables = await list_job_variables(context, head.config, head.stack, tools)
+        return replace(
+            target, is_changed=has_new_config, changed_files=changed_files, job_variables=variables
+        )
 
     base_interface = await tools.isolation.run(read_interface, base.stack, base.inputs)
     return replace(
