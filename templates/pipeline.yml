@@ -105,4 +105,6 @@ spec:
     action: verify
   script:
     - *options
+    # A retried job has its pipeline's commit, which may no longer be the tip.
+    - git -c safe.directory='*' checkout --quiet --detach "refs/remotes/origin/$CI_COMMIT_BRANCH"
     - foretell drift --issue "$@"
