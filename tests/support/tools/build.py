@@ -87,6 +87,14 @@ class FromChannel:
 
 
 @dataclass(frozen=True, slots=True)
+class FromNpm:
+    """Installed from the package-lock.json in `directory`, with Node.js from conda-forge."""
+
+    directory: str
+    node_version: str
+
+
+@dataclass(frozen=True, slots=True)
 class FromSystem:
     """Installed by the system's package manager. `locate` returns None if it's missing."""
 
@@ -102,7 +110,7 @@ class ExternalTool:
     """
 
     version: str
-    recipe: FromGo | FromGoModule | FromChannel | FromSystem
+    recipe: FromGo | FromGoModule | FromChannel | FromNpm | FromSystem
     version_arguments: tuple[str, ...] = ()
 
 
@@ -163,6 +171,11 @@ TOOLS: Mapping[str, ExternalTool] = {
         ("version",),
     ),
     "act": _from_channel("act", "--version"),
+    "gitlab-ci-local": ExternalTool(
+        "4.75.1", FromNpm("gitlab-ci-local", "22.22.3"), ("--version",)
+    ),
+    "micromamba": _from_channel("micromamba", "--version"),
+    "rsync": ExternalTool("system", FromSystem(_search_path("rsync"), ("rsync",)), ("--version",)),
     "zizmor": _from_channel("zizmor", "--version"),
     "actionlint": _from_channel("actionlint", "-version"),
     "promtool": ExternalTool(
@@ -244,7 +257,7 @@ def find(name: str) -> Path:
                 remedy = f"apt-get install {' '.join(packages)}" if packages else "add it to PATH"
                 raise MissingTool(f"{name} is not installed: {remedy}")
             return located
-        case FromGo() | FromGoModule() | FromChannel():
+        case FromGo() | FromGoModule() | FromChannel() | FromNpm():
             path = _get_cache_path(name, tool)
             if not path.exists():
                 raise MissingTool(f"{name} {tool.version} is not built: make real-tools")
@@ -333,7 +346,7 @@ def _move_into_place(built: Path, destination: Path) -> None:
             raise
 
 
-def _run_recipe(path: Path, recipe: FromGo | FromGoModule | FromChannel) -> None:
+def _run_recipe(path: Path, recipe: FromGo | FromGoModule | FromChannel | FromNpm) -> None:
     match recipe:
         case FromGo():
             _build(path, recipe)
@@ -341,6 +354,8 @@ def _run_recipe(path: Path, recipe: FromGo | FromGoModule | FromChannel) -> None
             _copy_from_module(path, recipe)
         case FromChannel():
             _download(path, recipe)
+        case FromNpm():
+            _install_from_npm(path, recipe)
         case _:
             assert_never(recipe)
 
@@ -414,6 +429,22 @@ def _copy_from_module(path: Path, recipe: FromGoModule) -> None:
     for pattern in recipe.patterns:
         for file in Path(module["Dir"]).glob(pattern):
             shutil.copyfile(file, path / file.name)
+
+
+def _install_from_npm(path: Path, recipe: FromNpm) -> None:
+    node = path.parent / "node"
+    options = ["--quiet", "--yes", f"--prefix={node}", "--channel=conda-forge"]
+    package = f"nodejs={recipe.node_version}"
+    subprocess.run([find_or_build("micromamba"), "create", *options, package], check=True)
+
+    shutil.copytree(TOOLS_DIRECTORY / recipe.directory, path.parent, dirs_exist_ok=True)
+    npm = [node / "bin/node", node / "bin/npm"]
+    subprocess.run([*npm, "ci", "--ignore-scripts", "--no-audit"], cwd=path.parent, check=True)
+
+    path.write_text(
+        '#!/bin/sh\nexec "${0%/*}/node/bin/node" "${0%/*}/node_modules/.bin/${0##*/}" "$@"\n'
+    )
+    path.chmod(0o755)
 
 
 def _download(path: Path, recipe: FromChannel) -> None:
