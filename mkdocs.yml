@@ -63,6 +63,7 @@ nav:
           - guides/approvers.md
           - guides/apply-recovery.md
           - guides/apply-by-hash.md
+          - guides/environment-branches.md
           - guides/drift.md
           - guides/kubernetes-approvals.md
       - Pull requests:

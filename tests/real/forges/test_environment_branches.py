@@ -1,0 +1,57 @@
+"""The guide's recipe for a branch per environment, on a real Gitea."""
+
+import re
+import shlex
+from pathlib import Path
+from string import Template
+
+from tests.support.forges.apply_workflow import WORKFLOW, start
+from tests.support.forges.gitea_server import REVIEWER, Gitea, GiteaPullRequest
+from tests.support.paths import ROOT
+from tests.support.waiting import TIMEOUT
+
+GUIDE = (ROOT / "docs/guides/environment-branches.md").read_text()
+INVENTORIES = dict(re.findall(r"```yaml\n# (\S+)\n(.*?)```", GUIDE, re.S))
+PLAN, APPLY = re.findall(r"```sh\nforetell (.*)", GUIDE)
+
+
+def test_each_merge_applies_only_its_branchs_environment(
+    gitea: Gitea, real_tool, tmp_path: Path
+) -> None:
+    states = tmp_path / "states"
+    for workspace in ("staging", "prod"):
+        (states / workspace).mkdir(parents=True)
+    backend = f'terraform {{\n backend "local" {{ workspace_dir = "{states}" }}\n}}\n'
+    workflow = WORKFLOW.replace("[main]", "[main, develop]")
+    files = {**INVENTORIES, "database/backend.tf": backend, ".gitea/workflows/plan.yml": workflow}
+    repository = gitea.create_repository(tmp_path, files)
+    repository.add_writer(REVIEWER)
+    repository.take_job()
+    repository.push("develop", {"README.md": ""})
+    repository.take_job()
+    repository.push("feature", {"database/main.tf": 'resource "terraform_data" "db" {}\n'})
+
+    def run_job(command: str) -> None:
+        job = repository.take_job()
+        job.check_out("0")
+        job.variables["FORETELL_TERRAFORM"] = str(real_tool("tofu"))
+        line = Template(command).substitute(job.variables, GITHUB_REF_NAME=job.context["ref_name"])
+        process = start(job, tmp_path / "cache", *shlex.split(line))
+        output, _ = process.communicate(timeout=TIMEOUT)
+        assert process.returncode == 0, output
+
+    def promote(head: str, base: str) -> set[str]:
+        """Plan, approve, merge and apply. Return the workspaces that have the resource."""
+        opened = gitea.call("POST", f"{repository.path}/pulls", title=head, head=head, base=base)
+        pull = GiteaPullRequest(repository, opened["number"], opened["html_url"])
+        run_job(PLAN)
+        assert repository.get_status(
+            opened["head"]["sha"], f"foretell / plan (foretell/{base}.yaml)"
+        )
+        pull.approve(REVIEWER)
+        assert pull.merge() == ""
+        run_job(APPLY)
+        return {path.parent.name for path in states.glob("*/*") if '"db"' in path.read_text()}
+
+    assert promote("feature", "develop") == {"staging"}
+    assert promote("develop", "main") == {"staging", "prod"}
