@@ -246,13 +246,13 @@ class MergeFinder:
         """
         root = self.repository.root
         tip = self.tip
-        if await is_shallow(root):
+        has_tip = await find_merge_base(root, tip.commit, tip.commit)
+        if await is_shallow(root, tip.commit if has_tip else "HEAD"):
             raise InvalidRequest(
                 "the clone is shallow: set `fetch-depth: 0` for actions/checkout, or "
                 "`GIT_DEPTH: 0` on GitLab"
             )
 
-        has_tip = await find_merge_base(root, tip.commit, tip.commit)
         if not has_tip:
             raise InvalidRequest(
                 f"{tip.branch} is now at {tip.commit[:12]}, which this clone doesn't have. The job "

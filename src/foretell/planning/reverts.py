@@ -95,7 +95,7 @@ async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanRe
 
 async def _lacks_recent_commits(repository: Path, tip: str) -> bool:
     """Return whether a shallow clone ends within the commits that are searched for a revert."""
-    if not await is_shallow(repository):
+    if not await is_shallow(repository, tip):
         return False
 
     commit = tip

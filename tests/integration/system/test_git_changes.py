@@ -10,11 +10,12 @@ from foretell.system.git.changes import (
     MAX_TEXT_BYTES,
     find_branch,
     get_outdated_branch_warning,
+    is_shallow,
     list_changed_files,
     read_commit_files,
     read_origin_url,
 )
-from tests.support.git import commit_files, run_git
+from tests.support.git import GitRepository, commit_files, run_git
 
 
 @pytest.fixture
@@ -128,3 +129,13 @@ async def test_the_origin_has_no_credentials(repository: Path) -> None:
     address = "https://ci:canary-1f2e@git.example.test/shop/platform.git"
     run_git(repository, "remote", "add", "origin", address)
     assert await read_origin_url(repository) == "https://git.example.test/shop/platform.git"
+
+
+async def test_only_a_revisions_own_history_makes_it_shallow(tmp_path: Path) -> None:
+    clone = GitRepository(tmp_path / "clone")
+    first = clone.commit({"a": "1"})
+    second = clone.commit({"a": "2"})
+    (clone.directory / ".git/shallow").write_text(f"{second}\n")
+
+    assert await is_shallow(clone.directory, second)
+    assert not await is_shallow(clone.directory, first)

@@ -219,9 +219,17 @@ async def list_states_before_changes(
     ]
 
 
-async def is_shallow(repository: Path) -> bool:
-    """Return whether the clone lacks a part of the history."""
-    return (await _run_git(repository, "rev-parse", "--is-shallow-repository")).strip() == b"true"
+async def is_shallow(repository: Path, revision: str) -> bool:
+    """Return whether the clone lacks a part of a revision's history.
+
+    A reused clone can stay shallow for good, if the server has pruned a commit of an earlier job.
+    """
+    if (await _run_git(repository, "rev-parse", "--is-shallow-repository")).strip() != b"true":
+        return False
+    roots = await _run_git(
+        repository, "rev-list", "--max-parents=0", "--end-of-options", revision, "--"
+    )
+    return any([await read_parents(repository, sha) for sha in roots.decode().split()])
 
 
 async def read_origin_url(repository: Path) -> str:
