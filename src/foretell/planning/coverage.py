@@ -138,17 +138,19 @@ def find_unplanned_readers(reports: Sequence[PlanReport]) -> dict[str, set[str]]
 def flag_variable_files(
     change: PlannedChange, files: Sequence[ChangedFile], readers: Mapping[str, set[str]]
 ) -> tuple[ChangedFile, ...]:
-    """Warn about each unread file from which the job may set one of the variables in `readers`."""
+    """Warn about each file from which the job may set one of the variables in `readers`."""
     checkouts = ComparedCheckouts(change.changes.base, change.changes.head)
+    # A `# reads` comment in one stack must not silence the warning for the others.
+    has_planned_files = any(file.coverage is Coverage.PLANNED for file in files)
+    declared_names = _list_declared_names(change) if has_planned_files else set()
 
     def flag(file: ChangedFile) -> ChangedFile:
         is_unread = file.coverage is Coverage.NO_INPUT or file.is_unread
-        if (
-            not is_unread
-            or file.may_have_objects
-            or matches_any(file.path, change.discovery.exclude)
-        ):
+        if not (is_unread or posixpath.basename(file.path) in declared_names):
             return file
+        if file.may_have_objects or matches_any(file.path, change.discovery.exclude):
+            return file
+
         names = [name for name in sorted(readers) if may_set_variable(file.path, name, checkouts)]
         if not names:
             return file
@@ -158,9 +160,21 @@ def flag_variable_files(
             f"Foretell can't tell where your job gets {join_names(names)}. If it's from this file, "
             f"add a `# reads PATH` comment to every stack that uses it: {join_names(stacks)}"
         )
-        return ChangedFile(file.path, Coverage.NOT_COVERED, note=note)
+        if is_unread:
+            return ChangedFile(file.path, Coverage.NOT_COVERED, note=note)
+        return replace(file, note=file.note or note)  # each stack may have a file of its own
 
     return tuple(map(flag, files))
+
+
+def _list_declared_names(change: PlannedChange) -> set[str]:
+    """Return the file names in the repository's `# reads PATH` comments."""
+    from foretell.terraform.graph.paths import DECLARED_PATH  # slow to import
+
+    repository = open_checkouts(change.changes.base, change.changes.head)
+    code = (path for path in repository.files if path.endswith((".tf", ".tofu", ".hcl")))
+    texts = map(repository.read, code)
+    return {posixpath.basename(path) for text in texts for path in DECLARED_PATH.findall(text)}
 
 
 def list_entry_problems(

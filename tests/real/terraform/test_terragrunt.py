@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -446,7 +447,7 @@ def test_a_file_that_may_set_a_variable_is_not_covered(
 ) -> None:
     config = INCLUDE + 'inputs = { note = get_env("RELEASE", ""), b = get_env("API_TOKEN", "") }\n'
     units.add_unit("app", config)
-    stacks = f"{{env: [{name}, API_TOKEN], paths: {{live/dev/app: [dev]}}}}"
+    stacks = f"{{env: [{name}, API_TOKEN], paths: {{live/dev/app*: [dev]}}}}"
     units.write("foretell.yaml", f"discovery: {{stacks: {stacks}}}")
     units.commit()
     monkeypatch.setenv(name, "v2")
@@ -479,3 +480,7 @@ def test_a_file_that_may_set_a_variable_is_not_covered(
     comment = plan_edit("releases.yml", "app: v2")
     assert '"v2"' in comment
     assert "Not covered" not in comment
+
+    units.add_unit("app2", config)
+    units.commit()
+    assert re.search(r"uses it: \S*app2", plan_edit("releases.yml", "app: v3"))

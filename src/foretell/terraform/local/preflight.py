@@ -77,9 +77,8 @@ async def list_job_variables(
 def _list_withheld_variables(config: TerraformConfig, environment: SecretResolver) -> set[str]:
     # A variable that `env` lists only for another environment is withheld on purpose.
     listed = {entry if isinstance(entry, str) else entry.name for entry in config.env}
-    return {
-        name for name in environment.list_set_names() if not is_reserved_variable(name)
-    } - listed
+    available = {name for name in environment.list_set_names() if not is_reserved_variable(name)}
+    return available - listed
 
 
 def _find_job_options(config: TerraformConfig, environment: SecretResolver) -> str | None:
