@@ -45,13 +45,18 @@ class RateLimit:
     per_window: int = 0
     window: float = 1.0
     refused: int = 0
+    started_at: float = 0.0
     counts: Counter[tuple[str, int]] = field(default_factory=Counter)
 
     def count_call(self, token: str) -> tuple[bool, dict[str, str]]:
         """Return whether the call is over the limit, and the headers of the response."""
         if not self.per_window:
             return False, {"x-ratelimit-limit": "0"}
-        now = asyncio.get_running_loop().time()
+        # The first window starts with the first call, or its length would depend on the uptime.
+        loop_time = asyncio.get_running_loop().time()
+        if not self.counts:
+            self.started_at = loop_time
+        now = loop_time - self.started_at
         bucket = token, math.floor(now / self.window)
         self.counts[bucket] += 1
         remaining = self.per_window - self.counts[bucket]
