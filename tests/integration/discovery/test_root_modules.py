@@ -293,3 +293,31 @@ def test_a_directory_of_backends_overrides_a_modules_default(tmp_path: Path) -> 
     expected = [f"db ../{path}" for path in files]
     files["db/main.tf"] = 'terraform {\n backend "s3" { bucket = "dev" }\n}\n'
     assert list_stacks(tmp_path, files) == expected
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        (
+            {"common/prod.tfvars": "size = 1", "db/prod.tfvars": "size = 2"},
+            "db ../common/prod.tfvars prod.tfvars",
+        ),
+        (
+            {"eu/prod.tfvars": "size = 1", "db/eu-prod.tfbackend": ""},
+            "db ../eu/prod.tfvars eu-prod.tfbackend",
+        ),
+        (
+            {
+                "common/prod.tfbackend": 'bucket = "a"\nregion = "eu"',
+                "db/prod.tfbackend": 'key = "db"\nregion = "eu"',
+            },
+            "db ../common/prod.tfbackend prod.tfbackend",
+        ),
+    ],
+    ids=["precedence", "region", "partial backends"],
+)
+def test_a_shared_file_complements_a_modules_own(
+    tmp_path: Path, files: dict[str, str], expected: str
+) -> None:
+    code = 'terraform {\n backend "s3" {}\n}\nvariable "size" {}\n'
+    assert list_stacks(tmp_path, {**files, "db/main.tf": code}) == [expected]

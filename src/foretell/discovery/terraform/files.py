@@ -46,6 +46,7 @@ _EXAMPLE = re.compile(r"(?i)(?:^|[._-])(?:example|sample|template|dist)s?[._-]")
 _ASSIGNED = re.compile(r'(?m)^(?:([\w-]++) *+=|[ \t{]{1,4}"([\w-]++)" *+:)')
 """A top-level `size =` in HCL (group 1), or a JSON `"size":` indented by at most four (group 2)."""
 _BACKEND_BODY = re.compile(r'\bbackend ++"?\w++"? *+\{((?>[^{}]++|\{[^{}]*+\})*+)')
+"""The inside of `backend "s3" { … }`, with one level of nested braces."""
 _NONEMPTY_SETTING = re.compile(r'(?m)^[ \t]*+(\w++) *+= *+"[^"]')
 _DECLARED = re.compile(r'(?m)^variable ++"?([\w-]++)')
 
@@ -88,7 +89,7 @@ def find_stack_files(
             continue
 
         stem = _EXTENSION.sub("", posixpath.relpath(path, scope or "."))
-        users = [scope] if scope in modules else list(_select_modules(modules_below[scope], stem))
+        users = [scope] if scope in modules else _select_modules(modules_below[scope], stem)
         for module in users:
             is_local_var_file = module == scope and not is_backend
             sets_variables = is_local_var_file or _sets_variable(files, path, module)
@@ -102,7 +103,8 @@ def find_stack_files(
 
     for module, shared in shared_by_module.items():
         own = files_by_module[module]
-        files_by_module[module] = [*own, *_select_shared(files, module, shared, own)]
+        selected = [*own, *_select_shared(files, module, shared, own)]
+        files_by_module[module] = sorted(selected, key=lambda file: file.path)
     return files_by_module
 
 
@@ -114,16 +116,17 @@ def _select_shared(
     environments = {file.environment for file in backends}
     has_variables = any(file.environment and file.sets_variables for file in own)
 
-    for file, name in zip(shared, _name_environments(shared), strict=True):
+    for file, short_name in zip(shared, _name_environments(shared), strict=True):
+        has_counterpart = any(other.environment == file.environment for other in own)
+        name = file.environment if has_counterpart else short_name
         adds_environment = bool(environments) and name not in environments
         if file.is_backend:
             settings = list_assigned(files, (backend.path for backend in backends))
             # A file in `backends/` may override the module's defaults, unlike one in `scripts/`.
             if name != file.environment:
-                settings |= _list_location_settings(files, module, own)
-            is_needed = not adds_environment and settings.isdisjoint(
-                list_assigned(files, [file.path])
-            )
+                settings |= _list_backend_settings(files, module, own)
+            conflicts = settings & list_assigned(files, [file.path]) & _LOCATION_KEYS
+            is_needed = not (adds_environment or conflicts)
         else:
             is_needed = not (adds_environment and has_variables)
 
@@ -141,16 +144,16 @@ def _name_environments(shared: Sequence[StackFile]) -> list[str]:
     return [file.environment for file in shared]
 
 
-def _list_location_settings(
+def _list_backend_settings(
     files: RepositoryFiles, module: str, own: Sequence[StackFile]
 ) -> set[str]:
-    """Return the `_LOCATION_KEYS` in a module's backend block and in its own backend files."""
+    """Return the settings in a module's backend block and in its own backend files."""
     settings = list_assigned(files, (file.path for file in own if file.is_backend))
     for path in files.list_children(module):
         if path.endswith(CONFIGURATION_SUFFIXES):
             for body in _BACKEND_BODY.findall(files.read(path)):
                 settings.update(_NONEMPTY_SETTING.findall(body))
-    return settings & _LOCATION_KEYS
+    return settings
 
 
 def list_assigned(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
