@@ -63,6 +63,7 @@ def _list_unlisted(change: PlannedChange, report: CommitReport) -> tuple[str, ..
 
     readers = ReaderIndex(report.plans, change.all_inputs, ComparedCheckouts(root, root))
     unlisted = []
+    # Examples and fixtures come last, because the report names only the first few.
     for directory in sorted(candidates, key=lambda path: (path in directories.skipped, path)):
         has_target = any(map(readers.may_be_configured, directories.list_code(directory)))
         if not has_target and not matches_any(directory, change.discovery.exclude):

@@ -46,6 +46,8 @@ _MAX_NESTED_DOCUMENTS: Final = 8
 
 # Decoded basic authentication: `me:PASSWORD`, but not `https://host`.
 _USER_AND_PASSWORD: Final = re.compile(r"[\w.@+-]+:(?!//)(?P<password>\S+)")
+# Splitting `abc==` at its first `=` leaves the value `=`, which a Secret encodes as `PQ==`.
+_EMPTY_VALUES: Final = ("", "=", "PQ==")
 # The parts of a line of YAML, JSON, XML or a script.
 _LINE_WORD: Final = re.compile(r"""[^\s"',:;<>{}\[\]]++""")
 # `password: abc`, `- "password":"abc"` or `password abc`.
@@ -176,7 +178,7 @@ class Collector(Walker):
         """
         match = _NAME_AND_VALUE.fullmatch(key.strip())
         name, start = match.groups() if match else ("", "")
-        has_value = value not in ("", "=", "PQ==")  # a line may end with the padding of base64
+        has_value = value not in _EMPTY_VALUES
         if has_value and not (match and (": " in key or self.names.is_secret(name))):
             return  # an ordinary entry, even if its key is `export TOKEN`
 

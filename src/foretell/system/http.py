@@ -266,6 +266,7 @@ class HttpClient:
         if response.headers.get("content-encoding", "").lower() not in _ACCEPTED_ENCODINGS:
             raise httpx.DecodingError("expected gzip or no Content-Encoding")
 
+        # An error's traceback keeps this frame alive, so `chunk` and `body` are freed explicitly.
         body = bytearray()
         try:
             async for chunk in response.aiter_bytes():
@@ -279,7 +280,7 @@ class HttpClient:
                     )
             return bytes(body)
         finally:
-            body.clear()  # an error's traceback keeps this frame's variables in memory
+            body.clear()
 
     def _build_url(self, path: str) -> str:
         """Append `path` to the base URL.

@@ -102,10 +102,12 @@ _PROSE_FILE = re.compile(
     re.VERBOSE | re.IGNORECASE,
 )
 _DATA_NAME = re.compile(r".*\.(?:ya?ml|json|toml|env|ini|conf|cfg|properties)|\.env.*|[^.]+")
+"""Formats that a job can export values from, and names without an extension."""
 _VERSION_NAME = re.compile(r"(?i)\.?[\w-]{0,50}(?:version|release|tag)s?(?:\.txt)?")
 _TOOL_DATA = re.compile(
     r"\.\w+/(?:workflows/.*|ISSUE_TEMPLATE/.*|(?:dependabot|labeler)\.ya?ml)|(?:.*/)?src/.*"
 )
+"""Data files that configure the forge, or belong to an application's source code."""
 
 
 def classify_file(path: str, files: ComparedFiles) -> FileType | None:

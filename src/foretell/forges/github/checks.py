@@ -82,7 +82,7 @@ def make_check_writer(github: Github, repository: GithubRepository) -> CheckWrit
     """Return a writer for an App's check runs, or for a token's commit statuses.
 
     A workflow's token can create check runs too. But they join the commit's first check suite,
-    which branch protection no longer reads after a pull request is edited or reopened (ADR 73).
+    which branch protection reportedly ignores after an edit or a reopening (ADR 73).
     """
     if github.app:
         return CheckRunWriter(github, repository)
@@ -196,7 +196,11 @@ class CommitStatusWriter(Frozen):
 
 
 def _make_description(title: str) -> str:
-    """Return a status's description. GitHub refuses characters of four bytes, such as emoji."""
+    """Return a status's description. GitHub refuses characters of four bytes, such as emoji.
+
+    >>> _make_description("web🚀 changes"), len(_make_description("a" * 200))
+    ('web changes', 140)
+    """
     text = "".join(character for character in title if ord(character) <= 0xFFFF)
     return shorten(text, DESCRIPTION_LIMIT - len("…"))
 

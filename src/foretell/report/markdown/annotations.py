@@ -157,7 +157,7 @@ def _prepare_for_display(annotation: Annotation, target_names: Sequence[str]) ->
     targets = join_names(target_names, limit=1)
     message = replace_invisible(f"{annotation.message}\n{targets}")[:MESSAGE_LIMIT]
     title = replace_invisible(annotation.title)
-    # Nobody must copy a forged hash from an object's name to `foretell apply`.
+    # Shorten plan hashes, so that nobody copies a forged one to `foretell apply`.
     return replace(
         annotation, title=abbreviate_plan_hashes(title), message=abbreviate_plan_hashes(message)
     )
