@@ -98,7 +98,6 @@ def test_a_denied_change_can_be_merged_only_after_it_is_fixed(
     head = repository.push("feature", paint("blue"))
     job = repository.take_job()
     assert "status checks" in pull.merge(), "the new commit has no status yet"
-    job.check_out(depth="1")
     process = job.run_action()
     assert process.returncode == 0, process.stdout
     comment, *others = pull.list_comments()
