@@ -1,35 +1,102 @@
-"""The reason codes of diagnostics, which describe something that a plan couldn't determine.
+"""The catalog of diagnostics, which describe something that a plan couldn't determine.
 
-Each needs a row in `CONSEQUENCES` in `model/diagnostic.py`. They aren't defined there because
-`errors.py` needs them, and can't import the model.
+To add a reason, add a member to `Reason`. It isn't in `model/` because `errors.py` needs it.
 
 `make reference` generates docs/reference/unknown.md from the members' docstrings, so each has three
 paragraphs: the meaning, an example message, and the fix. The values appear in JSON and in the
 database, so don't change them.
 """
 
-from enum import StrEnum
+from enum import Flag, StrEnum, auto
+from typing import Self
+
+
+class Consequence(Flag):
+    """The effects of a diagnostic on the headline, the risk and the verdicts."""
+
+    NONE = 0
+    UNKNOWN = auto()
+    """The headline has "Can't tell" or "partly unknown", and the risk is `unknown`."""
+    UNKNOWN_IF_EMPTY = auto()
+    """A diff is shown as usual, but an empty one doesn't prove "No changes"."""
+    OUTSIDE_DIFF = auto()
+    """The diagnostic states a change that no diff has, so the headline isn't "No changes"."""
+    ASSUMED = auto()
+    """The report lists the diagnostic as an assumption."""
+    REVIEW = auto()
+    """The risk is at least `review`."""
+    INCOMPLETE_INPUT = auto()
+    """A mandatory rule doesn't pass, unless its policy has `onIncomplete: warn`."""
+    UNPROVEN_FINDINGS = auto()
+    """Findings don't block, because a guessed input may have caused them."""
+    UNPROVEN_BASELINE = auto()
+    """The target may run something else than the old side, so it's always suggested for deploy."""
+    UNKNOWN_DESTINATION = auto()
+    """It's open whether Flux or Argo CD deploys a path, and to which cluster."""
+
+
+_HIDDEN = Consequence.UNKNOWN | Consequence.INCOMPLETE_INPUT
+_UNPLACED = _HIDDEN | Consequence.UNKNOWN_DESTINATION
+_ASSUMED = Consequence.ASSUMED | Consequence.REVIEW
+_GUESSED = _ASSUMED | Consequence.INCOMPLETE_INPUT | Consequence.UNPROVEN_FINDINGS
+
+_REVIEW = "Review this part of the change yourself"
 
 
 class Reason(StrEnum):
     """The reason why a plan is incomplete, or relies on an assumption."""
 
+    consequences: Consequence
+    cause: str
+    advice: str
+
+    def __new__(
+        cls,
+        code: str,
+        consequences: Consequence,
+        cause: str = "",
+        advice: str = "",
+    ) -> Self:
+        """Create a member from its entry below.
+
+        Args:
+            cause: Completes the headline "Can't tell what changes in web: ...".
+            advice: What to do, for diagnostics that have no advice of their own. Omit it if none
+                fits all of them: nobody needs to fix an error in a file that the change deletes.
+        """
+        reason = str.__new__(cls, code)
+        reason._value_ = code
+        reason.consequences = consequences
+        reason.cause = cause
+        reason.advice = advice
+        return reason
+
     # Foretell can't see a part of the deployment.
 
-    NOT_FETCHED = "not-fetched"
+    NOT_FETCHED = (
+        "not-fetched",
+        _HIDDEN,
+        "a chart or file can't be downloaded",
+        "Check the URL and the credentials, and plan again",
+    )
     """Foretell couldn't download a chart, a repository or a file.
 
     `cannot fetch a chart from charts.example.com: host not found`
 
     Check the URL and [the credentials](../guides/registries.md), and plan again."""
-    NOT_ALLOWED = "not-allowed"
+    NOT_ALLOWED = "not-allowed", _UNPLACED, "a source isn't allowed"
     """The files are at a URL that this plan isn't allowed to download from.
 
     `the files to deploy are in https://example.com/platform.git`
 
     [Add the URL to `allowedSources`](../guides/registries.md#allow-remote-charts-bases-and-files).
     If the URL refers to the repository that you're planning, add it to `repoAliases` instead."""
-    OTHER_REVISION = "other-revision"
+    OTHER_REVISION = (
+        "other-revision",
+        _UNPLACED,
+        "another branch or tag is deployed",
+        "If you merge into that branch, set `branch`",
+    )
     """A Flux or Argo CD object deploys a tag or another branch of this repository, and not the
     branch that you're merging into.
 
@@ -37,7 +104,7 @@ class Reason(StrEnum):
 
     If you do merge into that branch, set `discovery.branch` to its name. If you list the
     deployments yourself, set `branch` in the agent's config."""
-    MISSING_SOURCE = "missing-source"
+    MISSING_SOURCE = "missing-source", _UNPLACED, "a source isn't in git", _REVIEW
     """Foretell can't find the files to render. They come from a bucket, a submodule, or a
     GitRepository that none of the planned files defines.
 
@@ -45,7 +112,12 @@ class Reason(StrEnum):
 
     Commit the definition of that source below the target's `path`, or refer to the files by their
     URL."""
-    OWN_ARTIFACT = "own-artifact"
+    OWN_ARTIFACT = (
+        "own-artifact",
+        _UNPLACED,
+        "its artifact isn't built yet",
+        "Review the changed files",
+    )
     """A Flux Kustomization deploys a path from an OCI artifact, and your change affects the same
     path in this repository. If your CI builds the artifact from this repository, the change will be
     deployed with the next artifact.
@@ -54,40 +126,45 @@ class Reason(StrEnum):
 
     To see the change, add the path to [your list of targets](../guides/discovery.md). The list
     replaces auto-detection, so if you have none, start with `foretell init`."""
-    UNSUPPORTED = "unsupported"
+    UNSUPPORTED = "unsupported", _HIDDEN, "it uses a feature that Foretell doesn't support", _REVIEW
     """Your files use a field, an option or a tool that Foretell doesn't support.
 
     `spec.upgrade.preserveValues isn't supported`
 
     Review the effect of the change yourself."""
-    UNKNOWN_FIELD = "unknown-field"
+    UNKNOWN_FIELD = "unknown-field", _HIDDEN, "a field is unknown", "Check the field's spelling"
     """An Argo CD Application has a field that Foretell doesn't recognize. It's either a typo, or a
     feature of a newer Argo CD.
 
     `spec.source.helm.valuesFile isn't a field of Argo CD 3.5`
 
     Check the field's spelling."""
-    MALFORMED_YAML = "malformed-yaml"
+    MALFORMED_YAML = "malformed-yaml", _HIDDEN, "its YAML is ambiguous"
     """A file uses YAML syntax that kubectl, Helm, Kustomize or helmfile may parse differently than
     Foretell.
 
     `values.yaml, line 4: Foretell doesn't accept a YAML tag`
 
     Rewrite that line as [plain YAML](#plain-yaml)."""
-    ENCRYPTED = "encrypted"
+    ENCRYPTED = "encrypted", _HIDDEN, "an input is encrypted", "Decrypt it locally, and compare it"
     """A file is encrypted, and Foretell never decrypts files.
 
     `secrets.yaml is encrypted with git-crypt`
 
     Decrypt the file on your machine, and review the change there."""
-    PLUGIN = "plugin"
+    PLUGIN = "plugin", _HIDDEN, "it needs a plug-in", _REVIEW
     """A plug-in, a hook or another tool generates the objects, and Foretell doesn't run it.
 
     `only Argo CD can run the plug-in vault`
 
     [Configure a tool that renders the same objects](../guides/argo-cd.md#plug-ins), or review the
     change on a machine where the plug-in can run."""
-    UNKNOWN_CLUSTERS = "unknown-clusters"
+    UNKNOWN_CLUSTERS = (
+        "unknown-clusters",
+        _UNPLACED,
+        "the clusters of Argo CD aren't in git",
+        "List them under `clusters` in the inventory",
+    )
     """An ApplicationSet generates an Application for each cluster, but the list of clusters isn't
     in git.
 
@@ -95,7 +172,7 @@ class Reason(StrEnum):
 
     [List the clusters](../guides/argo-cd.md#list-clusters-for-an-applicationset) in
     `foretell.yaml`."""
-    CLUSTER_DATA = "cluster-data"
+    CLUSTER_DATA = "cluster-data", _UNPLACED, "it depends on the cluster", _REVIEW
     """Rendering needs data that is only available in the cluster or to Flux or Argo CD, such as a
     variable or the response of another service.
 
@@ -103,14 +180,19 @@ class Reason(StrEnum):
 
     Define the value in git, or [let your Argo CD server render the
     change](../guides/argo-cd-server.md)."""
-    MISSING_SETTING = "missing-setting"
+    MISSING_SETTING = "missing-setting", _HIDDEN, "a setting or credential is missing"
     """The plan needs a setting, a library or a tool that isn't configured.
 
     `the Application uses $KUBE_VERSION`
 
     Add the setting that the message names to the [deployment's
     config](../guides/discovery.md#change-a-deployments-config)."""
-    HIDDEN_VALUE = "hidden-value"
+    HIDDEN_VALUE = (
+        "hidden-value",
+        _HIDDEN,
+        "the plan lacks a value",
+        "Check the effect of the real value yourself",
+    )
     """An object or a chart uses a secret value that may change. Foretell renders with a placeholder
     instead of the real value, so it can't show the effect.
 
@@ -118,7 +200,12 @@ class Reason(StrEnum):
 
     If the value isn't secret, move it to a ConfigMap in git. Otherwise, review its effect
     yourself."""
-    UNSEEN_CHANGE = "unseen-change"
+    UNSEEN_CHANGE = (
+        "unseen-change",
+        _HIDDEN,
+        "its inputs change, but no rendered object does",
+        _REVIEW,
+    )
     """You changed an input, and the rendered objects stay the same. They may still change in the
     real deployment, which has more information than the plan. For example, a chart may use a value
     only if the cluster has a certain API.
@@ -126,7 +213,7 @@ class Reason(StrEnum):
     `the values of the chart web change, but the rendered objects don't`
 
     Review the templates that use the changed input."""
-    UNSEEN_EDIT = "unseen-edit"
+    UNSEEN_EDIT = "unseen-edit", _HIDDEN, "an edit doesn't show in the render"
     """You edited a template or a value of a chart, and none of the chart's renders shows that edit.
     The real deployment may use it, because Foretell has guessed the chart's values, or your CI
     passes `--set` keys that the inventory lacks.
@@ -135,7 +222,7 @@ class Reason(StrEnum):
 
     [List the chart](../guides/discovery.md) with its values files, and [account for each `--set`
     key](../guides/discovery.md#add-values-that-ci-passes-with---set)."""
-    NEW_USE = "new-use"
+    NEW_USE = "new-use", _HIDDEN, "it uses a value that the plan lacks", _REVIEW
     """Your change starts to use a secret, a variable, `lookup` or `.Capabilities`. Policy rules
     can't see the resulting values. This reason only matters if a mandatory rule applies.
 
@@ -143,54 +230,71 @@ class Reason(StrEnum):
 
     Move that edit to a separate pull request, and ask someone who can override the rule to review
     it."""
-    RANDOM = "random"
+    RANDOM = "random", _HIDDEN, "it renders random values", "Pass a fixed value to the template"
     """A template uses a random value or the current time, so its output differs on each render.
 
     `the ApplicationSet's template uses the time or a random value`
 
     Pass a fixed value to the template."""
-    NOT_COMPARABLE = "not-comparable"
+    NOT_COMPARABLE = "not-comparable", _HIDDEN, "an object can't be compared", _REVIEW
     """Foretell can't compare the old and new versions of an object. For example, a changed field
     also has a random part.
 
     `it is unknown whether Secret/db changes: it has a random part in data.url`
 
     Compare that object yourself."""
-    HIDDEN_SECRET = "hidden-secret"
+    # Rules get the Secret as modified, with its hidden paths marked.
+    HIDDEN_SECRET = (
+        "hidden-secret",
+        Consequence.UNKNOWN,
+        "Argo CD hides the values of a Secret",
+        _REVIEW,
+    )
     """An Argo CD server hides the values of Secrets, so they may have changed. Rules get each such
     Secret as a modification with unknown values.
 
     `it is unknown whether Secret/db changes: Argo CD hides its values`
 
     Review changes of the Secret's source yourself."""
-    SEVERAL_DEFINITIONS = "several-definitions"
+    SEVERAL_DEFINITIONS = (
+        "several-definitions",
+        _HIDDEN,
+        "an object is defined twice",
+        "Keep one definition",
+    )
     """Several files or applications define the same object, and the diff can show only one
     definition.
 
     `several applications change this object, and only one of these changes is shown`
 
     Remove or rename one of the definitions."""
-    ONE_SIDE = "one-side"
+    ONE_SIDE = "one-side", _HIDDEN, "only one of the two revisions can be rendered", _REVIEW
     """Foretell could render only one of the two revisions, so it can't compare them.
 
     `the object may be deleted, but the old or the new version can't be fully rendered`
 
     Another message in the report explains why the render failed. Fix that problem."""
-    UNREADABLE_BASE = "unreadable-base"
+    # Rules get everything that a repair deploys. Blocking it would keep the base broken.
+    UNREADABLE_BASE = (
+        "unreadable-base",
+        Consequence.UNKNOWN,
+        "its old version can't be read",
+        _REVIEW,
+    )
     """Your change repairs something that Foretell can't read in the base revision, such as
     ambiguous YAML or a Terraform backend. The new version is known, but the difference isn't.
 
     `cannot tell whether the backend changes, because init fails for the base's backend`
 
     Compare the repaired files yourself."""
-    UNUSABLE_RECORD = "unusable-record"
+    UNUSABLE_RECORD = "unusable-record", _HIDDEN, "its deployed version can't be rendered"
     """A server can't render the version that is recorded as deployed. For example, its tag doesn't
     exist, a secret that it used is gone, or the target now has another type of job agent.
 
     `the recorded version 1.8.2 can't be rendered`
 
     [Replace or delete the record](../guides/record.md#replace-or-delete-a-record)."""
-    TIMING = "timing"
+    TIMING = "timing", _HIDDEN, "it depends on the order of deployment", _REVIEW
     """The result depends on the order in which two changes reach the cluster. For example, you
     change both a Flux Kustomization and its files, and Flux may deploy the new files with the old
     Kustomization.
@@ -198,7 +302,7 @@ class Reason(StrEnum):
     `apps/web/job.yaml may be deployed with the old spec`
 
     Change the Flux or Argo CD object in one pull request, and its files in the next."""
-    RESUMED = "resumed"
+    RESUMED = "resumed", _HIDDEN, "it's resumed", "Check what was merged while it was suspended"
     """Your change resumes a suspended Flux or Argo CD object. The object will also apply every
     commit that was merged while it was suspended, and the plan doesn't show those commits.
 
@@ -206,14 +310,19 @@ class Reason(StrEnum):
 
     To see those commits too, run `foretell plan --base COMMIT` with the last commit that was
     deployed."""
-    OUTDATED_DEPENDENCY = "outdated-dependency"
+    OUTDATED_DEPENDENCY = (
+        "outdated-dependency",
+        _HIDDEN,
+        "a chart's dependency is outdated",
+        "Run `helm dependency update`, and commit the result",
+    )
     """A dependency in a chart's `charts/` directory is out of date. The real deployment would
     replace it with another version.
 
     `a chart has an outdated dependency`
 
     Run `helm dependency update`, and commit `charts/`."""
-    OTHER_STACK = "other-stack"
+    OTHER_STACK = "other-stack", _HIDDEN, "it depends on another stack"
     """A Terraform stack reads or shares the state of another stack, and Foretell can't predict that
     state.
 
@@ -222,21 +331,21 @@ class Reason(StrEnum):
     Apply the other stack first, and plan again. [Terraform messages](#terraform-messages) covers
     the specific cases."""
 
-    INCOMPLETE_PLAN = "incomplete-plan"
+    INCOMPLETE_PLAN = "incomplete-plan", _HIDDEN, "Terraform's plan is incomplete", _REVIEW
     """Terraform's plan is incomplete, or contains something that Foretell doesn't recognize.
 
     `the plan has unknown actions, or does not prove that nothing changes`
 
     Review Terraform's own plan output."""
 
-    LIMIT = "limit"
+    LIMIT = "limit", _HIDDEN, "it's too large", _REVIEW
     """A chart, a kustomization or another source exceeds one of Foretell's limits on size or
     complexity.
 
     `the source uses more than 50 remote repositories and files`
 
     Split it into smaller parts."""
-    OLD_ERROR = "old-error"
+    OLD_ERROR = "old-error", _HIDDEN, "Foretell already fails to render it before this change"
     """A source can't be rendered, and your change doesn't seem to be the cause. Either the base
     revision has the same error, or the error occurs only in a plan.
 
@@ -244,7 +353,7 @@ class Reason(StrEnum):
 
     Review this part of the change yourself. If your real deployment works, give Foretell the same
     inputs in the [deployment's config](../guides/discovery.md#change-a-deployments-config)."""
-    NEW_ERROR = "new-error"
+    NEW_ERROR = "new-error", _HIDDEN, "it fails to render"
     """A source renders without your change, and fails with it. This fails the check. The exception
     is a source that Foretell [rendered on an assumption](reports.md#assumptions), if a value, a
     variable or a git-ignored file could repair the error.
@@ -255,13 +364,14 @@ class Reason(StrEnum):
 
     # Foretell shows the change, but on an assumption.
 
-    PLACEHOLDER = "placeholder"
+    PLACEHOLDER = "placeholder", _GUESSED | Consequence.UNKNOWN_IF_EMPTY
     """An input isn't in git, so Foretell rendered both revisions with a placeholder for it.
 
     `overlays/prod/.env isn't in git, so the plan uses a placeholder`
 
     Check that your real deployment provides that input."""
-    ASSUMED_SOURCE = "assumed-source"
+    # If the source is really another repository, an empty diff is still right.
+    ASSUMED_SOURCE = "assumed-source", _GUESSED
     """Foretell assumed that a Flux or Argo CD object deploys this branch of this repository. The
     object tracks another revision, or Foretell couldn't identify its repository.
 
@@ -269,7 +379,8 @@ class Reason(StrEnum):
 
     If you merge into that branch, set `discovery.branch`. If the object's source is this
     repository, add the source to `discovery.repoAliases`."""
-    RENDERED_STANDALONE = "rendered-standalone"
+    # After an empty diff, `planning/fallback/` reports the changed file as not covered.
+    RENDERED_STANDALONE = "rendered-standalone", _GUESSED
     """Foretell rendered a directory or a chart on its own, because it couldn't find or follow the
     Flux or Argo CD object that deploys it.
 
@@ -277,7 +388,7 @@ class Reason(StrEnum):
 
     Add the path to [your list of targets](../guides/discovery.md). The list replaces
     auto-detection, so if you have none, start with `foretell init`."""
-    ASSUMED_INVENTORY = "assumed-inventory"
+    ASSUMED_INVENTORY = "assumed-inventory", _ASSUMED | Consequence.UNPROVEN_BASELINE
     """A server rendered the deployed version with today's inventory, or a part of it, so the diff
     can lack changes of variables and config. Either the record is older than snapshots, or a
     setting that contains a credential has changed since. The target stays in the suggested
@@ -287,14 +398,15 @@ class Reason(StrEnum):
 
     The next recorded deployment fixes this. If the target matches today's inventory, you can
     [replace the record](../guides/record.md#replace-or-delete-a-record) now."""
-    OVERRIDDEN_VALUE = "overridden-value"
+    # Findings still block, or else adding a `--set` to any script would lift them.
+    OVERRIDDEN_VALUE = "overridden-value", _ASSUMED
     """You changed a Helm value that a command in your CI also sets. The diff assumes that the value
     in git is deployed, but `--set` takes precedence.
 
     `a helm command in your CI sets image.tag, so changing it in git may have no effect`
 
     If that command deploys this environment, change the value in your CI."""
-    REPAIRED = "repaired"
+    REPAIRED = "repaired", _ASSUMED | Consequence.UNKNOWN_IF_EMPTY
     """The base revision can't be rendered, and your change repairs it. Objects that are missing
     from the base's render appear as added, although they may already exist in the cluster.
 
@@ -304,7 +416,7 @@ class Reason(StrEnum):
 
     # Foretell shows the change, and has something to add.
 
-    SHARED_OBJECT = "shared-object"
+    SHARED_OBJECT = "shared-object", Consequence.REVIEW | Consequence.OUTSIDE_DIFF
     """An application gains, loses or changes an object that another application also deploys. A
     cluster has each object only once, so the diff doesn't show this for each application.
 
@@ -313,21 +425,21 @@ class Reason(StrEnum):
     If the applications run in one cluster, check that pruning won't delete the object. Otherwise,
     give each cluster's root its own entry in [your list of targets](../guides/discovery.md). The
     list replaces auto-detection, so if you have none, start with `foretell init`."""
-    UNPINNED = "unpinned"
+    UNPINNED = "unpinned", Consequence.REVIEW | Consequence.INCOMPLETE_INPUT
     """Your change starts to use a version range, a tag or a branch. It can resolve to other content
     after the plan.
 
     `web 1.x resolves to 1.4.2, but can change after this plan`
 
     Pin an exact version, a digest or a commit."""
-    NOT_FOLLOWED = "not-followed"
+    NOT_FOLLOWED = "not-followed", Consequence.REVIEW | Consequence.INCOMPLETE_INPUT
     """A chart renders a Flux or Argo CD object that changes. The `helm` agent shows that object,
     but not the objects that it deploys.
 
     `the chart has Flux or Argo CD objects`
 
     Use the agent `manifests`, and set `helm` in its config."""
-    DEFAULT_VALUES = "default-values"
+    DEFAULT_VALUES = "default-values", Consequence.NONE
     """Foretell found no values for a chart, or none for production. Your real values may enable
     templates that the plan didn't render.
 
@@ -335,14 +447,14 @@ class Reason(StrEnum):
 
     Add the chart and its values files to [your list of targets](../guides/discovery.md). The list
     replaces auto-detection, so if you have none, start with `foretell init`."""
-    ASKS_CLUSTER = "asks-cluster"
+    ASKS_CLUSTER = "asks-cluster", Consequence.NONE
     """A chart queries the cluster to decide which objects to render. In a plan, `lookup` returns
     nothing, and the only available APIs are those of Kubernetes and of the CRDs in git.
 
     `the chart web calls lookup, which returns nothing in a plan`
 
     List your cluster's other APIs in `apiVersions`. No setting supplies results for `lookup`."""
-    NOT_EVALUATED = "not-evaluated"
+    NOT_EVALUATED = "not-evaluated", Consequence.UNKNOWN_IF_EMPTY
     """A helmfile uses something that Foretell replaces instead of evaluating, such as an
     environment variable.
 
@@ -350,7 +462,7 @@ class Reason(StrEnum):
 
     If you trust the change, run `helmfile diff` to see the real result. A plan
     [uses placeholders](../guides/helmfile.md#environment-variables-secrets-and-hooks)."""
-    NOT_CHECKED = "not-checked"
+    NOT_CHECKED = "not-checked", Consequence.NONE
     """The cluster or Helm performs a validation that Foretell doesn't, such as a Kyverno policy in
     a plan with `--no-validate`, or a schema that refers to a URL.
 
@@ -358,7 +470,7 @@ class Reason(StrEnum):
 
     Review the diff against those policies or that schema. To check a requirement in every plan,
     [write it as a rule](../guides/policies.md)."""
-    SKIPPED_RELATED_SOURCES = "skipped-related-sources"
+    SKIPPED_RELATED_SOURCES = "skipped-related-sources", Consequence.NONE
     """More than ten other releases with a remote chart may be related to your change, usually
     because they share its namespace. Foretell skipped some of them. The diff is complete, but the
     checks don't report missing objects.
@@ -366,7 +478,7 @@ class Reason(StrEnum):
     `too many other charts may relate to this change, so the checks saw only some of them`
 
     Run `foretell plan --all`."""
-    BEHIND = "behind"
+    BEHIND = "behind", Consequence.NONE
     """A Foretell server planned the pull request without the newest commits of its target branch.
     The diff can appear to revert those commits, although merging won't. This happens when Argo CD
     renders the change, when the pull request has a merge conflict, and when you request a plan
@@ -375,7 +487,7 @@ class Reason(StrEnum):
     `the branch is behind main`
 
     Merge the target branch into the pull request, or rebase it."""
-    NOT_DEPLOYED = "not-deployed"
+    NOT_DEPLOYED = "not-deployed", Consequence.NONE
     """A target isn't running the newest commit of the target branch, or today's inventory. A server
     compares with the deployed version, so the diff includes those changes too. If Foretell
     can prove that your pull request doesn't change the target, it labels the diff "merged, not yet
@@ -385,7 +497,7 @@ class Reason(StrEnum):
 
     If the target does run a newer version, [record that
     version](../guides/server.md#4-record-what-is-deployed)."""
-    NOT_RECORDED = "not-recorded"
+    NOT_RECORDED = "not-recorded", Consequence.UNPROVEN_BASELINE
     """No deployed version is recorded for a target. For a pull request of the repository that the
     target renders, Foretell compares with the merge base. Otherwise, all objects show as added.
     The target stays in the suggested selector, because it may run any version.
@@ -393,7 +505,7 @@ class Reason(StrEnum):
     `no deployed version is recorded`
 
     [Record the deployed version](../guides/record.md)."""
-    NOTE = "note"
+    NOTE = "note", Consequence.NONE
     """Foretell's render differs from the real deployment in a way that usually doesn't matter.
 
     `a chart gets a placeholder for a value from Secret/web/settings`

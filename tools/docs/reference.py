@@ -28,9 +28,9 @@ from foretell.inventory.json_schema import (
     read_docstrings,
 )
 from foretell.inventory.load.schema import InventoryModel
-from foretell.model.diagnostic import CONSEQUENCES, Consequence, Diagnostic
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Check
-from foretell.reasons import Reason
+from foretell.reasons import Consequence, Reason
 from foretell.report.document.schema import CommitDocument
 from foretell.system.settings import PREFIX, Settings
 from foretell.text.durations import format_duration
@@ -258,7 +258,8 @@ def format_reasons() -> Iterator[str]:
 def format_consequences() -> Iterator[str]:
     """Yield a table with a row for each group of reasons that have the same effects."""
     rows = defaultdict[str, list[str]](list)
-    for reason, consequences in CONSEQUENCES.items():
+    for reason in Reason:
+        consequences = reason.consequences
         headline = risk = rules = "No effect"
         if Consequence.UNKNOWN_IF_EMPTY in consequences:
             headline = "Unknown if no object changes"

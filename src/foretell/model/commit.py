@@ -26,7 +26,6 @@ from foretell.model.conclusion import (
     needs_comment,
 )
 from foretell.model.context import Revisions
-from foretell.model.diagnostic import Consequence
 from foretell.model.finding import Check
 from foretell.model.inventory import RepositorySettings
 from foretell.model.plan import CommitRef, PlanStatus, ResultId
@@ -34,6 +33,7 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, list_blocking_verdicts
 from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import format_summary_line
+from foretell.reasons import Consequence
 from foretell.text.wording import pluralize
 
 _EXIT_CODES_WORST_FIRST = (EXIT_ERROR, EXIT_BLOCKED, EXIT_CHANGES, EXIT_OK)

@@ -1,7 +1,7 @@
 """Diagnostics: things that a plan couldn't determine or had to assume.
 
 Agents return diagnostics with their results, but don't decide whether a result is complete.
-`assess_completeness` does, from the reasons of all diagnostics and the table `CONSEQUENCES`. Each
+`assess_completeness` does, from the consequences that `reasons.py` lists for each reason. A
 reason can only add consequences, so no part of Foretell can overrule another's diagnostic (ADR 60).
 
 A server stores the classes here as JSON: see `server/store/codec.py` before renaming a field
@@ -9,109 +9,12 @@ or a value.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from enum import Flag, StrEnum, auto
+from enum import StrEnum
 
-from foretell.reasons import Reason
+from foretell.reasons import Consequence, Reason
 from foretell.text.wording import join_names
-
-
-class Consequence(Flag):
-    """The effects of a diagnostic on the headline, the risk and the verdicts."""
-
-    NONE = 0
-    UNKNOWN = auto()
-    """The headline has "Can't tell" or "partly unknown", and the risk is `unknown`."""
-    UNKNOWN_IF_EMPTY = auto()
-    """A diff is shown as usual, but an empty one doesn't prove "No changes"."""
-    OUTSIDE_DIFF = auto()
-    """The diagnostic states a change that no diff has, so the headline isn't "No changes"."""
-    ASSUMED = auto()
-    """The report lists the diagnostic as an assumption."""
-    REVIEW = auto()
-    """The risk is at least `review`."""
-    INCOMPLETE_INPUT = auto()
-    """A mandatory rule doesn't pass, unless its policy has `onIncomplete: warn`."""
-    UNPROVEN_FINDINGS = auto()
-    """Findings don't block, because a guessed input may have caused them."""
-    UNPROVEN_BASELINE = auto()
-    """The target may run something else than the old side, so it's always suggested for deploy."""
-
-
-_HIDDEN = Consequence.UNKNOWN | Consequence.INCOMPLETE_INPUT
-_ASSUMED = Consequence.ASSUMED | Consequence.REVIEW
-_GUESSED = _ASSUMED | Consequence.INCOMPLETE_INPUT | Consequence.UNPROVEN_FINDINGS
-
-CONSEQUENCES: Mapping[Reason, Consequence] = {
-    Reason.NOT_FETCHED: _HIDDEN,
-    Reason.NOT_ALLOWED: _HIDDEN,
-    Reason.OTHER_REVISION: _HIDDEN,
-    Reason.MISSING_SOURCE: _HIDDEN,
-    Reason.OWN_ARTIFACT: _HIDDEN,
-    Reason.UNSUPPORTED: _HIDDEN,
-    Reason.UNKNOWN_FIELD: _HIDDEN,
-    Reason.MALFORMED_YAML: _HIDDEN,
-    Reason.ENCRYPTED: _HIDDEN,
-    Reason.PLUGIN: _HIDDEN,
-    Reason.UNKNOWN_CLUSTERS: _HIDDEN,
-    Reason.CLUSTER_DATA: _HIDDEN,
-    Reason.MISSING_SETTING: _HIDDEN,
-    Reason.HIDDEN_VALUE: _HIDDEN,
-    Reason.UNSEEN_CHANGE: _HIDDEN,
-    Reason.UNSEEN_EDIT: _HIDDEN,
-    Reason.NEW_USE: _HIDDEN,
-    Reason.RANDOM: _HIDDEN,
-    Reason.NOT_COMPARABLE: _HIDDEN,
-    Reason.SEVERAL_DEFINITIONS: _HIDDEN,
-    Reason.ONE_SIDE: _HIDDEN,
-    Reason.UNUSABLE_RECORD: _HIDDEN,
-    Reason.TIMING: _HIDDEN,
-    Reason.RESUMED: _HIDDEN,
-    Reason.OUTDATED_DEPENDENCY: _HIDDEN,
-    Reason.OTHER_STACK: _HIDDEN,
-    Reason.INCOMPLETE_PLAN: _HIDDEN,
-    Reason.LIMIT: _HIDDEN,
-    Reason.OLD_ERROR: _HIDDEN,
-    Reason.NEW_ERROR: _HIDDEN,
-    # Rules get everything that a repair deploys. Blocking it would keep the base broken.
-    Reason.UNREADABLE_BASE: Consequence.UNKNOWN,
-    # Rules get the Secret as modified, with its hidden paths marked.
-    Reason.HIDDEN_SECRET: Consequence.UNKNOWN,
-    Reason.REPAIRED: _ASSUMED | Consequence.UNKNOWN_IF_EMPTY,
-    Reason.ASSUMED_INVENTORY: _ASSUMED | Consequence.UNPROVEN_BASELINE,
-    # Findings still block, or else adding a `--set` to any script would lift them.
-    Reason.OVERRIDDEN_VALUE: _ASSUMED,
-    Reason.PLACEHOLDER: _GUESSED | Consequence.UNKNOWN_IF_EMPTY,
-    # If the source is really another repository, an empty diff is still right.
-    Reason.ASSUMED_SOURCE: _GUESSED,
-    # After an empty diff, `planning/fallback/` reports the changed file as not covered.
-    Reason.RENDERED_STANDALONE: _GUESSED,
-    Reason.UNPINNED: Consequence.REVIEW | Consequence.INCOMPLETE_INPUT,
-    Reason.NOT_FOLLOWED: Consequence.REVIEW | Consequence.INCOMPLETE_INPUT,
-    Reason.SHARED_OBJECT: Consequence.REVIEW | Consequence.OUTSIDE_DIFF,
-    Reason.NOT_EVALUATED: Consequence.UNKNOWN_IF_EMPTY,
-    Reason.NOT_RECORDED: Consequence.UNPROVEN_BASELINE,
-    Reason.DEFAULT_VALUES: Consequence.NONE,
-    Reason.ASKS_CLUSTER: Consequence.NONE,
-    Reason.NOT_CHECKED: Consequence.NONE,
-    Reason.SKIPPED_RELATED_SOURCES: Consequence.NONE,
-    Reason.BEHIND: Consequence.NONE,
-    Reason.NOT_DEPLOYED: Consequence.NONE,
-    Reason.NOTE: Consequence.NONE,
-}
-
-ABOUT_DESTINATION = frozenset(
-    {
-        Reason.UNKNOWN_CLUSTERS,
-        Reason.CLUSTER_DATA,
-        Reason.MISSING_SOURCE,
-        Reason.NOT_ALLOWED,
-        Reason.OTHER_REVISION,
-        Reason.OWN_ARTIFACT,
-    }
-)
-"""Reasons that leave open whether Flux or Argo CD deploys a path, and to which cluster."""
 
 OTHER_NAMES = ", namely "
 """Starts the rest of a long list at the end of a detail. "About this plan" omits that rest."""
@@ -146,12 +49,12 @@ class Diagnostic:
 
     @property
     def is_assumption(self) -> bool:
-        return Consequence.ASSUMED in CONSEQUENCES[self.reason]
+        return Consequence.ASSUMED in self.reason.consequences
 
     @property
     def hides_objects(self) -> bool:
         """Whether a part of the deployment is missing from the plan, or can't be compared."""
-        return Consequence.UNKNOWN in CONSEQUENCES[self.reason]
+        return Consequence.UNKNOWN in self.reason.consequences
 
     @property
     def is_note(self) -> bool:
@@ -209,10 +112,10 @@ def assess_completeness(
         # An assumption counts even if it's pre-existing, because this diff rests on it too.
         hides_only_unchanged_objects = diagnostic.hides_objects and diagnostic.is_preexisting
         if not hides_only_unchanged_objects:
-            consequences |= CONSEQUENCES[diagnostic.reason]
+            consequences |= diagnostic.reason.consequences
 
     if None in change_flags and Consequence.UNKNOWN not in consequences:
-        consequences |= _HIDDEN
+        consequences |= Consequence.UNKNOWN | Consequence.INCOMPLETE_INPUT
     return consequences
 
 
@@ -230,7 +133,7 @@ def diagnose_no_changes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
     causes = [
         diagnostic
         for diagnostic in diagnostics
-        if Consequence.UNKNOWN_IF_EMPTY in CONSEQUENCES[diagnostic.reason]
+        if Consequence.UNKNOWN_IF_EMPTY in diagnostic.reason.consequences
     ]
     if not causes or is_unknown(diagnostics):
         return []

@@ -18,7 +18,6 @@ from typing import Any, NewType
 from foretell.frozen import replace
 from foretell.model.change import Effect, ResourceChange
 from foretell.model.diagnostic import (
-    Consequence,
     assess_completeness,
     describe_diagnostics,
     diagnose_no_changes,
@@ -27,7 +26,7 @@ from foretell.model.diagnostic import (
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.plan import JsonObject
-from foretell.reasons import Reason
+from foretell.reasons import Consequence, Reason
 from foretell.text.diff.fields import FieldChange
 
 Kind = NewType("Kind", str)

@@ -20,7 +20,6 @@ from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef
 from foretell.model.diagnostic import (
-    Consequence,
     Diagnostic,
     assess_completeness,
     describe_diagnostics,
@@ -38,7 +37,7 @@ from foretell.model.state import (
     remove_approvals,
 )
 from foretell.model.verdict import Verdict, evaluate_findings
-from foretell.reasons import Reason
+from foretell.reasons import Consequence, Reason
 
 ASSUMED = "assumed"
 """The placeholder deployment or environment of a chart or directory that is rendered standalone."""

@@ -9,9 +9,9 @@ import json
 from collections.abc import Callable, Sequence
 from itertools import groupby
 
-from foretell.model.diagnostic import Consequence
 from foretell.model.rollup import TargetRollup
 from foretell.model.target import is_target_list
+from foretell.reasons import Consequence
 
 SELECTOR_LIMIT = 4096
 """The longest selector that a summary suggests, in bytes."""

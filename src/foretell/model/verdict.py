@@ -17,7 +17,7 @@ from typing import Any
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import asdict, replace
-from foretell.model.diagnostic import Consequence, Diagnostic, assess_completeness
+from foretell.model.diagnostic import Diagnostic, assess_completeness
 from foretell.model.digest import digest
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import Policy
@@ -32,6 +32,7 @@ from foretell.model.plan import JsonObject
 from foretell.model.result import KindChanges
 from foretell.model.roles import Role
 from foretell.model.target import SelectorMatcher
+from foretell.reasons import Consequence
 
 FINDINGS_POLICY = "findings"
 """The built-in policy whose rules are the checks. It denies findings with the severity `fails`."""

@@ -19,13 +19,13 @@ from collections.abc import Sequence
 from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport, Risk
-from foretell.model.diagnostic import Consequence
 from foretell.model.evidence import RemoteChange
 from foretell.model.finding import Check, Finding, is_preexisting_limit
 from foretell.model.impact import changes_image
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.verdict import VerdictStatus
 from foretell.model.versions import NewVersions, is_version
+from foretell.reasons import Consequence
 from foretell.secrets.masking import MASK, MASKED_VALUE_PATTERN
 from foretell.text.diff.fields import FieldChange
 from foretell.text.versions import is_image_update, is_minor_update

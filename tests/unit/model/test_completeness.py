@@ -3,9 +3,9 @@
 import pytest
 
 from foretell.engine.outcomes.evaluation import evaluate_response
-from foretell.model.diagnostic import CONSEQUENCES, Diagnostic
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import Done, Kind, KindResult
-from foretell.reasons import Reason
+from foretell.reasons import Consequence, Reason
 from foretell.testing.agents import make_context, make_side
 
 HIDDEN = Diagnostic(Reason.HIDDEN_VALUE, "")
@@ -15,8 +15,8 @@ def make_done(*diagnostics: Diagnostic, has_changes: bool | None = True) -> Done
     return Done((KindResult(Kind("plug-in"), "", "", has_changes),), diagnostics=diagnostics)
 
 
-def test_every_reason_is_classified() -> None:
-    assert set(CONSEQUENCES) == set(Reason)
+def test_every_reason_for_unknown_can_complete_a_headline() -> None:
+    assert all(reason.cause for reason in Reason if Consequence.UNKNOWN in reason.consequences)
 
 
 @pytest.mark.parametrize("reason", Reason)

@@ -22,12 +22,11 @@ from foretell.engine.coverage.inputs import InputType
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files import BASE, is_within, open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.diagnostic import ABOUT_DESTINATION
 from foretell.model.evidence import SourceUse
 from foretell.model.rollup import TargetRollup, is_blocked, list_open_diagnostics
 from foretell.planning.change import PlannedChange
 from foretell.planning.fallback.draft import DraftReport, lacks_only_deployers
-from foretell.reasons import Reason
+from foretell.reasons import Consequence, Reason
 from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any
 
@@ -113,7 +112,9 @@ def _is_resolved_by_entry(rollup: TargetRollup, listed_files: Set[str]) -> bool:
         return reasons <= {Reason.OWN_ARTIFACT, Reason.NOT_FETCHED}
 
     # For example, an ApplicationSet deploys the files to clusters that are only listed in Argo CD.
-    has_unknown_destination = lacks_only_deployers(rollup) and reasons <= ABOUT_DESTINATION
+    has_unknown_destination = lacks_only_deployers(rollup) and all(
+        Consequence.UNKNOWN_DESTINATION in reason.consequences for reason in reasons
+    )
     return has_unknown_destination and bool(rollup.changed_files)
 
 

@@ -4,10 +4,10 @@ A target's `TargetRollup` combines all of its results, findings and policy verdi
 """
 
 from foretell.model.change import ResourceChange
-from foretell.model.diagnostic import Consequence
 from foretell.model.finding import Check, Severity
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
+from foretell.reasons import Consequence
 from foretell.text.wording import join_names
 
 UNDEPLOYED = "Merged, not yet deployed"
