@@ -23,8 +23,8 @@ from foretell.frozen import replace
 from foretell.inventory.validation import describe_field_errors
 from foretell.kubernetes.diff import CompareOptions, IgnoreRule
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.model.change import format_object_title
 from foretell.model.inventory import CompareSettings, IgnoreEntry
+from foretell.prose import ObjectKey
 from foretell.secrets.names import get_name_patterns
 from foretell.system.isolation.process import Limits, ProcessError
 from foretell.system.isolation.sandbox import FunctionFailed, Sandbox
@@ -216,7 +216,7 @@ async def open_compare_options(
 def _make_object_title(value: KubeObject) -> str:
     metadata = value.get("metadata") or {}
     fields = (value.get("kind"), metadata.get("namespace"), metadata.get("name"))
-    return format_object_title(*(str(field or "") for field in fields))
+    return ObjectKey(*(str(field or "") for field in fields)).title
 
 
 def _parse_ignore_entries(

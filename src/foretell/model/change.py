@@ -16,6 +16,7 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 
+from foretell.prose import ObjectKey
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import remove_header
 
@@ -155,12 +156,16 @@ class ResourceChange:
         return bool(self.immutable_fields) and self.effect is Effect.UPDATED
 
     @property
+    def key(self) -> ObjectKey:
+        return ObjectKey(self.kind, self.namespace, self.name)
+
+    @property
     def title(self) -> str:
-        return format_object_title(self.kind, self.namespace, self.name)
+        return self.key.title
 
     @property
     def short_title(self) -> str:
-        return format_object_title(self.kind, namespace="", name=self.name)
+        return self.key.short.title
 
     @property
     def is_object(self) -> bool:
@@ -213,13 +218,3 @@ class ResourceChange:
         if self.impact is Impact.ACCESS:
             return field.key + field.element_digest
         return field.key
-
-
-def format_object_title(kind: str, namespace: str, name: str) -> str:
-    """Return the title of an object, such as `Deployment/payments/payment-api`.
-
-    A Terraform address already contains the type, so it's returned unchanged.
-    """
-    if f"{kind}." in name:
-        return name
-    return "/".join(part for part in (kind, namespace, name) if part)

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import jsonschema_rs
+import msgspec
 import pytest
 
 from foretell.cli.app import run
@@ -36,7 +37,12 @@ def list_diagnostics(*targets: Any) -> list[Diagnostic]:
     """Return the diagnostics of targets from a JSON report, including pre-existing ones."""
     agents = (agent for target in targets for agent in target["agents"])
     return [
-        Diagnostic(Reason(entry["reason"]), entry["detail"], entry["subject"], entry["preexisting"])
+        Diagnostic(
+            msgspec.convert(entry["reason"], Reason),
+            entry["detail"],
+            entry["subject"],
+            entry["preexisting"],
+        )
         for agent in agents
         for entry in agent["diagnostics"]
     ]

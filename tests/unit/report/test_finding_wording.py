@@ -12,7 +12,7 @@ import pytest
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
-from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey
+from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.policies.batches import KyvernoRun
@@ -25,6 +25,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     Validation,
 )
 from foretell.model.finding import Check, Finding
+from foretell.prose import ObjectKey
 from foretell.terraform.plan.result import make_plan_result
 from tests.support.golden import GOLDEN, assert_golden
 from tests.support.kubernetes.findings import compare_application, make, service, workload

@@ -13,13 +13,14 @@ from typing import Any
 from foretell.frozen import Frozen, asdict, replace
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.helm_objects import remove_objects
-from foretell.kubernetes.diff.identity import Identity, ObjectKey
+from foretell.kubernetes.diff.identity import Identity
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.inputs import encode
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings
 from foretell.model.result import Kind, KindResult
+from foretell.prose import ObjectKey
 
 MANIFEST = Kind("manifest")
 UNKNOWN_CURRENT_HINT = "record the current version, or compare with a base revision"

@@ -14,10 +14,11 @@ from foretell.kubernetes.diff.changes import ObjectDiff
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim
 from foretell.kubernetes.diff.helm_objects import find_unmanaged_crds
-from foretell.kubernetes.diff.identity import CRD, Identity, ObjectKey
+from foretell.kubernetes.diff.identity import CRD, Identity
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.diff.sides import PreparedObjects
+from foretell.prose import ObjectKey
 
 _UNKNOWN_RELEASE = ReleaseObjects(DeployerRules(DeployTool.UNKNOWN))
 _UNKNOWN_DEPLOYER = DeployerChange(_UNKNOWN_RELEASE, _UNKNOWN_RELEASE)
@@ -48,7 +49,7 @@ def find_claims(
 
     # Finding a CRD's directory means parsing it again. CRDs are large, so skip unaffected ones.
     crds = [
-        ObjectKey.from_identity(diff.identity)
+        diff.identity.key
         for diff in diffs
         if diff.identity.group_kind == CRD
         and (diff.change or _may_lose_deployer(diff.identity, base, head))
@@ -107,7 +108,7 @@ class _DeployerIndex:
         }
 
     def list_claims(self, identity: Identity, unmanaged: _UnmanagedCrds) -> list[Claim]:
-        key = ObjectKey.from_identity(identity)
+        key = identity.key
         return [
             Claim(deployer, is_in_crds=key in unmanaged.get(deployer, ()))
             for deployer in self.find(identity)

@@ -13,13 +13,13 @@ from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, waits_for_deployer
 from foretell.kubernetes.diff.identity import (
     Identity,
-    ObjectKey,
     format_title,
     read_hook_phases,
     summarize_titles,
 )
 from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, ReleaseSetting
 from foretell.model.change import DEPLOYER_KINDS, Effect, Impact
+from foretell.prose import ObjectKey
 from foretell.text.wording import join_names
 
 

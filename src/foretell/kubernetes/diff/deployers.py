@@ -26,7 +26,7 @@ from foretell.kubernetes.diff.deployer_warnings import (
     list_pruning_warnings,
 )
 from foretell.kubernetes.diff.effects import ObjectCase, Prediction, decide_effect
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, ObjectKey, read_hook_phases
+from foretell.kubernetes.diff.identity import CRD, NAMESPACE, read_hook_phases
 from foretell.kubernetes.diff.ignored_fields import (
     JqFilters,
     remove_ignored_fields,
@@ -39,6 +39,7 @@ from foretell.kubernetes.diff.upgrades import MoveOutcome, find_moves
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
+from foretell.prose import ObjectKey
 from foretell.reasons import Reason
 from foretell.text.nested import FieldPath, find_differences, format_path, get_dotted
 from foretell.text.wording import join_names
@@ -164,7 +165,7 @@ class Deployers:
             old_claims=claims.old,
             new_claims=claims.new,
             is_changed=is_changed,
-            helm_move=self._find_helm_move(ObjectKey.from_identity(diff.identity)),
+            helm_move=self._find_helm_move(diff.identity.key),
         )
         if not (change and is_changed and old and new):
             return _ComparedObject(diff, case)

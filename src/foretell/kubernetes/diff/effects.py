@@ -16,11 +16,12 @@ from collections.abc import Sequence
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
-from foretell.kubernetes.diff.identity import KubeObject, ObjectKey, format_title
+from foretell.kubernetes.diff.identity import KubeObject, format_title
 from foretell.kubernetes.diff.ignored_fields import respects_ignored_fields
 from foretell.kubernetes.diff.object_rules import ObjectRules, read_object_rules
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.model.change import Effect
+from foretell.prose import ObjectKey
 
 _HOOK_REASON = "it becomes a hook"
 _SELECTIVE_SYNC = "ApplyOutOfSyncOnly=true"

@@ -9,10 +9,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.diff.source_comments import split_crds_directory
+from foretell.prose import ObjectKey
 
 CRD_KIND = "CustomResourceDefinition"
 _HOOK_ANNOTATION = "helm.sh/hook"
@@ -88,7 +88,7 @@ class HelmDocument(Frozen):
             return []
         objects = []
         for manifest in render.manifests:
-            key = ObjectKey.from_identity(manifest.identity)
+            key = manifest.identity.key
             annotations = manifest.value["metadata"].get("annotations") or {}
             objects.append(HelmObject(key, annotations, self.is_in_crds))
         return objects

@@ -6,9 +6,9 @@ object. A different group means a different object, unless Kubernetes itself mov
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple
 
-from foretell.model.change import format_object_title
+from foretell.prose import ObjectKey
 from foretell.text.nested import get_map
 from foretell.text.wording import pluralize
 
@@ -47,22 +47,14 @@ class Identity(NamedTuple):
         return self.group, self.kind, self.namespace
 
     @property
+    def key(self) -> ObjectKey:
+        """The identity without its API group."""
+        return ObjectKey(self.kind, self.namespace, self.name)
+
+    @property
     def title(self) -> str:
         """The object's display name, such as `Deployment/shop/web`."""
-        return format_object_title(self.kind, self.namespace, self.name)
-
-
-class ObjectKey(NamedTuple):
-    """Identifies a deployer, or an object of a Helm release."""
-
-    kind: str
-    namespace: str
-    name: str
-
-    @classmethod
-    def from_identity(cls, identity: Identity) -> Self:
-        """Return the identity's key, which omits the API group."""
-        return cls(identity.kind, identity.namespace, identity.name)
+        return self.key.title
 
 
 Objects = dict[Identity, KubeObject]
@@ -70,7 +62,7 @@ Objects = dict[Identity, KubeObject]
 
 def format_title(key: ObjectKey | None) -> str:
     """Return `KIND/NAMESPACE/NAME` for display, or "" for an absent deployer."""
-    return "/".join(filter(None, key)) if key else ""
+    return key.title if key else ""
 
 
 def has_random_name(identity: Identity) -> bool:

@@ -22,7 +22,8 @@ from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey
+from foretell.kubernetes.diff.identity import Identity, KubeObject
+from foretell.prose import ObjectKey
 
 _NO_CHART = ChartVersion()
 

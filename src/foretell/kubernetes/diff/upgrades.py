@@ -26,9 +26,8 @@ from foretell.kubernetes.diff.helm_objects import (
     find_managed,
     split_release,
 )
-from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
-from foretell.model.change import format_object_title
+from foretell.prose import ObjectKey
 
 
 class MoveOutcome(Enum):
@@ -81,7 +80,7 @@ class ReleaseMoves(Frozen):
 
 
 def _join_titles(keys: Collection[ObjectKey]) -> str:
-    return ", ".join(format_object_title(*key) for key in sorted(keys))
+    return ", ".join(ObjectKey(*key).title for key in sorted(keys))
 
 
 def find_moves(base: ReleaseObjects, head: ReleaseObjects) -> ReleaseMoves:

@@ -23,7 +23,6 @@ from foretell.kubernetes.diff.identity import (
     GroupKind,
     Identity,
     KubeObject,
-    ObjectKey,
     read_group_kind,
     read_hook_phases,
 )
@@ -36,10 +35,11 @@ from foretell.kubernetes.findings.pods import (
     list_required_labels,
     matches_selector,
 )
-from foretell.model.change import ResourceChange, format_object_title
+from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.model.result import Unmasked
+from foretell.prose import ObjectKey
 from foretell.text.nested import FieldPath, get_at, get_field, get_map
 from foretell.text.wording import join_names
 
@@ -202,7 +202,7 @@ class Address(NamedTuple):
         if any(map(str.isspace, self.name)):
             # The name of a role may have spaces, and must not pass for the rest of a message.
             return f"{self.kind} `{self.name.replace('`', '')}`"
-        return format_object_title(self.kind, "", self.name)
+        return ObjectKey(self.kind, "", self.name).title
 
 
 class ApplyMethod(Enum):

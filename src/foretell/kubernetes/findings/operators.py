@@ -12,7 +12,6 @@ An unset namespace ("") may be any namespace.
 
 from collections.abc import Collection, Iterable
 
-from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.findings.cluster import Address, ClusterObject
 from foretell.kubernetes.findings.links import LINKING_KINDS
 from foretell.kubernetes.findings.pods import is_unresolved
@@ -68,7 +67,7 @@ def may_exist_elsewhere(cluster: Transition, namespace: str, names: Collection[s
         operates_here = _has_creating_operator(creator) and identity.namespace in ("", namespace)
         is_unrendered = (
             identity.kind in _DEPLOYING_KINDS
-            and ObjectKey.from_identity(identity) not in cluster.input.rendered_deployers
+            and identity.key not in cluster.input.rendered_deployers
         )
         deploys_here = is_unrendered and (not namespace or namespace in find_strings(creator.value))
         if (operates_here or deploys_here) and _may_create(creator, names):

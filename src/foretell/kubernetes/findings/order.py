@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, ObjectKey, read_crd_scopes
+from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, read_crd_scopes
 from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects
 from foretell.kubernetes.diff.source_comments import split_crds_directory
 from foretell.kubernetes.findings import operators
@@ -239,7 +239,7 @@ def _is_helm_template(crd: ClusterObject, release: ReleaseObjects) -> bool:
 
 def _find_installer(crd: ClusterObject, deployers: Sequence[ClusterObject]) -> ClusterObject | None:
     for deployer in deployers:
-        if crd.release and ObjectKey.from_identity(deployer.identity) == crd.release.deployer:
+        if crd.release and deployer.identity.key == crd.release.deployer:
             return deployer
     return None
 
@@ -252,7 +252,7 @@ def _guess_installer(
         identity = deployer.identity
         if identity.kind not in ("HelmRelease", "Application"):
             continue
-        is_rendered = ObjectKey.from_identity(identity) in cluster.input.rendered_deployers
+        is_rendered = identity.key in cluster.input.rendered_deployers
         if identity in cluster.base.objects or is_rendered:
             continue
 

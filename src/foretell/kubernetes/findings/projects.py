@@ -13,13 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import (
-    CLUSTER_SCOPED,
-    CRD,
-    KubeObject,
-    ObjectKey,
-    read_crd_scopes,
-)
+from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, CRD, KubeObject, read_crd_scopes
 from foretell.kubernetes.diff.secret_values import decode_secret_value
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
@@ -176,7 +170,7 @@ def check_project_objects(cluster: Transition) -> Iterator[RawFinding]:
         if project is None:
             continue
 
-        deployer = ObjectKey.from_identity(application.identity)
+        deployer = application.identity.key
         refused_by_reason = defaultdict(list)
         for new in cluster.added:
             if new.release is None or new.release.deployer != deployer:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from foretell.frozen import replace
 from foretell.kubernetes.diff.deployer_changes import pair_deployers
 from foretell.kubernetes.diff.helm_objects import find_unmanaged_crds
-from foretell.kubernetes.diff.identity import CRD, Identity, ObjectKey, format_title
+from foretell.kubernetes.diff.identity import CRD, Identity, format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects, find_release_moves
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
@@ -26,6 +26,7 @@ from foretell.kubernetes.findings.cluster import (
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.change import Effect, Impact
 from foretell.model.finding import Check, Severity
+from foretell.prose import ObjectKey
 
 
 class _Move(NamedTuple):

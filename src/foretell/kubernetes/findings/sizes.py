@@ -10,10 +10,11 @@ from collections.abc import Iterable, Iterator
 from enum import IntEnum, auto
 from typing import Literal
 
-from foretell.kubernetes.diff.identity import KubeObject, ObjectKey
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ApplyMethod, ClusterObject, RawFinding
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import ObjectKey
 from foretell.text.nested import get_map
 
 _MAX_DATA_MIB = 1

@@ -13,11 +13,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import ObjectKey, format_title
+from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
+from foretell.prose import ObjectKey
 from foretell.reasons import Reason
 from foretell.text.wording import join_names
 

@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, ObjectKey
+from foretell.kubernetes.diff.identity import CLUSTER_SCOPED
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.problem_changes import (
     is_repaired,
@@ -23,6 +23,7 @@ from foretell.kubernetes.gitops.problem_changes import (
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import SkippedGenerator
 from foretell.model.diagnostic import Diagnostic
+from foretell.prose import ObjectKey
 from foretell.reasons import Reason
 
 

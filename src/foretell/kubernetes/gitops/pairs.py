@@ -14,7 +14,7 @@ import msgspec
 
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.identity import ObjectKey, format_title
+from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import UnrenderedPolicies
 from foretell.kubernetes.inputs import Inputs
@@ -24,6 +24,7 @@ from foretell.kubernetes.sources.specs import DeploySpec, Release
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
 from foretell.model.sides import Sides
+from foretell.prose import ObjectKey
 
 DeployerKey = tuple[str, ObjectKey | None]
 """The cluster of a deployer's objects, and the deployer, which is None for the root."""

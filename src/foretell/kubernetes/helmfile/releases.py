@@ -6,11 +6,11 @@ from typing import Any, Self
 from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
+from foretell.prose import ObjectKey
 from foretell.reasons import Reason
 
 NO_RELEASE = RenderProblem(

@@ -10,13 +10,14 @@ from typing import Any, Self
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey, format_title
+from foretell.kubernetes.diff.identity import Identity, KubeObject, format_title
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import Placeholder
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
+from foretell.prose import ObjectKey
 from foretell.text.yaml import dump
 
 DeployerChain = tuple[ObjectKey | None, ...]

@@ -24,8 +24,8 @@ from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument, pa
 from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders
 from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
-from foretell.model.change import format_object_title
 from foretell.model.config_merge import merge_config
+from foretell.prose import ObjectKey
 from foretell.text.nested import get_map, is_equal
 from foretell.text.wording import join_names
 from foretell.text.yaml import dump
@@ -126,7 +126,7 @@ def _substitute(document: YamlDocument, substitution: Substitution) -> _Substitu
             return _Substituted(document)
 
     names = (str(get_map(value, "metadata").get(key) or "") for key in ("namespace", "name"))
-    failure = f"post build failed for {format_object_title(value['kind'], *names)}"
+    failure = f"post build failed for {ObjectKey(value['kind'], *names).title}"
     try:
         expansion = substitution.expand(document.text)
     except InvalidSubstitution as error:

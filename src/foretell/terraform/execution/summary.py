@@ -1,18 +1,16 @@
 """Reduce plans and Terraform's output to addresses, actions and counts."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
+from foretell.prose import Mask
 from foretell.terraform.execution.result import MAX_TAIL_BYTES, ApplyCounts, Drift, PlanSummary
 from foretell.terraform.plan.counts import MAX_RESOURCES
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.labels import format_actions
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.verdict import count_changes
-
-Mask = Callable[[str], str]
-"""Masks an address, whose `for_each` key may contain a secret."""
 
 _MAX_DRIFT_RESOURCES: Final = 20
 _DRIFT_ACTIONS: Final = frozenset({"create", "update", "delete"})

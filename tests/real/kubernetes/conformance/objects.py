@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from foretell.model.change import format_object_title
+from foretell.prose import ObjectKey
 from tests.real.kubernetes.conformance.scenario import KINDS, LABEL, Json
 from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.waiting import TIMEOUT
@@ -18,7 +18,7 @@ _LARGE = ("Application", "CustomResourceDefinition")
 
 def format_title(item: Json) -> str:
     metadata = item["metadata"]
-    return format_object_title(item["kind"], metadata.get("namespace", ""), metadata["name"])
+    return ObjectKey(item["kind"], metadata.get("namespace", ""), metadata["name"]).title
 
 
 def is_terminating(item: Json) -> bool:

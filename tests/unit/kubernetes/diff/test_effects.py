@@ -11,7 +11,7 @@ from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.diff import Comparison, compare
 from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
 from foretell.kubernetes.diff.deployers import Deployers
-from foretell.kubernetes.diff.identity import ObjectKey, format_title
+from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -19,6 +19,7 @@ from foretell.model.change import Impact
 from foretell.model.impact import is_destructive
 from foretell.model.summary import count_changes
 from foretell.model.summary_text import describe_counts
+from foretell.prose import ObjectKey
 from tests.support.canary import assert_absent
 
 Json = dict[str, Any]

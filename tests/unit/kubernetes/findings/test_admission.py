@@ -4,10 +4,11 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject, ObjectKey
+from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
+from foretell.prose import ObjectKey
 from tests.support.kubernetes.findings import compare_application, find, make, summarize
 
 API, EDGE, BREAKS = "gateway.networking.k8s.io/v1", {"namespace": "edge"}, ["breaks not-permitted"]

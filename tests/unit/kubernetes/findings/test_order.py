@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import Identity, KubeObject, ObjectKey, read_group_kind
+from foretell.kubernetes.diff.identity import Identity, KubeObject, read_group_kind
 from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
+from foretell.prose import ObjectKey
 from tests.support.kubernetes.findings import compare_application, make, summarize
 
 ARGO, FLUX = DeployerRules(DeployTool.ARGO_CD), DeployerRules(DeployTool.FLUX)

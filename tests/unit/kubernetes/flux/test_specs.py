@@ -6,7 +6,6 @@ import pytest
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.flux.references import list_paths
 from foretell.kubernetes.flux.releases import read_helm_release
 from foretell.kubernetes.flux.translate import read_kustomization
@@ -14,6 +13,7 @@ from foretell.kubernetes.sources.allow_lists import UndeclaredField
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import DeploySpec, Release
+from foretell.prose import ObjectKey
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.gitops import CANARY, URL, manifest
 

@@ -61,7 +61,6 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     TemporaryApplication,
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource
-from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.change import Action
@@ -72,6 +71,7 @@ from foretell.model.plan import CommitRef
 from foretell.model.result import Done, KindResult, Unsupported
 from foretell.model.revision import COMMIT_KEYS, is_commit_id, is_same_commit
 from foretell.model.sides import Sides
+from foretell.prose import ObjectKey
 from foretell.reasons import Reason
 from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
 from foretell.secrets.masking import Secrets

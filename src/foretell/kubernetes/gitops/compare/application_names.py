@@ -8,11 +8,11 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import ObjectKey
-from foretell.kubernetes.gitops.compare.target import ComparedTarget, Mask
+from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.prose import Mask, ObjectKey
 from foretell.text.wording import shorten
 
 _MAX_APPLICATIONS = 5000

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any
 
-from foretell.kubernetes.diff.identity import ObjectKey, format_title
+from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.compare.application_names import ApplicationNames, is_application
@@ -34,6 +34,7 @@ from foretell.kubernetes.gitops.pairs import (
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.sides import Sides
+from foretell.prose import ObjectKey
 
 NO_APPLICATION = ""
 """The name of the group with the objects that belong to no application."""

@@ -14,7 +14,6 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.diff.chart_updates import assess_chart_updates
-from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import ComparedApplication
 from foretell.kubernetes.gitops.cascade import Cascade
@@ -37,6 +36,7 @@ from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, joi
 from foretell.model.change import CLUSTER_NOTE, Action
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import UNUSED_VALUES_NOTE, KindResult
+from foretell.prose import ObjectKey
 
 
 class ClusterDiff(Frozen):

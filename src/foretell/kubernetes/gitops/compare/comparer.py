@@ -42,7 +42,7 @@ from foretell.kubernetes.gitops.compare.shared_secrets import (
     guess_transformed_secrets,
     list_input_values,
 )
-from foretell.kubernetes.gitops.compare.target import ComparedTarget, Mask
+from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.compare.uses import (
     is_unknown_only_by_unfollowed_deployers,
     list_idle_uses,
@@ -58,6 +58,7 @@ from foretell.model.digest import digest
 from foretell.model.evidence import RemoteChange, list_remote_changes
 from foretell.model.result import Done, KindResult, Unmasked
 from foretell.model.rollup import aggregate_has_changes
+from foretell.prose import Mask
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.target_secrets import list_target_secrets

@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import Any
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import ObjectKey, format_title
+from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.compare.applications import ApplicationObjects
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
@@ -23,6 +23,7 @@ from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
 from foretell.model.diagnostic import is_unknown
 from foretell.model.result import UNRENDERED, KindResult
+from foretell.prose import ObjectKey
 from foretell.secrets.names import get_name_patterns
 from foretell.system.isolation.sandbox import Isolation
 

@@ -1,16 +1,14 @@
 """The settings that all steps of a target's comparison share."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.model.context import DispatchContext
+from foretell.prose import Mask
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.system.reads import Changes
-
-Mask = Callable[[str], str]
-"""Returns a text with its secrets masked."""
 
 
 class ComparedTarget(Frozen):

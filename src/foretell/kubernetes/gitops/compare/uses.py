@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from foretell.kubernetes.flux.references import FluxReference
 from foretell.kubernetes.flux.references import list_paths as list_flux_paths
 from foretell.kubernetes.gitops.compare.applications import ApplicationObjects
-from foretell.kubernetes.gitops.compare.target import ComparedTarget, Mask
+from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.git_paths import list_git_paths, list_git_repository_references
 from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.problem_changes import list_differing_problems
@@ -24,6 +24,7 @@ from foretell.kubernetes.sources.specs import DeploySpec, GitPath
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.evidence import SourceUse
 from foretell.model.result import Done
+from foretell.prose import Mask
 from foretell.text.nested import find_maps, get_field
 
 _VALUE_KEYS = (

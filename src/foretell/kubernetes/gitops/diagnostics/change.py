@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject
+from foretell.prose import ObjectKey
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,6 @@ from functools import partial
 
 from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
-from foretell.kubernetes.diff.identity import ObjectKey
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import (
     FluxReference,
@@ -45,6 +44,7 @@ from foretell.kubernetes.gitops.walk.word_search import (
     may_refer_to_any,
 )
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.prose import ObjectKey
 from foretell.text.nested import get_field, get_map
 
 _Selector = Callable[[WalkState], Awaitable[Reasons]]
