@@ -32,11 +32,19 @@ class ObjectKey(NamedTuple):
     namespace: str
     name: str
 
+    def __str__(self) -> str:
+        return self.title
+
+    @classmethod
+    def at(cls, address: str) -> "ObjectKey":
+        """Return the key of a Terraform resource, or of anything else that has only a name."""
+        return cls("", "", address)
+
     @classmethod
     def parse(cls, title: str) -> "ObjectKey":
         """Read a title from a plug-in or an old row. Foretell's own code passes keys."""
         match = _TITLE.fullmatch(title)
-        return cls(*match.groups("")) if match else cls("", "", title)
+        return cls(*match.groups("")) if match else cls.at(title)
 
     @property
     def title(self) -> str:
@@ -60,7 +68,7 @@ class ObjectKey(NamedTuple):
         """Mask the parts. If a secret spans several, they become one name."""
         key = ObjectKey(*map(mask, self))
         title = mask(self.title)
-        return key if key.title == title else ObjectKey("", "", title)
+        return key if key.title == title else ObjectKey.at(title)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +88,7 @@ class Text:
         return Text(_SLOT, (value if isinstance(value, ObjectKey) else str(value),))
 
     def __str__(self) -> str:
-        return self._fill(fact if isinstance(fact, str) else fact.title for fact in self.facts)
+        return self._fill(map(str, self.facts))
 
     def __add__(self, other: "Text") -> "Text":
         has_advice = self.has_advice or other.has_advice
@@ -119,12 +127,12 @@ def compose(wording: LiteralString, *facts: object) -> Text:
     return text
 
 
-def join_facts(facts: Sequence[object], limit: int = 3) -> Text:
+def join_facts(facts: Sequence[object], limit: int = 3, separator: LiteralString = ", ") -> Text:
     """Join the first `limit` facts and count the others.
 
     >>> str(join_facts(["eu-1", "eu-2", "us-1", "us-2"], limit=2))
     'eu-1, eu-2 and 2 more'
     """
     shown = facts[:limit]
-    text = compose(", ".join([_SLOT] * len(shown)), *shown)
+    text = compose(separator.join([_SLOT] * len(shown)), *shown)
     return compose("{} and {} more", text, len(facts) - limit) if len(facts) > limit else text

@@ -158,13 +158,13 @@ def _make_masker(target: MergedTarget, prepared: PreparedSide, stack: Stack) -> 
 
 
 def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules, apply_command: str) -> ShownPlan:
-    """Return the masked diff of a plan, with the first line of each finding as a note."""
+    """Return the masked diff of a plan, with each finding as a note."""
     plan = unapproved.plan
     run = StackRun(
         EXIT_CODE_CHANGES, document=b"", installation=unapproved.installation, lineage=""
     )
     shown = add_stack_facts(make_plan_result(plan, rules=rules), plan, run, rules)
-    findings = (finding.message.partition("\n")[0] for finding in shown.result.findings)
+    findings = (str(finding.text) for finding in shown.result.findings)
     return ShownPlan(
         unapproved.digests,
         shown.result.diff or "",

@@ -3,7 +3,7 @@
 The checks in `kubernetes/findings/` and `terraform/plan/findings.py` produce them, and reports and
 policy rules read them. For example, editing a Deployment's selector gives:
 
-    Finding(Severity.FAILS, Check.IMMUTABLE_FIELD, "Deployment/shop/web", "spec.selector", message)
+    Finding.of(Severity.FAILS, Check.IMMUTABLE_FIELD, deployment, text, field="spec.selector")
 
 Findings are returned by the API and stored as JSON (see `server/store/codec.py` for
 renames). The docstrings of `Finding`, `Severity` and the members of `Check` are published: run
@@ -14,7 +14,10 @@ import dataclasses
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any
+
+from foretell.frozen import replace
+from foretell.model.message import Message
+from foretell.prose import Mask, ObjectKey, Text
 
 NOT_VALIDATED = "no API server validated this change"
 """The prefix of a `not-checked` message if kube-apiserver can't be downloaded or started."""
@@ -32,7 +35,7 @@ class Severity(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class Finding(Message):
     """One problem that a change introduces. All its texts are masked.
 
     `object` is a title such as `Deployment/shop/web`, and `field` a path in that object. Both may
@@ -56,22 +59,60 @@ class Finding:
     kind: str = dataclasses.field(default="", compare=False)
     name: str = dataclasses.field(default="", compare=False)
 
-    def quotes(self, value: Any) -> bool:
-        """Return whether the message shows this string as code."""
-        return isinstance(value, str) and f"`{value}`" in self.message
+    def __post_init__(self) -> None:
+        ending = _format_ending(self.validator, self.snippet)
+        self._match_strings(self.object, self.message.removesuffix(ending))
 
-    @property
-    def statement(self) -> str:
-        """The message without the validator and the snippet."""
-        return self.message.removesuffix(format_message_ending(self.validator, self.snippet))
+    @classmethod
+    def of(  # noqa: PLR0913 (one for each field)
+        cls,
+        severity: Severity,
+        check: str,
+        about: ObjectKey | None,
+        text: Text,
+        *,
+        field: str = "",
+        reason: str = "",
+        validator: str = "",
+        snippet: str = "",
+    ) -> "Finding":
+        """Return a finding, with the strings for these values."""
+        return cls(
+            severity,
+            str(check),
+            object=about.title if about else "",
+            field=field,
+            message=f"{text}{_format_ending(validator, snippet)}",
+            reason=reason,
+            validator=validator,
+            snippet=snippet,
+            kind=about.kind if about else "",
+            name=about.name if about and about.kind else "",
+            about=about,
+            text=text,
+        )
+
+    def append(self, addition: Text) -> "Finding":
+        """Return the finding with a longer text."""
+        text = self.text + addition
+        message = f"{text}{_format_ending(self.validator, self.snippet)}"
+        return replace(self, text=text, message=message)
+
+    def masked(self, mask: Mask) -> "Finding":
+        """Return the finding without secrets."""
+        return Finding.of(
+            self.severity,
+            self.check,
+            self.about and self.about.masked(mask),
+            self.text.masked(mask),
+            field=mask(self.field),
+            reason=mask(self.reason),
+            validator=mask(self.validator),
+            snippet=mask(self.snippet),
+        )
 
 
-def format_message_ending(validator: str = "", snippet: str = "") -> str:
-    """Return the suffix that checks append to a message, and that `Finding.statement` removes.
-
-    >>> format_message_ending(validator="kube-apiserver 1.31")
-    ' (kube-apiserver 1.31)'
-    """
+def _format_ending(validator: str, snippet: str) -> str:
     attribution = f" ({validator})" if validator else ""
     code_block = f"\n```\n{snippet}\n```" if snippet else ""
     return attribution + code_block

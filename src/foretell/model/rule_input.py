@@ -56,7 +56,8 @@ def build_rule_input(
 
 def _finding_to_dict(finding: Finding) -> dict[str, Any]:
     fields = asdict(finding)
-    del fields["kind"], fields["name"]  # rules get these in `changes`
+    for name in ("kind", "name", "about", "text"):
+        del fields[name]  # they repeat `object` and `message`
     # `judge` is the former name of `validator`, which existing rules may still read.
     return fields | {"severity": finding.severity.value, "judge": finding.validator}
 

@@ -19,7 +19,7 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import asdict, replace
 from foretell.model.diagnostic import Diagnostic, assess_completeness
 from foretell.model.digest import digest
-from foretell.model.finding import Check, Severity
+from foretell.model.finding import Check, Finding, Severity
 from foretell.model.inventory import Policy
 from foretell.model.override import (
     NOT_OVERRIDABLE,
@@ -39,9 +39,10 @@ FINDINGS_POLICY = "findings"
 # A scheme is a digest's purpose and format version. Changing one invalidates signed overrides.
 _RULE_SCHEME = "rule1"
 _VERDICT_SCHEME = "verdict1"
+_FINDING_SCHEME = "finding1"
 _DIGEST_DIGITS = 32
+_INCOMPLETE_KEY = "incomplete-input"
 _INCOMPLETE = "the rule can't see all changes of this target"
-# `Verdict.only_lacks_input` recognizes this exact text, also in stored verdicts.
 _INCOMPLETE_DENIAL = (
     f"{_INCOMPLETE}. Make the target plannable, or set onIncomplete to warn in the policy on "
     "the target branch"
@@ -94,10 +95,19 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Denial:
-    """One reason for a denial; `details` are the fields that the rule returned besides `msg`."""
+    """One reason for a denial; `details` are the fields that the rule returned besides `msg`.
+
+    If Foretell wrote the message, `key` identifies its facts, whatever its wording.
+    """
 
     message: str
     details: JsonObject = field(default_factory=dict)
+    key: str = field(default="", compare=False)
+
+    @property
+    def identity(self) -> str | tuple[str]:
+        """What an override is bound to. A key is wrapped, so that no rule's message equals it."""
+        return (self.key,) if self.key else self.message
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +142,7 @@ class Verdict:
     @property
     def only_lacks_input(self) -> bool:
         """Whether the rule found no violation, and denies only because its input was partial."""
-        return self.denials == (Denial(_INCOMPLETE_DENIAL),)
+        return [denial.key for denial in self.denials] == [_INCOMPLETE_KEY]
 
     @property
     def needs_override(self) -> bool:
@@ -157,12 +167,13 @@ class Verdict:
     def list_digests(self) -> frozenset[str]:
         """Return a digest of each denial, or a single digest if there are none.
 
-        Overrides are tied to these, so they lapse if the rule or a denial's message changes.
+        Overrides are tied to these, so they lapse if the rule, its message or a finding's facts
+        change.
         """
         rule = self.policy, self.rule, self.rule_digest, self.status
-        messages = [denial.message for denial in self.denials] or [""]
+        identities = [denial.identity for denial in self.denials] or [""]
         return frozenset(
-            digest(_VERDICT_SCHEME, rule, message)[-_DIGEST_DIGITS:] for message in messages
+            digest(_VERDICT_SCHEME, rule, identity)[-_DIGEST_DIGITS:] for identity in identities
         )
 
 
@@ -208,23 +219,28 @@ def evaluate_findings(
     """Return a denial for each built-in check that predicts a failure. An admin can override it."""
     is_assumed = Consequence.UNPROVEN_FINDINGS in assess_completeness(diagnostics)
 
-    messages = defaultdict[str, list[str]](list)
+    by_check = defaultdict[str, list[Finding]](list)
     for finding in (finding for result in results for finding in result.findings):
         # `RENDER_ERROR` marks an error that occurs however the source is deployed.
         is_proven = not is_assumed or finding.check == Check.RENDER_ERROR
         if finding.severity is Severity.FAILS and is_proven:
-            messages[finding.check].append(finding.message)
+            by_check[finding.check].append(finding)
 
     return tuple(
         Verdict(
             policy=FINDINGS_POLICY,
             rule=check,
             status=VerdictStatus.DENIED,
-            denials=tuple(map(Denial, texts)),
+            denials=tuple(map(_make_denial, findings)),
             override_requirement=OverrideRequirement(Role.ADMIN.value),
         )
-        for check, texts in sorted(messages.items())
+        for check, findings in sorted(by_check.items())
     )
+
+
+def _make_denial(finding: Finding) -> Denial:
+    facts = finding.about, finding.field, finding.text.facts, finding.validator, finding.snippet
+    return Denial(finding.message, key=digest(_FINDING_SCHEME, facts))
 
 
 def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict, ...]:
@@ -238,7 +254,8 @@ def require_complete_input(verdict: Verdict, rule: Rule) -> Verdict:
         return verdict
     if rule.warns_if_incomplete:
         return replace(verdict, warnings=(*verdict.warnings, _INCOMPLETE))
-    return replace(verdict, status=VerdictStatus.DENIED, denials=(Denial(_INCOMPLETE_DENIAL),))
+    denial = Denial(_INCOMPLETE_DENIAL, key=_INCOMPLETE_KEY)
+    return replace(verdict, status=VerdictStatus.DENIED, denials=(denial,))
 
 
 def make_skipped_verdict(rule: Rule) -> Verdict:
@@ -275,8 +292,8 @@ def merge_verdicts(verdicts: Iterable[Verdict]) -> tuple[Verdict, ...]:
         if earlier is None or severity(verdict.status) > severity(earlier.status):
             worst[key] = verdict
         elif verdict.status is earlier.status:
-            shown = {denial.message for denial in verdict.denials}
-            denials = [denial for denial in earlier.denials if denial.message not in shown]
+            shown = {denial.identity for denial in verdict.denials}
+            denials = [denial for denial in earlier.denials if denial.identity not in shown]
             warnings = tuple(dict.fromkeys(verdict.warnings + earlier.warnings))
             worst[key] = replace(verdict, denials=(*verdict.denials, *denials), warnings=warnings)
     return tuple(worst[key] for key in sorted(worst))

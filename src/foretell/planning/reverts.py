@@ -28,6 +28,7 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.planning.planner import Planner
+from foretell.prose import compose
 from foretell.system.git.changes import (
     is_shallow,
     list_ancestors,
@@ -39,8 +40,8 @@ _RECENT_COMMITS = 20
 """How far back in the base branch the refused commit may be. See the depth in `action.yml`."""
 _MAX_CANDIDATES = 3
 """How many earlier commits are tried. Each costs two plans of the deployment."""
-_SHALLOW_HINT = (
-    "If this reverts a commit that the cluster has refused, fetch the history of the target "
+_SHALLOW_HINT = compose(
+    ". If this reverts a commit that the cluster has refused, fetch the history of the target "
     "branch, for example with `fetch-depth: 0`"
 )
 
@@ -79,8 +80,7 @@ async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanRe
     is_users_clone = base.url is None
     if is_users_clone and await _lacks_recent_commits(repository, base.revision):
         for refusal in refusals - replacements.keys():
-            message = f"{refusal.finding.message}. {_SHALLOW_HINT}"
-            replacements[refusal] = replace(refusal.finding, message=message)
+            replacements[refusal] = refusal.finding.append(_SHALLOW_HINT)
     if not replacements:
         return report
 
@@ -203,9 +203,9 @@ def _keeps_field(earlier: TargetRollup | None, finding: Finding) -> bool:
 
 
 def _make_note(finding: Finding, commit: str) -> Finding:
-    message = (
-        f"{finding.message}, but this change restores the value from commit {commit[:7]}. "
-        "That works if the cluster has refused the change since then, and fails if the object was "
-        "recreated"
+    caveat = compose(
+        ", but this change restores the value from commit {}. That works if the cluster has "
+        "refused the change since then, and fails if the object was recreated",
+        commit[:7],
     )
-    return replace(finding, severity=Severity.NOTE, message=message)
+    return replace(finding.append(caveat), severity=Severity.NOTE)

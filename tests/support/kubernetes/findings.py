@@ -39,7 +39,7 @@ def find(
 ) -> tuple[Finding, ...]:
     """Return the findings. Every example also tests the lookups of the checks."""
     cluster = ClusterInput([compare_application(before, after)], **fields)
-    missed = [text for text in list_unreliable_checks(cluster) if _NEEDS_ALL not in text]
+    missed = [text for text in list_unreliable_checks(cluster) if _NEEDS_ALL not in str(text)]
     assert not missed, f"lookups are missing for {missed}"
     return run_checks(cluster).get("", ())
 

@@ -427,7 +427,7 @@ def test_destinations_that_are_only_counted_are_listed_once() -> None:
 
 def test_the_name_of_a_role_cannot_pass_for_the_rest_of_a_finding() -> None:
     role = Address.to("ClusterRole", "", "x is unchanged. Another role")
-    findings = find(Severity.NOTE, Check.MORE_PRIVILEGES, f"{role} now allows `* *`")
+    findings = find(Severity.NOTE, Check.MORE_PRIVILEGES, f"{role.mention} now allows `* *`")
     comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", IMAGE, findings=findings)))
     assert "ClusterRole `x is unchanged. Another role` now allows `* *`" in comment
 

@@ -210,10 +210,11 @@ def _search_new_object(
 def _list_related_fields(finding: Finding, rollup: TargetRollup) -> Iterator[FieldChange]:
     """Yield the changes within the finding's field, and those of values that its message quotes."""
     keys = _split_field(finding.field)
+    quoted = [fact for fact in finding.text.facts if fact]
     for change in rollup.resources:
         is_same_object = change.title == finding.object
         for field in change.fields:
-            is_quoted = finding.quotes(field.old) or finding.quotes(field.new)
+            is_quoted = field.old in quoted or field.new in quoted
             if is_quoted or (
                 is_same_object and keys and _split_field(field.path)[: len(keys)] == keys
             ):

@@ -34,6 +34,7 @@ from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.invocation import Status
 from foretell.model.result import Done, Kind, KindResult
 from foretell.model.state import CRASH_REASONS
+from foretell.prose import compose
 from foretell.reasons import Reason
 
 _NOT_RENDERED = KindResult(Kind("manifest"), current="", proposed="", has_changes=None)
@@ -125,8 +126,8 @@ def _qualify_job_failure(finding: Finding) -> Finding:
     is_job_update = finding.kind == "Job" and finding.check == Check.IMMUTABLE_FIELD
     if not is_job_update or finding.severity is not Severity.FAILS:
         return finding
-    message = f"{finding.message}. The update fails if the Job still exists"
-    return replace(finding, severity=Severity.NOTE, message=message)
+    caveat = compose(". The update fails if the Job still exists")
+    return replace(finding.append(caveat), severity=Severity.NOTE)
 
 
 def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContext) -> Diagnostic:

@@ -207,7 +207,7 @@ def _mask_verdicts(
     masked = []
     for verdict in verdicts:
         denials = tuple(
-            Denial(mask(denial.message), secrets.mask_value(denial.details))
+            Denial(mask(denial.message), secrets.mask_value(denial.details), denial.key)
             for denial in verdict.denials
         )
         warnings = tuple(map(mask, verdict.warnings))

@@ -9,6 +9,7 @@ from foretell.kubernetes.findings.renames import find_successor
 from foretell.kubernetes.findings.rollouts import list_changed_templates, rolls_gradually
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.text.nested import get_field, get_maps
 
 
@@ -25,8 +26,11 @@ def find_shared_claims(state: ClusterState) -> Iterator[RawFinding]:
             continue
 
         for link, mode in _list_exclusive_claims(state, workload):
-            message = (
-                f"{workload} has several pods, but only one node can mount {link.target} (`{mode}`)"
+            message = compose(
+                "{} has several pods, but only one node can mount {} (`{}`)",
+                workload,
+                link.target,
+                mode,
             )
             claim = state.find(link.target)
             yield workload.report(
@@ -51,7 +55,9 @@ def check_blocked_rollouts(cluster: Transition) -> Iterator[RawFinding]:
         for link, mode in _list_exclusive_claims(cluster.head, workload):
             if link.target not in old_targets:
                 continue
-            message = f"The rolling update of {workload} can hang: {link.target} is `{mode}`"
+            message = compose(
+                "The rolling update of {} can hang: {} is `{}`", workload, link.target, mode
+            )
             yield workload.report(Severity.NOTE, Check.SHARED_CLAIM, link.path, message)
 
 
@@ -78,7 +84,7 @@ def check_renamed_stateful_sets(cluster: Transition) -> Iterator[RawFinding]:
 
         new = find_successor(cluster, old)
         if new and get_field(old.value, "spec", "volumeClaimTemplates"):
-            message = f"{new} replaces {old}, and starts with new, empty claims"
+            message = compose("{} replaces {}, and starts with new, empty claims", new, old)
             yield new.report(Severity.NOTE, Check.RECREATED, ("metadata", "name"), message)
 
 
@@ -92,7 +98,9 @@ def check_lost_claims(cluster: Transition) -> Iterator[RawFinding]:
     """
     for old in cluster.removed:
         if old.identity.kind == "PersistentVolumeClaim" and not _is_retained(cluster.base, old):
-            message = f"Deleting {old} deletes its data, unless its volume has the policy `Retain`"
+            message = compose(
+                "Deleting {} deletes its data, unless its volume has the policy `Retain`", old
+            )
             yield old.report(Severity.NOTE, Check.LOST_DATA, (), message)
 
     for old, new, _ in cluster.updates:
@@ -104,7 +112,9 @@ def check_lost_claims(cluster: Transition) -> Iterator[RawFinding]:
         for volume in get_maps(new.pod, "spec", "volumes"):
             name = volume.get("name")
             if "emptyDir" in volume and name in persistent_names:
-                message = f"The volume `{name}` of {new} becomes an `emptyDir`, which starts empty"
+                message = compose(
+                    "The volume `{}` of {} becomes an `emptyDir`, which starts empty", name, new
+                )
                 path = (*new.pod_path, "spec", "volumes")
                 yield new.report(Severity.NOTE, Check.LOST_DATA, path, message)
 

@@ -39,9 +39,8 @@ from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import COMPARE_ALL, CompareSettings
 from foretell.model.result import Unmasked
-from foretell.prose import ObjectKey
+from foretell.prose import ObjectKey, Text, compose, join_facts
 from foretell.text.nested import FieldPath, get_at, get_field, get_map
-from foretell.text.wording import join_names
 
 _ANY_NAMESPACE = ""
 """The namespace of a manifest that sets none. It may be applied to any."""
@@ -125,12 +124,12 @@ class UnrenderedPolicies(Frozen):
     """The effect on admission of sources that are missing from a cluster's rendered objects.
 
     Attributes:
-        sources: The titles of those that seem to enforce policies, and may reach the cluster.
+        sources: Those that seem to enforce policies, and may reach the cluster.
         may_exempt: One may have an exception, a mutation, or settings that aren't in `chart`.
         chart: Set if Kyverno's own chart is among them.
     """
 
-    sources: Sequence[str] = ()
+    sources: Sequence[ObjectKey | str] = ()
     may_exempt: bool = False
     chart: KyvernoChart | None = None
 
@@ -188,21 +187,23 @@ class Address(NamedTuple):
         """Return the address, without the namespace if the kind has none."""
         return cls(kind, "" if kind in _CLUSTER_SCOPED_KINDS else namespace, name)
 
-    def describe_beside(self, other: Self) -> str:
+    def describe_beside(self, other: Self) -> Text:
         """Return the title, with the namespace if `other` has a different one."""
         if self.namespace in ("", other.namespace):
-            return str(self)
-        return f"{self} in {Address('Namespace', '', self.namespace)}"
+            return self.mention
+        return compose("{} in {}", self, Address("Namespace", "", self.namespace))
 
     def is_sibling(self, other: Self) -> bool:
         """Return whether both have the same kind and namespace."""
         return (self.kind, self.namespace) == (other.kind, other.namespace)
 
-    def __str__(self) -> str:
+    @property
+    def mention(self) -> Text:
+        """The name in a message. It has no namespace, so that environments can share a line."""
         if any(map(str.isspace, self.name)):
             # The name of a role may have spaces, and must not pass for the rest of a message.
-            return f"{self.kind} `{self.name.replace('`', '')}`"
-        return ObjectKey(self.kind, "", self.name).title
+            return compose("{} `{}`", self.kind, self.name.replace("`", ""))
+        return Text.of(ObjectKey(self.kind, "", self.name))
 
 
 class ApplyMethod(Enum):
@@ -238,8 +239,9 @@ class ClusterObject:
         identity = Identity(*read_group_kind(value), str(metadata.get("namespace", "")), str(name))
         return cls(identity, value, application)
 
-    def __str__(self) -> str:
-        return str(self.address)
+    @property
+    def mention(self) -> Text:
+        return self.address.mention
 
     @cached_property
     def address(self) -> Address:
@@ -319,7 +321,7 @@ class ClusterObject:
         severity: Severity,
         check: Check,
         path: FieldPath,
-        message: str,
+        message: Text,
         *,
         cause: "ClusterObject | None" = None,
     ) -> "RawFinding":
@@ -398,25 +400,20 @@ class RawFinding(Frozen):
     check: Check
     subject: Identity | None
     field: str
-    message: str
+    message: Text
     cause: Identity | None = None
     application: str | None = None
     reason: str = ""
     validator: str = ""
 
 
-def report_unchecked(reason: str, objects: Sequence[ClusterObject] = ()) -> RawFinding:
+def report_unchecked(reason: Text | str, objects: Sequence[ClusterObject] = ()) -> RawFinding:
     """Return a note on what no plan of this repository can check, such as a kind without a CRD."""
     subject = objects[0].identity if objects else None
-    message = f"{join_objects(objects)}: {reason}" if objects else reason
+    message = compose("{}: {}", join_facts(objects), reason) if objects else Text.of(reason)
     return RawFinding(
-        Severity.NOTE, Check.NOT_CHECKED, subject, field="", message=message, reason=reason
+        Severity.NOTE, Check.NOT_CHECKED, subject, field="", message=message, reason=str(reason)
     )
-
-
-def join_objects(objects: Sequence[ClusterObject]) -> str:
-    """Name the first objects, and count the others."""
-    return join_names(list(map(str, objects)))
 
 
 def read_related_objects(values: Iterable[KubeObject]) -> list[ClusterObject]:

@@ -26,6 +26,7 @@ from foretell.kubernetes.findings.pods import (
 )
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.text.nested import FieldPath, find_strings, get_field, get_map, get_maps
 
 _INVALID_IMAGE = re.compile(
@@ -66,7 +67,9 @@ def find_probes_without_port(state: ClusterState) -> Iterator[RawFinding]:
                 if port.isdigit() or port in port_names or is_unresolved([port, *port_names]):
                     continue
 
-                message = f"The `{probe}` of {workload} uses port `{port}`, which doesn't exist"
+                message = compose(
+                    "The `{}` of {} uses port `{}`, which doesn't exist", probe, workload, port
+                )
                 field = (*workload.pod_path, *path, *port_path)
                 yield workload.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, field, message)
 
@@ -89,8 +92,8 @@ def check_probed_numbers(cluster: Transition) -> Iterator[RawFinding]:
         for path, container in list_containers(new.pod):
             for probe, port, port_path in _list_probes(container):
                 if port in moved:
-                    message = f"The `{probe}` of {new} still uses port `{port}`"
-                    message += f", which this change moves to `{moved[port]}`"
+                    message = compose("The `{}` of {} still uses port `{}`", probe, new, port)
+                    message += compose(", which this change moves to `{}`", moved[port])
                     field = (*new.pod_path, *path, *port_path)
                     yield new.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, field, message)
 
@@ -131,7 +134,9 @@ def check_lost_variables(cluster: Transition) -> Iterator[RawFinding]:
 
             removed_names = old_variables.names - new_variables.names
             for name in sorted(used_names & removed_names):
-                message = f"{new} still uses the variable `{name}`, which this change removes"
+                message = compose(
+                    "{} still uses the variable `{}`, which this change removes", new, name
+                )
                 field = (*new.pod_path, *path)
                 yield new.report(Severity.BREAKS, Check.MISSING_KEY_OR_PORT, field, message)
 
@@ -169,8 +174,8 @@ def find_forbidden_root(state: ClusterState) -> Iterator[RawFinding]:
         for path, container in list_containers(workload.pod):
             context = pod_context | get_map(container, "securityContext")
             if context.get("runAsNonRoot") is True and context.get("runAsUser") == 0:
-                message = (
-                    f"{workload} can't start a container: `runAsNonRoot` forbids `runAsUser: 0`"
+                message = compose(
+                    "{} can't start a container: `runAsNonRoot` forbids `runAsUser: 0`", workload
                 )
                 field = (*workload.pod_path, *path, "securityContext")
                 yield workload.report(Severity.BREAKS, Check.REFUSED_PODS, field, message)
@@ -191,7 +196,9 @@ def check_image_names(cluster: Transition) -> Iterator[RawFinding]:
         for path, container in list_containers(new.pod):
             image = container.get("image")
             if isinstance(image, str) and _INVALID_IMAGE.search(image) and not is_unresolved(image):
-                message = f"{new} can't start a container: `{image}` isn't a valid image name"
+                message = compose(
+                    "{} can't start a container: `{}` isn't a valid image name", new, image
+                )
                 field = (*new.pod_path, *path, "image")
                 yield new.report(Severity.BREAKS, Check.REFUSED_PODS, field, message)
 
@@ -218,9 +225,13 @@ def find_shared_ports(state: ClusterState) -> Iterator[RawFinding]:
                 port = f"{entry.get('containerPort')}/{read_protocol(entry)}"
                 first = container_by_port.setdefault(port, name)
                 if first != name:
-                    message = (
-                        f"The containers `{first}` and `{name}` of {workload} both declare port"
-                        f" `{port}`, but only one can listen on it"
+                    message = compose(
+                        "The containers `{}` and `{}` of {} both declare port `{}`, but "
+                        "only one can listen on it",
+                        first,
+                        name,
+                        workload,
+                        port,
                     )
                     field = (*workload.pod_path, *path, "ports")
                     yield workload.report(Severity.NOTE, Check.DUPLICATE_PORT, field, message)
@@ -242,7 +253,7 @@ def check_trailing_newlines(cluster: Transition) -> Iterator[RawFinding]:
 
             # A newline is normal in a file, so a new key counts only if it becomes a variable.
             if key in old_data or _is_read_as_variable(cluster.head, secret.address, key):
-                message = f"The value of `{key}` in {secret} ends with a newline"
+                message = compose("The value of `{}` in {} ends with a newline", key, secret)
                 yield secret.report(Severity.NOTE, Check.TRAILING_NEWLINE, ("data", key), message)
 
 

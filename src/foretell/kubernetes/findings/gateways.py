@@ -13,6 +13,7 @@ from foretell.kubernetes.findings.cluster import Address, ClusterObject, Cluster
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.pods import is_unresolved, matches_selector
 from foretell.model.finding import Check, Severity
+from foretell.prose import Text, compose
 from foretell.text.nested import get_at, get_field, get_map, get_maps
 
 _GROUP = "gateway.networking.k8s.io"
@@ -43,13 +44,15 @@ def find_unadmitted_routes(state: ClusterState) -> Iterator[RawFinding]:
             ]
             reasons = [_explain_refusal(state, route, gateway, listener) for listener in listeners]
             if listeners and all(reason is not None for reason in reasons):
-                message = f"{gateway} doesn't admit {route}: `allowedRoutes` exclude {reasons[0]}"
+                message = compose(
+                    "{} doesn't admit {}: `allowedRoutes` exclude {}", gateway, route, reasons[0]
+                )
                 yield route.report(Severity.BREAKS, Check.NOT_PERMITTED, link.path, message)
 
 
 def _explain_refusal(
     state: ClusterState, route: ClusterObject, gateway: ClusterObject, listener: KubeObject
-) -> str | None:
+) -> Text | None:
     """Name the route's namespace or kind if the listener excludes it, or else return None."""
     namespace = route.identity.namespace
     allowed = get_map(listener, "allowedRoutes")
@@ -65,11 +68,11 @@ def _explain_refusal(
         case _:
             is_admitted = True
     if not is_admitted:
-        return f"the namespace `{namespace}`"
+        return compose("the namespace `{}`", namespace)
 
     kinds = [entry.get("kind") for entry in get_maps(allowed, "kinds")]
     if kinds and route.identity.kind not in kinds:
-        return f"the kind `{route.identity.kind}`"
+        return compose("the kind `{}`", route.identity.kind)
     return None
 
 
@@ -106,9 +109,12 @@ def find_missing_grants(state: ClusterState) -> Iterator[RawFinding]:
                 continue
 
             if not any(_may_grant(grant, referrer.address, target) for grant in grants):
-                message = (
-                    f"{referrer} {link.verb} {target} in the namespace `{target.namespace}`, "
-                    "and no ReferenceGrant there allows that"
+                message = compose(
+                    "{} {} {} in the namespace `{}`, and no ReferenceGrant there allows that",
+                    referrer,
+                    link.verb,
+                    target,
+                    target.namespace,
                 )
                 yield referrer.report(Severity.BREAKS, Check.NOT_PERMITTED, link.path, message)
 

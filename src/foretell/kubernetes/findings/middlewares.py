@@ -7,6 +7,7 @@ from foretell.kubernetes.findings.links import CRD_PROVIDER, MIDDLEWARES_PATH, l
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 
 _TRAEFIK_KINDS = (("traefik.io", "Middleware"), ("traefik.containo.us", "Middleware"))
 
@@ -44,9 +45,11 @@ def check_middlewares(cluster: Transition) -> Iterator[RawFinding]:
             else:
                 continue  # another repository, or a skipped source, may have the Middleware
 
-            message = f"{ingress} uses the middleware `{name}`, which the manifests don't have"
+            message = compose(
+                "{} uses the middleware `{}`, which the manifests don't have", ingress, name
+            )
             if full_name:
-                message += f". Did you mean `{full_name}`?"
+                message += compose(". Did you mean `{}`?", full_name)
             yield ingress.report(
                 severity, Check.MISSING_OBJECT, MIDDLEWARES_PATH, message, cause=removed
             )

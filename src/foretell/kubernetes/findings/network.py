@@ -13,6 +13,7 @@ from foretell.kubernetes.findings.renames import find_renamed
 from foretell.kubernetes.findings.selectors import SERVICE
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.text.nested import FieldPath, find_strings, get_field, get_maps
 
 _TYPES_BY_EXPOSURE = ("ClusterIP", "NodePort", "LoadBalancer")
@@ -39,14 +40,16 @@ def check_lost_addresses(cluster: Transition) -> Iterator[RawFinding]:
         old_type = get_field(old.value, "spec", "type")
         if _rank_exposure(new) < _rank_exposure(old):
             lost = "external address" if old_type == "LoadBalancer" else "node ports"
-            message = f"{new} is no longer a `{old_type}`, and loses its {lost}"
+            message = compose("{} is no longer a `{}`, and loses its {}", new, old_type, lost)
             yield new.report(Severity.NOTE, Check.LOST_ADDRESS, ("spec", "type"), message)
 
     for old in cluster.removed:
         if get_field(old.value, "spec", "type") != "LoadBalancer":
             continue
         if renamed := find_renamed(cluster, old):
-            message = f"{renamed} replaces {old}, so its `LoadBalancer` can get another address"
+            message = compose(
+                "{} replaces {}, so its `LoadBalancer` can get another address", renamed, old
+            )
             yield renamed.report(Severity.NOTE, Check.LOST_ADDRESS, ("metadata", "name"), message)
 
 
@@ -63,13 +66,17 @@ def check_exposed_services(cluster: Transition) -> Iterator[RawFinding]:
         path: FieldPath
         if _rank_exposure(new) > _rank_exposure(old):
             path = ("spec", "type")
-            message = f"{new} becomes a `{new_type}`, which is reachable from outside the cluster"
+            message = compose(
+                "{} becomes a `{}`, which is reachable from outside the cluster", new, new_type
+            )
         elif new_type == "LoadBalancer" and _is_internal(old) and not _is_internal(new):
             path = ("metadata", "annotations")
-            message = f"The load balancer of {new} is no longer internal, and may become public"
+            message = compose(
+                "The load balancer of {} is no longer internal, and may become public", new
+            )
         elif new_type == "LoadBalancer" and _limits_sources(old) and not _limits_sources(new):
             path = ("spec", "loadBalancerSourceRanges")
-            message = f"The load balancer of {new} now accepts traffic from all addresses"
+            message = compose("The load balancer of {} now accepts traffic from all addresses", new)
         else:
             continue
         yield new.report(Severity.NOTE, Check.EXPOSED, path, message)
@@ -115,8 +122,8 @@ def check_host_names(cluster: Transition) -> Iterator[RawFinding]:
             alias = get_field(client.value, "spec", "externalName")
             texts = find_strings([alias, client.value.get("data"), list_settings(client.pod)])
             if any(_has_host(text, service.address, client.identity.namespace) for text in texts):
-                message = (
-                    f"{client} still has the host name of {service}, which this change removes"
+                message = compose(
+                    "{} still has the host name of {}, which this change removes", client, service
                 )
                 # A source that failed to render may still define the Service.
                 is_certain = alias and not cluster.input.has_render_problems
@@ -166,7 +173,7 @@ def find_duplicate_routes(state: ClusterState) -> Iterator[RawFinding]:
                 route = f"{class_name} {path.get('pathType')} {url}"
                 first = ingress_by_route.setdefault(route, ingress)
                 if first is not ingress:
-                    message = f"{first} and {ingress} both route `{url}`"
+                    message = compose("{} and {} both route `{}`", first, ingress, url)
                     yield ingress.report(
                         Severity.NOTE,
                         Check.DUPLICATE_ROUTE,

@@ -11,15 +11,11 @@ from collections.abc import Iterable, Iterator
 from enum import StrEnum
 
 from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.findings.cluster import (
-    ClusterObject,
-    ClusterState,
-    RawFinding,
-    join_objects,
-)
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.pods import POD_PATHS, map_moved_ports
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose, join_facts
 from foretell.text.nested import find_strings, get_map, get_maps
 
 _DNS_PORT = 53
@@ -42,7 +38,9 @@ def find_blocked_dns(state: ClusterState) -> Iterator[RawFinding]:
         rules = (rule for policy in policies for rule in get_maps(policy.value, "spec", "egress"))
         if not any(map(_may_allow_dns, rules)):
             policy = policies[0]
-            message = f"{policy} limits the egress of {workload}, and no known policy allows DNS"
+            message = compose(
+                "{} limits the egress of {}, and no known policy allows DNS", policy, workload
+            )
             yield workload.report(Severity.NOTE, Check.NETWORK_POLICY, (), message, cause=policy)
 
 
@@ -84,7 +82,9 @@ def check_isolated_pods(cluster: Transition) -> Iterator[RawFinding]:
             workloads_by_policy[policies[0]].append(workload)
 
     for policy, workloads in workloads_by_policy.items():
-        message = f"{policy} blocks all traffic to {join_objects(workloads)} that no rule allows"
+        message = compose(
+            "{} blocks all traffic to {} that no rule allows", policy, join_facts(workloads)
+        )
         yield policy.report(
             Severity.NOTE, Check.NETWORK_POLICY, ("spec",), message, cause=workloads[0]
         )
@@ -111,8 +111,10 @@ def check_lost_policies(cluster: Transition) -> Iterator[RawFinding]:
                     workloads_by_loss[policy, effect].append(workload)
 
         for (policy, effect), workloads in workloads_by_loss.items():
-            names = join_objects(workloads)
-            message = f"Without {policy}, the {direction.lower()} of {names} {effect}"
+            names = join_facts(workloads)
+            message = compose(
+                "Without {}, the {} of {} {}", policy, direction.lower(), names, effect
+            )
             yield policy.report(Severity.NOTE, Check.NETWORK_POLICY, (), message)
 
 
@@ -137,8 +139,8 @@ def check_allowed_ports(cluster: Transition) -> Iterator[RawFinding]:
         for old_port, new_port in moved.items():
             policy = policy_by_port.get(old_port)
             if policy and new_port not in policy_by_port:
-                message = f"{policy} still allows port `{old_port}` of {new}"
-                message += f", and not its new `{new_port}`"
+                message = compose("{} still allows port `{}` of {}", policy, old_port, new)
+                message += compose(", and not its new `{}`", new_port)
                 path = ("spec", "ingress")
                 yield policy.report(Severity.BREAKS, Check.NETWORK_POLICY, path, message, cause=new)
 

@@ -16,6 +16,7 @@ from foretell.kubernetes.findings.links import Link, LinkVerb, list_checkable_li
 from foretell.kubernetes.findings.renames import is_typo
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import ObjectKey, compose
 
 LOCAL_KINDS = frozenset(
     {"ConfigMap", "Secret", "ServiceAccount", "PersistentVolumeClaim", "Service", "Role", "Issuer"}
@@ -64,10 +65,9 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         name = target.describe_beside(intended or target)
-        message = f"{referrer} {link.verb} {name}, which the manifests don't have"
+        message = compose("{} {} {}, which the manifests don't have", referrer, link.verb, name)
         if intended:
-            segments = (intended.kind, intended.namespace, intended.name)
-            message += ". They have " + "/".join(segment for segment in segments if segment)
+            message += compose(". They have {}", ObjectKey(*intended))
 
         is_certain = _is_flux_dependency(referrer, link) and not cluster.input.has_render_problems
         severity = Severity.BREAKS if is_certain else Severity.NOTE
@@ -172,8 +172,12 @@ def find_missing_secret_keys(state: ClusterState) -> Iterator[RawFinding]:
 
             keys = operators.list_secret_keys(generator)
             if keys and link.part not in keys:
-                message = (
-                    f"{referrer} {link.verb} key `{link.part}`, which {generator} doesn't create"
+                message = compose(
+                    "{} {} key `{}`, which {} doesn't create",
+                    referrer,
+                    link.verb,
+                    link.part,
+                    generator,
                 )
                 yield referrer.report(
                     Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause=generator

@@ -27,6 +27,7 @@ from foretell.kubernetes.findings.links import (
 )
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.text.nested import get_field
 
 _NEEDED_TO_START = ("ConfigMap", "Secret", "ServiceAccount", "PersistentVolumeClaim")
@@ -82,10 +83,14 @@ def check_early_workloads(cluster: Transition) -> Iterator[RawFinding]:
                 continue
 
             if _is_added(cluster, link, provider) and _is_applied_before(workload, provider):
-                key = f"key `{link.part}` of " if link.part else ""
-                message = (
-                    f"{workload} {link.verb} {key}{link.target}, which is created only after it"
-                    ". Create that in an earlier hook or sync wave"
+                key = compose("key `{}` of ", link.part) if link.part else ""
+                message = compose(
+                    "{} {} {}{}, which is created only after it. Create that in an earlier "
+                    "hook or sync wave",
+                    workload,
+                    link.verb,
+                    key,
+                    link.target,
                 )
                 yield workload.report(
                     Severity.BREAKS, Check.WRONG_ORDER, link.path, message, cause=provider
@@ -210,10 +215,14 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         reported_kinds.add(kind)
-        description = "its CRD" if installer is crd else f"{installer}, which installs its CRD"
-        message = (
-            f"{resource} is applied together with {description}. "
-            "Unless the cluster has that CRD already, neither is deployed"
+        description = (
+            "its CRD" if installer is crd else compose("{}, which installs its CRD", installer)
+        )
+        message = compose(
+            "{} is applied together with {}. Unless the cluster has that CRD already, "
+            "neither is deployed",
+            resource,
+            description,
         )
         severity = Severity.BREAKS if crd else Severity.NOTE
         yield resource.report(severity, Check.WRONG_ORDER, ("kind",), message)

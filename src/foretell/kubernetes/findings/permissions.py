@@ -18,8 +18,8 @@ from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved, list_ima
 from foretell.kubernetes.findings.renames import find_renamed, is_typo
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose, join_facts
 from foretell.text.nested import find_strings, get_map, get_maps
-from foretell.text.wording import join_names
 
 BINDINGS = [("rbac.authorization.k8s.io", kind) for kind in ("RoleBinding", "ClusterRoleBinding")]
 ROLES = [("rbac.authorization.k8s.io", kind) for kind in ("Role", "ClusterRole")]
@@ -99,10 +99,12 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
                 # The workload has switched to another account, and the binding hasn't.
                 cause = new
                 is_accident = _is_removed(cluster, old_account)
-                message = (
-                    f"{new} now runs as {new_account.describe_beside(old_account)}, "
-                    f"but {new_binding} still grants its role to "
-                    f"{old_account.describe_beside(new_account)}"
+                message = compose(
+                    "{} now runs as {}, but {} still grants its role to {}",
+                    new,
+                    new_account.describe_beside(old_account),
+                    new_binding,
+                    old_account.describe_beside(new_account),
                 )
             else:
                 # The binding is removed, or has other subjects.
@@ -111,8 +113,11 @@ def check_lost_permissions(cluster: Transition) -> Iterator[RawFinding]:
                 if new_binding:
                     added_subjects = _list_subjects(new_binding) - _list_subjects(old_binding)
                 is_accident = _misnames_account(cluster.head, added_subjects, new_account)
-                message = (
-                    f"{old_binding} no longer grants its role to {old_account}, which {new} used"
+                message = compose(
+                    "{} no longer grants its role to {}, which {} used",
+                    old_binding,
+                    old_account,
+                    new,
                 )
 
             severity = Severity.BREAKS if is_accident else Severity.NOTE
@@ -155,7 +160,9 @@ def check_renamed_subjects(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         for binding in bindings.get(old.address, ()):
-            message = f"{binding} still grants its role to {old}, which this change renames"
+            message = compose(
+                "{} still grants its role to {}, which this change renames", binding, old
+            )
             severity = Severity.NOTE if is_unresolved(new.address) else Severity.BREAKS
             yield binding.report(severity, Check.LOST_PERMISSIONS, _SUBJECTS, message, cause=old)
 
@@ -192,7 +199,7 @@ def check_lost_verbs(cluster: Transition) -> Iterator[RawFinding]:
         if workload.is_idle or list_images(old.pod) != list_images(workload.pod):
             continue
         for role, lost in list_losses(find_account(workload)):
-            message = f"{role} no longer allows {workload} to {join_names(lost)}"
+            message = compose("{} no longer allows {} to {}", role, workload, join_facts(lost))
             yield role.report(Severity.NOTE, Check.LOST_PERMISSIONS, ("rules",), message)
 
 

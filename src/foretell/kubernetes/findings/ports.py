@@ -8,7 +8,7 @@ listen on a number that it doesn't declare, so a finding about a number needs mo
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, join_objects
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.links import list_parts
 from foretell.kubernetes.findings.pods import (
     is_unresolved,
@@ -27,6 +27,7 @@ from foretell.kubernetes.findings.selectors import (
 )
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose, join_facts
 from foretell.text.nested import find_by_pointer, get_at, get_maps
 
 _ENDPOINT_FIELDS = {POD_MONITOR: "podMetricsEndpoints", SERVICE_MONITOR: "endpoints"}
@@ -68,8 +69,8 @@ def check_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             if may_listen or _is_in_settings(backends, target):
                 continue
 
-            names = join_objects(backends)
-            message = f"{service} targets port `{target}`, which {names} doesn't have"
+            names = join_facts(backends)
+            message = compose("{} targets port `{}`, which {} doesn't have", service, target, names)
             path = ("spec", "ports", index, "targetPort")
             cause = changed_backend or service
             yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message, cause=cause)
@@ -103,7 +104,9 @@ def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             is_unreachable = not has_working_port and not target.isdigit()
             breaks_traffic = is_unreachable and takes_over_traffic(cluster, service)
             severity = Severity.BREAKS if breaks_traffic else Severity.NOTE
-            message = f"{service} targets port `{target}`, which {backends[0]} doesn't declare"
+            message = compose(
+                "{} targets port `{}`, which {} doesn't declare", service, target, backends[0]
+            )
             path = ("spec", "ports", index, "targetPort")
             yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message)
 
@@ -133,9 +136,13 @@ def check_protocols(cluster: Transition) -> Iterator[RawFinding]:
             if not pod_protocols or is_unresolved([port.protocol, *pod_protocols]):
                 continue
 
-            message = (
-                f"{service} sends {port.protocol} to port `{target}` of {join_objects(backends)}"
-                f", which is for {min(pod_protocols)}"
+            message = compose(
+                "{} sends {} to port `{}` of {}, which is for {}",
+                service,
+                port.protocol,
+                target,
+                join_facts(backends),
+                min(pod_protocols),
             )
             severity = Severity.NOTE if target.isdigit() else Severity.BREAKS
             cause = service if cluster.is_changed(service) else backends[0]
@@ -185,7 +192,9 @@ def check_monitored_ports(cluster: Transition) -> Iterator[RawFinding]:
                 port = str(get_at(monitor.value, path))
                 if port in lost_ports:
                     cause = monitored[0]
-                    message = f"{monitor} scrapes port `{port}`, which {cause} no longer has"
+                    message = compose(
+                        "{} scrapes port `{}`, which {} no longer has", monitor, port, cause
+                    )
                     yield monitor.report(
                         Severity.BREAKS, Check.MISSING_KEY_OR_PORT, path, message, cause=cause
                     )

@@ -10,8 +10,8 @@ from foretell.kubernetes.findings.permissions import RoleGrant, list_grants
 from foretell.kubernetes.findings.pods import list_containers
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import FieldPath, find_strings, get_field, get_map, get_maps
-from foretell.text.wording import join_names
 
 _POWERFUL_ROLES = ("cluster-admin", "admin", "edit")
 _POWERFUL_WORDS = frozenset({"*", "secrets", "pods/exec", "bind", "escalate", "impersonate"})
@@ -44,17 +44,21 @@ def check_new_privileges(cluster: Transition) -> Iterator[RawFinding]:
             if role and _is_known_powerful(role, cluster.head):
                 gains = _list_new_subjects(old, new)
                 is_limited = new.identity.kind == "RoleBinding" and role.kind == "ClusterRole"
-                verb = f"grants {role} in its namespace to" if is_limited else f"grants {role} to"
+                verb = (
+                    compose("grants {} in its namespace to", role)
+                    if is_limited
+                    else compose("grants {} to", role)
+                )
                 yield from _report_gains(new, ("subjects",), verb, _quote(gains))
             elif "rules" in new.value:
                 yield from _report_gains(new, ("rules",), "now allows", _list_new_grants(old, new))
 
 
 def _report_gains(
-    subject: ClusterObject, path: FieldPath, verb: str, gains: Sequence[str]
+    subject: ClusterObject, path: FieldPath, verb: Text | str, gains: Sequence[str]
 ) -> Iterator[RawFinding]:
     if gains:
-        message = f"{subject} {verb} {join_names(gains)}"
+        message = compose("{} {} {}", subject, verb, join_facts(gains))
         yield subject.report(Severity.NOTE, Check.MORE_PRIVILEGES, path, message)
 
 

@@ -19,13 +19,13 @@ from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
     RawFinding,
-    join_objects,
     read_related_objects,
 )
 from foretell.kubernetes.findings.operators import EXTERNAL_SECRET, SEALED_SECRET
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import (
     FieldPath,
     find_by_pointer,
@@ -66,7 +66,9 @@ def find_unpermitted_applications(state: ClusterState) -> Iterator[RawFinding]:
 
         namespace = get_field(application.value, "spec", "destination", "namespace")
         if namespace and not _permits_namespace(project, application, str(namespace)):
-            message = f"{project} doesn't permit the namespace `{namespace}` of {application}"
+            message = compose(
+                "{} doesn't permit the namespace `{}` of {}", project, namespace, application
+            )
             path = ("spec", "destination")
             yield application.report(
                 Severity.BREAKS, Check.NOT_PERMITTED, path, message, cause=project
@@ -86,7 +88,9 @@ def check_project_sources(cluster: Transition) -> Iterator[RawFinding]:
 
     for application, project, url, url_path in _list_unpermitted_sources(cluster.head):
         if (project, url) not in in_use:
-            message = f"{project} doesn't permit the repository `{url}` of {application}"
+            message = compose(
+                "{} doesn't permit the repository `{}` of {}", project, url, application
+            )
             yield application.report(
                 Severity.BREAKS, Check.NOT_PERMITTED, url_path, message, cause=project
             )
@@ -180,14 +184,16 @@ def check_project_objects(cluster: Transition) -> Iterator[RawFinding]:
                 refused_by_reason[reason].append(new)
 
         for reason, refused in refused_by_reason.items():
-            message = f"{project} doesn't permit {reason}, so {application} can't deploy "
-            message += join_objects(refused)
+            message = compose(
+                "{} doesn't permit {}, so {} can't deploy ", project, reason, application
+            )
+            message += join_facts(refused)
             yield refused[0].report(Severity.BREAKS, Check.NOT_PERMITTED, (), message)
 
 
 def _explain_refusal(
     project: ClusterObject, application: ClusterObject, new: ClusterObject, *, is_namespaced: bool
-) -> str | None:
+) -> Text | None:
     """Name the new object's kind or namespace if the project denies it, or else return None."""
     spec = get_map(project.value, "spec")
     if is_namespaced:
@@ -199,7 +205,7 @@ def _explain_refusal(
         denied = get_maps(spec, "clusterResourceBlacklist")
         is_allowed = _lists_kind(allowed, new)  # denied by default
     if not is_allowed or _lists_kind(denied, new):
-        return f"the kind `{new.identity.kind}`"
+        return compose("the kind `{}`", new.identity.kind)
 
     namespace = new.identity.namespace
     if not is_namespaced or not namespace:
@@ -208,7 +214,7 @@ def _explain_refusal(
         return None  # left to `find_unpermitted_applications`
     if _permits_namespace(project, application, namespace):
         return None
-    return f"the namespace `{namespace}`"
+    return compose("the namespace `{}`", namespace)
 
 
 def _find_project(state: ClusterState, application: ClusterObject) -> ClusterObject | None:

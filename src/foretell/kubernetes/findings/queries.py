@@ -14,6 +14,7 @@ from foretell.errors import InvalidRequest
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.secrets.masking import MASK, Secrets
 from foretell.text.nested import FieldPath, find_by_pointer, get_at, get_map
 from foretell.text.patterns import make_matcher
@@ -80,7 +81,7 @@ def _report(resource: ClusterObject, rule: _Rule, error: str, secrets: Secrets) 
     masked_query = secrets.mask_text(rule.query).replace(MASK, "masked")
     masked_error = _find_error(masked_query) or "syntax error"
     reason = shorten(secrets.mask_text(masked_error), _MAX_ERROR_LENGTH)
-    message = f"{resource}: the query of `{rule.name}` isn't valid PromQL: {reason}"
+    message = compose("{}: the query of `{}` isn't valid PromQL: {}", resource, rule.name, reason)
     return resource.report(severity, Check.INVALID_QUERY, rule.path, message)
 
 

@@ -12,13 +12,7 @@ from collections.abc import Iterator
 
 from foretell.kubernetes.diff.identity import NAMESPACE
 from foretell.kubernetes.findings import operators
-from foretell.kubernetes.findings.cluster import (
-    Address,
-    ClusterObject,
-    ClusterState,
-    RawFinding,
-    join_objects,
-)
+from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import (
     Link,
     LinkVerb,
@@ -30,6 +24,7 @@ from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import find_renamed, is_typo
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import get_field
 
 _PART_NOUNS = {"ConfigMap": "key", "Secret": "key", "Service": "port", "Gateway": "listener"}
@@ -60,13 +55,12 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
 
         generator = generators.get(link.target)
         cause = generator or deleted[link.target]
-        message = f"{referrer} still {link.verb} {link.target}, which "
+        message = compose("{} still {} {}, which ", referrer, link.verb, link.target)
         if generator:
-            message += f"{cause} no longer creates"
-        elif find_renamed(cluster, cause):
-            message += "this change renames"
+            message += compose("{} no longer creates", cause)
         else:
-            message += "this change deletes"
+            verb = "renames" if find_renamed(cluster, cause) else "deletes"
+            message += compose("this change {}", verb)
 
         severity = Severity.BREAKS
         if caveat := _explain_harmless_removal(cluster, referrer, link, cause):
@@ -77,21 +71,21 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
 
 def _explain_harmless_removal(
     cluster: Transition, referrer: ClusterObject, link: Link, cause: ClusterObject
-) -> str | None:
+) -> Text | None:
     """Return a message suffix with the reason why a removal may be harmless, if there is one."""
     is_claim = referrer.identity.kind == "PersistentVolumeClaim"
     is_existing_claim = is_claim and referrer.identity in cluster.base.objects
     if link.target.kind == "StorageClass" and is_existing_claim:
-        return ". A bound claim keeps its volume"
+        return compose(". A bound claim keeps its volume")
 
     if link.verb is LinkVerb.PULLS_WITH:
         pull_secrets = (other.target for other in list_links(referrer) if other.verb is link.verb)
         if any(map(cluster.head.find, pull_secrets)):
-            return ". Its other pull secrets may suffice"
+            return compose(". Its other pull secrets may suffice")
 
     is_flux_object = cause.identity.group.endswith("toolkit.fluxcd.io")
     if cluster.input.has_render_problems and not is_flux_object:
-        return ", unless a source that isn't rendered has it"
+        return compose(", unless a source that isn't rendered has it")
     return None
 
 
@@ -118,9 +112,9 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
 
             intended = _guess_intended(cluster, old_target, target)
             name = target.describe_beside(old_target)
-            message = f"{new} now {link.verb} {name}, which the manifests don't have"
+            message = compose("{} now {} {}, which the manifests don't have", new, link.verb, name)
             if intended:
-                message += f". They have {intended.identity.title}"
+                message += compose(". They have {}", intended.identity.key)
 
             looks_accidental = intended is not None or link.verb is LinkVerb.SCALES
             is_certain = (
@@ -178,8 +172,10 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
             and not operators.may_exist_elsewhere(cluster, name, [name])
         )
 
-        message = f"The manifests don't have the namespace `{name}` of {join_objects(misplaced)}"
-        message += f". Did you mean `{intended}`?"
+        message = compose(
+            "The manifests don't have the namespace `{}` of {}", name, join_facts(misplaced)
+        )
+        message += compose(". Did you mean `{}`?", intended)
         severity = Severity.BREAKS if is_certain else Severity.NOTE
         path = ("metadata", "namespace")
         yield misplaced[0].report(severity, Check.MISSING_OBJECT, path, message)
@@ -216,13 +212,15 @@ def check_missing_parts(cluster: Transition) -> Iterator[RawFinding]:
         if link.target.kind == "Secret" and operators.may_be_generated(cluster, link.target):
             continue  # an operator also writes this Secret, and may add the key
 
-        part = f"{_PART_NOUNS[link.target.kind]} `{link.part}` of {link.target}"
+        part = compose("{} `{}` of {}", _PART_NOUNS[link.target.kind], link.part, link.target)
         if is_removed:
             cause = target
-            message = f"{referrer} still {link.verb} {part}, which this change removes"
+            message = compose(
+                "{} still {} {}, which this change removes", referrer, link.verb, part
+            )
         else:
             cause = referrer
-            message = f"{referrer} {link.verb} {part}, which doesn't exist"
+            message = compose("{} {} {}, which doesn't exist", referrer, link.verb, part)
         yield referrer.report(
             Severity.BREAKS, Check.MISSING_KEY_OR_PORT, link.path, message, cause=cause
         )
@@ -266,7 +264,9 @@ def check_dependency_cycles(cluster: Transition) -> Iterator[RawFinding]:
             if link.target in old_dependencies:
                 continue
             if new.address in _list_reachable(cluster.head, link.target):
-                message = f"{new} and {link.target} depend on each other, so neither is deployed"
+                message = compose(
+                    "{} and {} depend on each other, so neither is deployed", new, link.target
+                )
                 yield new.report(Severity.BREAKS, Check.DEPENDENCY_CYCLE, link.path, message)
 
 
@@ -306,8 +306,10 @@ def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
         else:
             continue
         if lost and not cluster.head.find(scope.address):
-            names = join_objects(lost)
-            message = f"Deleting {scope} also deletes {names}, which the manifests still have"
+            names = join_facts(lost)
+            message = compose(
+                "Deleting {} also deletes {}, which the manifests still have", scope, names
+            )
             severity = Severity.NOTE if cluster.input.has_render_problems else Severity.BREAKS
             yield scope.report(severity, Check.DELETED_SCOPE, (), message)
 

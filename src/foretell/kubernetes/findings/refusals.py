@@ -15,6 +15,7 @@ from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import is_typo
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.text.nested import FieldPath, get_at, get_dotted, get_field, get_map, get_maps
 from foretell.text.versions import read_minor_version
 
@@ -89,10 +90,10 @@ def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         for path in change.immutable_fields:
-            message = f"{new}: `{path}` is immutable"
+            message = compose("{}: `{}` is immutable", new, path)
             severity = Severity.FAILS
             if caveat := _find_caveat(old, new, path):
-                message += f". The update fails {caveat}"
+                message += compose(". The update fails {}", caveat)
                 severity = Severity.NOTE
             yield new.report(severity, Check.IMMUTABLE_FIELD, tuple(path.split(".")), message)
 
@@ -149,7 +150,9 @@ def check_removed_apis(cluster: Transition) -> Iterator[RawFinding]:
         may_be_served = cluster_minor is None and new_type in types_in_use
         severity = Severity.NOTE if may_be_served else Severity.FAILS
         api_version = new.value["apiVersion"]
-        message = f"{new} uses `{api_version}`, which Kubernetes 1.{removed_in} has removed"
+        message = compose(
+            "{} uses `{}`, which Kubernetes 1.{} has removed", new, api_version, removed_in
+        )
         yield new.report(severity, Check.REMOVED_API, ("apiVersion",), message)
 
 
@@ -171,7 +174,9 @@ def check_crd_versions(cluster: Transition) -> Iterator[RawFinding]:
         for resource in cluster.head.objects.values():
             if _read_type(resource) in dropped_types:
                 api_version = resource.value["apiVersion"]
-                message = f"{resource} uses `{api_version}`, which {crd} no longer serves"
+                message = compose(
+                    "{} uses `{}`, which {} no longer serves", resource, api_version, crd
+                )
                 yield resource.report(
                     Severity.FAILS, Check.REMOVED_API, ("apiVersion",), message, cause=crd
                 )
@@ -220,7 +225,9 @@ def check_misspelled_kinds(cluster: Transition) -> Iterator[RawFinding]:
                 and old.value | {"kind": kind} == new.value
             )
             severity = Severity.FAILS if only_case_differs or only_kind_changes else Severity.NOTE
-            message = f"{new}: no known CRD defines `{kind}`. Did you mean `{intended}`?"
+            message = compose(
+                "{}: no known CRD defines `{}`. Did you mean `{}`?", new, kind, intended
+            )
             yield new.report(severity, Check.UNKNOWN_KIND, ("kind",), message)
 
 
@@ -244,7 +251,7 @@ def check_default_classes(cluster: Transition) -> Iterator[RawFinding]:
         added = promoted[-1]
         severity = Severity.FAILS if kind == _PRIORITY_CLASS else Severity.NOTE
         effect = "only one can be" if kind == _PRIORITY_CLASS else "the newer one wins"
-        message = f"{added} and {other} are both the default, and {effect}"
+        message = compose("{} and {} are both the default, and {}", added, other, effect)
         yield added.report(severity, Check.SEVERAL_DEFAULTS, path, message)
 
 

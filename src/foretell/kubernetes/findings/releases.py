@@ -14,19 +14,18 @@ from typing import NamedTuple
 from foretell.frozen import replace
 from foretell.kubernetes.diff.deployer_changes import pair_deployers
 from foretell.kubernetes.diff.helm_objects import find_unmanaged_crds
-from foretell.kubernetes.diff.identity import CRD, Identity, format_title
+from foretell.kubernetes.diff.identity import CRD, Identity
 from foretell.kubernetes.diff.releases import ReleaseObjects, find_release_moves
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
     ComparedApplication,
     RawFinding,
-    join_objects,
 )
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.change import Effect, Impact
 from foretell.model.finding import Check, Severity
-from foretell.prose import ObjectKey
+from foretell.prose import ObjectKey, compose, join_facts
 
 
 class _Move(NamedTuple):
@@ -54,10 +53,12 @@ def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
     """
     for _, resource, facts in cluster.updates:
         if facts.effect is Effect.RECREATED and facts.impact is Impact.DATA_LOSS:
-            reason = f": {facts.reason}" if facts.reason else ""
-            message = (
-                f"{resource} is deleted and created again, and can lose its data{reason}. "
-                "To keep it, first deploy a change that turns off its pruning"
+            reason = compose(": {}", facts.reason) if facts.reason else ""
+            message = compose(
+                "{} is deleted and created again, and can lose its data{}. To keep it, "
+                "first deploy a change that turns off its pruning",
+                resource,
+                reason,
             )
             yield resource.report(Severity.NOTE, Check.RECREATED, (), message)
 
@@ -78,8 +79,10 @@ def check_several_deployers(cluster: Transition) -> Iterator[RawFinding]:
                 continue
             resource = cluster.head.objects.get(identity)
             if resource and not resource.is_hook:
-                names = " and ".join(sorted(map(format_title, deployers)))
-                message = f"{resource} is deployed by {names}, which overwrite each other"
+                names = join_facts(sorted(deployers), len(deployers), " and ")
+                message = compose(
+                    "{} is deployed by {}, which overwrite each other", resource, names
+                )
                 yield resource.report(Severity.NOTE, Check.SEVERAL_OWNERS, (), message)
 
 
@@ -120,10 +123,13 @@ def check_helm_ownership(cluster: Transition) -> Iterator[RawFinding]:
             refused[conflict].append(resource)
 
         for conflict, objects in refused.items():
-            message = (
-                f"Helm refuses to install {join_objects(objects)} with the release "
-                f"`{conflict.new_release}`, because the owner is `{conflict.old_release}` "
-                f"(invalid ownership metadata). Uninstall that release first, or {conflict.hint}"
+            message = compose(
+                "Helm refuses to install {} with the release `{}`, because the owner is "
+                "`{}` (invalid ownership metadata). Uninstall that release first, or {}",
+                join_facts(objects),
+                conflict.new_release,
+                conflict.old_release,
+                conflict.hint,
             )
             finding = objects[0].report(Severity.FAILS, Check.SEVERAL_OWNERS, (), message)
             yield replace(finding, application=application.name)

@@ -17,6 +17,7 @@ from foretell.kubernetes.findings.links import Link, LinkVerb, list_config_links
 from foretell.kubernetes.findings.pods import ROLLING_KINDS, STATEFUL_SET, list_images
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.text.nested import get_at, get_field, get_map
 
 _TEMPLATE = ("spec", "template")
@@ -50,13 +51,17 @@ def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
 
         restart, reason = _predict_rollout(workload)
         if restart is _Restart.NEVER:
-            message = f"The pod template of {workload} changes, but nothing restarts it: {reason}"
+            message = compose(
+                "The pod template of {} changes, but nothing restarts it: {}", workload, reason
+            )
             yield workload.report(Severity.NOTE, Check.NO_RESTART, _TEMPLATE, message)
             continue
 
-        yield workload.report(Severity.NOTE, Check.RESTART, _TEMPLATE, f"{workload} restarts")
+        yield workload.report(
+            Severity.NOTE, Check.RESTART, _TEMPLATE, compose("{} restarts", workload)
+        )
         if restart is _Restart.WITH_DOWNTIME:
-            message = f"{workload} is down while it restarts: {reason}"
+            message = compose("{} is down while it restarts: {}", workload, reason)
             finding = workload.report(Severity.NOTE, Check.DOWNTIME, ("spec",), message)
             yield replace(finding, reason=reason)
 
@@ -144,14 +149,14 @@ def check_config_changes(cluster: Transition) -> Iterator[RawFinding]:
 
 def _report_config_change(workload: ClusterObject, link: Link, config: ClusterObject) -> RawFinding:
     if _is_reloaded(workload, config):
-        message = f"{workload} restarts"
+        message = compose("{} restarts", workload)
         return workload.report(Severity.NOTE, Check.RESTART, (), message, cause=config)
 
-    message = f"{config} changes, but nothing restarts {workload}"
+    message = compose("{} changes, but nothing restarts {}", config, workload)
     # The kubelet updates mounted files in a running pod, except those with `subPath`.
     mounts = list_mounts(workload, link) if link.verb is LinkVerb.MOUNTS else []
     if mounts and not any("subPath" in mount for mount in mounts):
-        message += ". The change takes effect only if the application reloads its files"
+        message += compose(". The change takes effect only if the application reloads its files")
     return workload.report(Severity.NOTE, Check.NO_RESTART, link.path, message, cause=config)
 
 
@@ -190,8 +195,8 @@ def check_stopped_workloads(cluster: Transition) -> Iterator[RawFinding]:
         if not new.pod or not new.is_idle or old.is_idle or new.is_hook:
             continue
         if new.replicas == 0:
-            message = f"{new} stops running: `replicas` is 0"
+            message = compose("{} stops running: `replicas` is 0", new)
             yield new.report(Severity.NOTE, Check.DOWNTIME, ("spec", "replicas"), message)
         elif get_field(new.value, "spec", "suspend") is True:
-            message = f"{new} stops running: `suspend` is true"
+            message = compose("{} stops running: `suspend` is true", new)
             yield new.report(Severity.NOTE, Check.DOWNTIME, ("spec", "suspend"), message)

@@ -15,16 +15,12 @@ from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.quantities import parse_quantity
-from foretell.kubernetes.findings.cluster import (
-    ClusterObject,
-    ClusterState,
-    RawFinding,
-    join_objects,
-)
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.pods import DEPLOYMENT, ROLLING_KINDS, STATEFUL_SET
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import get_field, get_map, get_maps
 
 _HPA = ("autoscaling", "HorizontalPodAutoscaler")
@@ -43,7 +39,7 @@ class _MissingRequest(NamedTuple):
 class _BlockedEviction(NamedTuple):
     budget: ClusterObject
     workload: ClusterObject
-    reason: str
+    reason: Text
 
 
 def check_dropped_replicas(cluster: Transition) -> Iterator[RawFinding]:
@@ -55,9 +51,11 @@ def check_dropped_replicas(cluster: Transition) -> Iterator[RawFinding]:
     for old, new, _ in cluster.updates:
         is_unset = get_field(new.value, *_REPLICAS) is None
         if new.identity.group_kind in ROLLING_KINDS and is_unset and (old.replicas or 0) > 1:
-            message = f"Without `replicas`, {new} can drop from {old.replicas} pods to 1"
+            message = compose(
+                "Without `replicas`, {} can drop from {} pods to 1", new, old.replicas
+            )
             if scalers := _map_autoscalers(cluster.head).get(new):
-                message += f", until {scalers[0]} reacts"
+                message += compose(", until {} reacts", scalers[0])
             yield new.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message)
 
 
@@ -71,12 +69,14 @@ def find_contested_replicas(state: ClusterState) -> Iterator[RawFinding]:
     """
     for workload, (scaler, *others) in _map_autoscalers(state).items():
         if workload.replicas:
-            message = (
-                f"{workload} sets `replicas`, so each deployment undoes what {scaler} has scaled"
+            message = compose(
+                "{} sets `replicas`, so each deployment undoes what {} has scaled", workload, scaler
             )
             yield workload.report(Severity.NOTE, Check.REPLICAS, _REPLICAS, message, cause=scaler)
         if others and not workload.is_idle:
-            message = f"{scaler} and {others[0]} both scale {workload}, so neither works"
+            message = compose(
+                "{} and {} both scale {}, so neither works", scaler, others[0], workload
+            )
             yield workload.report(Severity.BREAKS, Check.AUTOSCALER, (), message, cause=others[0])
 
 
@@ -93,7 +93,9 @@ def check_autoscaler_requests(cluster: Transition) -> Iterator[RawFinding]:
 
         has_worked = scaler.identity in cluster.base.objects
         severity = Severity.BREAKS if has_worked else Severity.NOTE
-        message = f"{scaler} can't scale {workload}: a container has no `requests.{resource}`"
+        message = compose(
+            "{} can't scale {}: a container has no `requests.{}`", scaler, workload, resource
+        )
         path = ("spec", "metrics")
         yield scaler.report(severity, Check.AUTOSCALER, path, message, cause=workload)
 
@@ -140,7 +142,9 @@ def check_lost_autoscalers(cluster: Transition) -> Iterator[RawFinding]:
     for old, (scaler, *_) in _map_autoscalers(cluster.base).items():
         new = cluster.head.objects.get(old.identity)
         if new and new not in still_scaled and new.replicas is None:
-            message = f"{scaler} no longer scales {new}, which keeps its current number of pods"
+            message = compose(
+                "{} no longer scales {}, which keeps its current number of pods", scaler, new
+            )
             yield new.report(Severity.NOTE, Check.AUTOSCALER, (), message, cause=scaler)
 
 
@@ -181,7 +185,9 @@ def find_exceeded_quotas(state: ClusterState) -> Iterator[RawFinding]:
 
             users = [workload for workload in workloads if usage[workload]]
             users.sort(key=lambda workload: -usage[workload])
-            message = f"The pods of {join_objects(users)} exceed `{key}` of {quota} together"
+            message = compose(
+                "The pods of {} exceed `{}` of {} together", join_facts(users), key, quota
+            )
             path = ("spec", "hard", key)
             yield quota.report(Severity.NOTE, Check.REFUSED_PODS, path, message, cause=users[0])
 
@@ -219,7 +225,7 @@ def check_budgets(cluster: Transition) -> Iterator[RawFinding]:
 
         old = cluster.base.objects.get(workload.identity)
         severity = Severity.BREAKS if old and not old.is_idle else Severity.NOTE
-        message = f"{reason}, so draining a node hangs"
+        message = compose("{}, so draining a node hangs", reason)
         yield budget.report(severity, Check.DISRUPTION_BUDGET, ("spec",), message, cause=workload)
 
 
@@ -241,12 +247,12 @@ def _list_blocked_evictions(state: ClusterState) -> Iterator[_BlockedEviction]:
         for workload in workloads:
             first = budget_by_workload.setdefault(workload, budget)
             if first is not budget:
-                reason = f"{first} and {budget} both select the pods of {workload}"
+                reason = compose("{} and {} both select the pods of {}", first, budget, workload)
                 yield _BlockedEviction(budget, workload, reason)
 
         pods = _count_min_pods(workloads, scalers)
         if workloads and pods is not None and not _allows_eviction(spec, pods):
-            reason = f"{budget} allows no eviction of {workloads[0]}"
+            reason = compose("{} allows no eviction of {}", budget, workloads[0])
             yield _BlockedEviction(budget, workloads[0], reason)
 
 

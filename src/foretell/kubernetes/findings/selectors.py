@@ -12,12 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind, KubeObject
-from foretell.kubernetes.findings.cluster import (
-    ClusterObject,
-    ClusterState,
-    RawFinding,
-    join_objects,
-)
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.operators import may_exist_elsewhere
 from foretell.kubernetes.findings.pods import (
@@ -30,6 +25,7 @@ from foretell.kubernetes.findings.pods import (
 from foretell.kubernetes.findings.renames import find_successor, is_typo
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose, join_facts
 from foretell.text.nested import (
     FieldPath,
     find_by_pointer,
@@ -96,13 +92,15 @@ def check_service_selectors(cluster: Transition) -> Iterator[RawFinding]:
         if is_unresolved(selector) or _has_unresolved_labels(cluster, old_backends):
             continue
 
-        message = f"The selector of {service} no longer matches {join_objects(old_backends)}"
+        message = compose(
+            "The selector of {} no longer matches {}", service, join_facts(old_backends)
+        )
         if may_exist_elsewhere(cluster, service.identity.namespace, list(find_strings(selector))):
             severity = Severity.NOTE
-            message += ", or any other known pod"
+            message += compose(", or any other known pod")
         else:
             severity = Severity.BREAKS
-            message += ", so it has no endpoints"
+            message += compose(", so it has no endpoints")
         cause = service if cluster.is_changed(service) else old_backends[0]
         yield service.report(severity, Check.EMPTY_SELECTOR, _SELECTOR, message, cause=cause)
 
@@ -136,7 +134,9 @@ def check_new_services(cluster: Transition) -> Iterator[RawFinding]:
                 continue
 
             label = f"{wrong_keys[0]}: {selector[wrong_keys[0]]}"
-            message = f"The selector of {service} matches no known pod: {workload} lacks `{label}`"
+            message = compose(
+                "The selector of {} matches no known pod: {} lacks `{}`", service, workload, label
+            )
             is_certain = has_typo and takes_over_traffic(cluster, service)
             severity = Severity.BREAKS if is_certain else Severity.NOTE
             yield service.report(severity, Check.EMPTY_SELECTOR, _SELECTOR, message)
@@ -154,7 +154,7 @@ def check_added_backends(cluster: Transition) -> Iterator[RawFinding]:
         backends = list_backends(cluster.head, service, _WORKLOAD_KINDS)
         added = [new for new in backends if new not in old_backends and not new.is_hook]
         if added and old_backends.intersection(backends):
-            message = f"{service} now also selects the pods of {join_objects(added)}"
+            message = compose("{} now also selects the pods of {}", service, join_facts(added))
             cause = service if cluster.is_changed(service) else added[0]
             yield service.report(
                 Severity.NOTE, Check.WIDER_SELECTOR, _SELECTOR, message, cause=cause
@@ -195,7 +195,7 @@ def _check_selector_field(
             or may_exist_elsewhere(cluster, namespace, list(find_strings(selector)))
         )
         severity = Severity.NOTE if may_match_elsewhere else Severity.BREAKS
-        message = f"A selector of {new} no longer matches {join_objects(lost)}"
+        message = compose("A selector of {} no longer matches {}", new, join_facts(lost))
         cause = new if is_edited else lost[0]
         yield new.report(severity, Check.EMPTY_SELECTOR, path, message, cause=cause)
 
@@ -294,7 +294,7 @@ def _find_outdated_selectors(
         for path, selector in _guess_selectors(subject.value.get("spec"), ("spec",)):
             did_match = matches_selector(selector, old_labels)
             if did_match and not matches_selector(selector, bumped_labels):
-                message = f"{subject} still selects the old version label of {new}"
+                message = compose("{} still selects the old version label of {}", subject, new)
                 yield subject.report(Severity.NOTE, Check.EMPTY_SELECTOR, path, message, cause=new)
 
 

@@ -14,7 +14,7 @@ from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ApplyMethod, ClusterObject, RawFinding
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
-from foretell.prose import ObjectKey
+from foretell.prose import ObjectKey, compose
 from foretell.text.nested import get_map
 
 _MAX_DATA_MIB = 1
@@ -42,7 +42,7 @@ def check_data_size(cluster: Transition) -> Iterator[RawFinding]:
             continue
         old_size = _measure_data(old) if old else 0
         if old_size <= _MAX_DATA_BYTES < _measure_data(new):
-            message = f"{new} has more than {_MAX_DATA_MIB} MiB of data"
+            message = compose("{} has more than {} MiB of data", new, _MAX_DATA_MIB)
             yield new.report(Severity.FAILS, Check.TOO_LARGE, ("data",), message)
 
 
@@ -72,7 +72,9 @@ def check_annotation_size(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         limit = f"{_MAX_ANNOTATION_KIB} KiB"
-        message = f"{new} is too large for the annotation of client-side apply ({limit})"
+        message = compose(
+            "{} is too large for the annotation of client-side apply ({})", new, limit
+        )
         severity = Severity.NOTE if new.apply_method is ApplyMethod.UNKNOWN else Severity.FAILS
         yield new.report(severity, Check.TOO_LARGE, ("metadata", "annotations"), message)
 
@@ -102,7 +104,9 @@ def check_release_size(cluster: Transition) -> Iterator[RawFinding]:
         is_certain = is_known_release and size is _ReleaseSize.TOO_LARGE
         subject = "The Helm release" if is_known_release else "A Helm release"
         verb = "exceeds" if is_certain else "may exceed"
-        message = f"{subject} with {changed} {verb} the {_MAX_DATA_MIB} MiB that Helm can store"
+        message = compose(
+            "{} with {} {} the {} MiB that Helm can store", subject, changed, verb, _MAX_DATA_MIB
+        )
         severity = Severity.FAILS if is_certain else Severity.NOTE
         yield changed.report(severity, Check.TOO_LARGE, (), message)
 

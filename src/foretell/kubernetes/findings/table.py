@@ -49,7 +49,7 @@ from foretell.kubernetes.findings.policies.verdicts import list_policy_verdicts
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import Validation
 from foretell.kubernetes.findings.validation.verdicts import list_verdicts
-from foretell.model.finding import Check, Finding, Severity, format_message_ending, sort_findings
+from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.secrets.masking import mask_credentials
 
 CheckFunction = Callable[[Transition], Iterable[RawFinding]]
@@ -209,18 +209,16 @@ def _publish_findings(
         severity = configured_severities.get(raw.check, raw.severity)
         if severity is None:  # the user has turned the check off
             continue
-        finding = Finding(
+        finding = Finding.of(
             severity,
-            raw.check.value,
-            object=mask(raw.subject.title if raw.subject else ""),
-            field=mask(raw.field),
-            message=mask(raw.message + format_message_ending(validator=raw.validator)),
-            reason=mask(raw.reason),
-            validator=mask(raw.validator),
-            kind=mask(raw.subject.kind if raw.subject else ""),
-            name=mask(raw.subject.name if raw.subject else ""),
+            raw.check,
+            raw.subject.key if raw.subject else None,
+            raw.message,
+            field=raw.field,
+            reason=raw.reason,
+            validator=raw.validator,
         )
-        by_application[_choose_application(raw, cluster)].append(finding)
+        by_application[_choose_application(raw, cluster)].append(finding.masked(mask))
     return {name: sort_findings(group) for name, group in by_application.items()}
 
 

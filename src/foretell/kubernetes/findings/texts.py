@@ -14,6 +14,7 @@ from foretell.frozen import Frozen
 from foretell.kubernetes.findings.cluster import RawFinding
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.text.nested import find_by_pointer, get_at
 
 _TEMPLATE = re.compile(r"\{\{[^{}\n]*+\}\}|\{%[^{}\n]*+\}|\$\{[^{}\n]*+\}|<%[^<>\n]*+>")
@@ -75,9 +76,9 @@ def check_embedded_files(cluster: Transition) -> Iterator[RawFinding]:
             if failure is None or _find_syntax_error(old_text, language):
                 continue
 
-            message = f"{new}: `{file_name}` is no longer valid {language}"
+            message = compose("{}: `{}` is no longer valid {}", new, file_name, language)
             if failure.line_number:
-                message += f", at its line {failure.line_number}"
+                message += compose(", at its line {}", failure.line_number)
             severity = Severity.BREAKS if language in _STRICT_LANGUAGES else Severity.NOTE
             yield new.report(severity, Check.INVALID_FILE, path, message)
 

@@ -144,11 +144,9 @@ class Transition:
     def successors(self) -> list[tuple[ClusterObject, ClusterObject]]:
         """`(old, new)` for each object that is updated, or moves to another namespace."""
         updated = [(old, new) for old, new, _ in self.updates]
-        # A title such as `Deployment/web` doesn't include the namespace.
-        removed_by_title = {str(old): old for old in self.removed}
-        moved = [
-            (removed_by_title[str(new)], new) for new in self.added if str(new) in removed_by_title
-        ]
+        removed = {old.identity.key.short: old for old in self.removed}
+        pairs = ((removed.get(new.identity.key.short), new) for new in self.added)
+        moved = [(old, new) for old, new in pairs if old]
         return updated + moved
 
     @cached_property

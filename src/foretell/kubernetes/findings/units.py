@@ -8,6 +8,7 @@ from foretell.kubernetes.diff.quantities import parse_quantity
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.pods import POD_PATHS, list_containers
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.text.nested import FieldPath, get_at, get_map
 
 _BYTE_RESOURCES = ("memory", "ephemeral-storage", "storage")
@@ -45,7 +46,7 @@ def find_wrong_units(state: ClusterState) -> Iterator[RawFinding]:
         field = ("spec", "resources", "requests", "storage")
         value = get_at(claim.value, field)
         if mistake := _find_mistake("storage", value):
-            message = f"{claim} sets `requests.storage` to `{value}`, {mistake}"
+            message = compose("{} sets `requests.storage` to `{}`, {}", claim, value, mistake)
             yield claim.report(Severity.NOTE, Check.WRONG_UNIT, field, message)
 
 
@@ -59,7 +60,7 @@ def _check_container(
                 continue
 
             setting = f"{section}.{resource}"
-            message = f"{workload} sets `{setting}` to `{value}`, {mistake}"
+            message = compose("{} sets `{}` to `{}`, {}", workload, setting, value, mistake)
             severity = Severity.BREAKS if _FATAL_MISTAKES.get(setting) is mistake else Severity.NOTE
             field = (*workload.pod_path, *path, "resources", section, resource)
             yield workload.report(severity, Check.WRONG_UNIT, field, message)

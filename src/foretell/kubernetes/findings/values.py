@@ -15,9 +15,9 @@ from foretell.kubernetes.findings.cluster import ClusterObject, ComparedApplicat
 from foretell.kubernetes.findings.pods import list_containers
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
+from foretell.prose import Text, compose, join_facts
 from foretell.secrets.masking import MASK
 from foretell.text.nested import FieldPath, find_by_pointer, find_strings, get_at
-from foretell.text.wording import join_names
 from foretell.text.yaml import load_documents
 
 _INLINE_VALUES = ("/spec/source/helm/values", "/spec/sources/*/helm/values")
@@ -43,7 +43,7 @@ class _ChartPair(NamedTuple):
     old: ChartVersion | None
     new: ChartVersion
 
-    def report(self, check: Check, message: str) -> RawFinding:
+    def report(self, check: Check, message: Text) -> RawFinding:
         return RawFinding(
             Severity.NOTE,
             check,
@@ -68,13 +68,13 @@ def check_chart_upgrades(cluster: Transition) -> Iterator[RawFinding]:
         if old is None:
             continue
 
-        name = f"The chart {new.name} {new.version}"
-        lost = [f"`{path}`" for path in new.unknown_values if path in old.known_values]
+        name = compose("The chart {} {}", new.name, new.version)
+        lost = [compose("`{}`", path) for path in new.unknown_values if path in old.known_values]
         if lost:
-            message = f"{name} no longer has the value {join_names(lost)}"
+            message = compose("{} no longer has the value {}", name, join_facts(lost))
             yield pair.report(Check.UNKNOWN_VALUES, message)
         if pair.release.deployer_rules.runs_helm and new.reads_more_than(old):
-            message = f"{name} now queries the cluster, so its real objects may differ"
+            message = compose("{} now queries the cluster, so its real objects may differ", name)
             yield pair.report(Check.ASKS_CLUSTER, message)
 
 
@@ -97,10 +97,12 @@ def check_unread_values(cluster: Transition) -> Iterator[RawFinding]:
             # Charts can share a values file. `meant` is a similar path that this chart does read.
             is_for_other_chart = value.path in read_by_any_chart and not value.meant
             if not is_for_other_chart and _is_new_mistake(cluster, pair, value):
-                hint = f" (did you mean `{value.meant}`?)" if value.meant else ""
-                names.append(f"`{value.path}`{hint}")
+                hint = compose(" (did you mean `{}`?)", value.meant) if value.meant else ""
+                names.append(compose("`{}`{}", value.path, hint))
         if names:
-            message = f"The chart {pair.new.name} doesn't read the new value {join_names(names)}"
+            message = compose(
+                "The chart {} doesn't read the new value {}", pair.new.name, join_facts(names)
+            )
             yield pair.report(Check.UNKNOWN_VALUES, message)
 
 
@@ -132,12 +134,14 @@ def check_repeated_keys(cluster: Transition) -> Iterator[RawFinding]:
 
     Helm silently drops the first, so the pods lose the request that it sets.
     """
-    advice = "so only the last one counts"
+    advice = compose("so only the last one counts")
     for pair in _pair_charts(cluster):
         preexisting = pair.old.repeated_keys if pair.old else ()
         for file, key in pair.new.repeated_keys:
             if (file, key) not in preexisting:
-                yield pair.report(Check.REPEATED_KEY, f"{file} has `{key}` twice, {advice}")
+                yield pair.report(
+                    Check.REPEATED_KEY, compose("{} has `{}` twice, {}", file, key, advice)
+                )
 
     for old, new in cluster.list_written():
         for path in _list_yaml_texts(new):
@@ -149,7 +153,7 @@ def check_repeated_keys(cluster: Transition) -> Iterator[RawFinding]:
             if not keys:
                 continue
             for key in sorted(keys - _list_repeated_keys(old_text)):
-                message = f"{new}: `{path[-1]}` has `{key}` twice, {advice}"
+                message = compose("{}: `{}` has `{}` twice, {}", new, path[-1], key, advice)
                 yield new.report(Severity.NOTE, Check.REPEATED_KEY, path, message)
 
 
@@ -198,9 +202,11 @@ def check_large_numbers(cluster: Transition) -> Iterator[RawFinding]:
         visible = set(_list_exponents(masked))
         for path, number in added:
             shown = number if (path, number) in visible else MASK
-            message = (
-                f"{new} has `{shown}`, which few programs read as a whole number. "
-                "Quote the Helm value, or print it with `int64`"
+            message = compose(
+                "{} has `{}`, which few programs read as a whole number. Quote the Helm "
+                "value, or print it with `int64`",
+                new,
+                shown,
             )
             yield new.report(Severity.NOTE, Check.LARGE_NUMBER, path, message)
 

@@ -9,7 +9,6 @@ So do objects with the same problem:
     Breaks: Job `a` still reads Secret `db`, which this change deletes. The same applies to Job `b`
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -20,8 +19,9 @@ from foretell.model.impact import scales_to_zero
 from foretell.model.plan import TargetId
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary_text import format_denial_note
+from foretell.prose import ObjectKey, Text
 from foretell.report.changes.destinations import Destinations, Scopes
-from foretell.report.changes.sentences import join_objects, reword_titles
+from foretell.report.changes.sentences import join_objects
 from foretell.text.wording import format_count
 
 LABELS = {Severity.FAILS: "Will fail", Severity.BREAKS: "Breaks", Severity.NOTE: "Note"}
@@ -36,7 +36,7 @@ _DEFAULT_MAX_LINES = 20
 _MAX_LINES = {LABELS[Severity.NOTE]: 8, MORE_PRIVILEGES: 1_000}  # no new privilege should be hidden
 _MAX_CAUSES = 2
 _MAX_OBJECTS_PER_LINE = 6
-_STILL_USES = re.compile(r"\bstill (?:reads|mounts|uses)\b")
+_WAYS_OF_USE = ("reads", "mounts")
 """One deleted ConfigMap or Secret breaks its users alike, whichever way they use it."""
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
 
@@ -90,8 +90,9 @@ class _Entry(NamedTuple):
     """The line for one object's finding, before it's merged with others of the same `problem`."""
 
     line: FindingLine
-    problem: str
-    object_name: str
+    text: Text
+    problem: Text
+    object: ObjectKey | None
 
 
 def list_finding_lines(
@@ -110,14 +111,19 @@ def list_finding_lines(
             else:
                 causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
                 line = _make_line(finding, _describe_check(finding, rollup))._replace(causes=causes)
-                entry = _Entry(line, identify_problem(finding), name)
+                entry = _Entry(
+                    line,
+                    finding.text,
+                    identify_problem(finding),
+                    finding.about and finding.about.short,
+                )
                 targets_by_entry[entry].append(rollup)
                 links.setdefault(entry, DiffLink(rollup.target.id, finding.object))
 
     entries_by_problem = defaultdict[tuple[Scopes, FindingLine], list[_Entry]](list)
     for entry, affected in targets_by_entry.items():
         scopes = destinations.list_scopes(affected)
-        entries_by_problem[scopes, entry.line._replace(text=entry.problem)].append(entry)
+        entries_by_problem[scopes, entry.line._replace(text=str(entry.problem))].append(entry)
 
     lines = []
     for entries in entries_by_problem.values():
@@ -128,26 +134,39 @@ def list_finding_lines(
     return sort_lines(_limit_lines(lines))
 
 
-def identify_problem(finding: Finding) -> str:
+def identify_problem(finding: Finding) -> Text:
     """Return a key that is equal for findings that differ only in their object."""
-    text = reword_titles(finding.statement)
-    if finding.check in (Check.LOST_DATA, *PRIVILEGE_CHECKS):
-        return text  # a reviewer has to weigh each of these on its own
-    return _STILL_USES.sub("still uses", text).replace(name_finding_object(finding), "", 1)
+    if not finding.about or finding.check in (Check.LOST_DATA, *PRIVILEGE_CHECKS):
+        return finding.text  # a reviewer has to weigh each of these on its own
+
+    facts = list(_generalize_use(finding.text).facts)
+    subject = finding.about.short if finding.about.kind else finding.about.name
+    if subject in facts:
+        facts[facts.index(subject)] = ""
+    return Text(finding.text.wording, tuple(facts))
+
+
+def _generalize_use(text: Text) -> Text:
+    """Turn the verb in "Job `a` still mounts Secret `db`" into "uses"."""
+    match text.facts:
+        case (subject, verb, *others) if verb in _WAYS_OF_USE and others:
+            return Text(text.wording, (subject, "uses", *others))
+        case _:
+            return text
 
 
 def _merge_entries(entries: Sequence[_Entry], where: str) -> FindingLine:
     """Return the first entry's line, with its destinations and the names of the other objects."""
-    line = entries[0].line
-    text = line.text
-    if len({tuple(_STILL_USES.findall(entry.line.text)) for entry in entries}) > 1:
-        text = _STILL_USES.sub("still uses", text)
+    first = entries[0]
+    verbs = {entry.text.facts[1:2] for entry in entries}
+    text = (_generalize_use(first.text) if len(verbs) > 1 else first.text).styled
 
-    names = dict.fromkeys(entry.object_name for entry in entries)
-    if others := [name for name in list(names)[1:] if name not in text]:
+    objects = dict.fromkeys(entry.object for entry in entries)
+    named = (first.object, *first.text.facts)
+    if others := [key.styled for key in objects if key and key not in named]:
         period = "" if text.endswith((".", "?")) else "."
         text += f"{period} The same applies to {join_objects(others, _MAX_OBJECTS_PER_LINE)}"
-    return line._replace(text=where + text)
+    return first.line._replace(text=f"{where}: {text}")
 
 
 def _list_unrepeated_findings(rollup: TargetRollup) -> Iterator[Finding]:
@@ -173,7 +192,7 @@ def _make_line(finding: Finding, note: str) -> FindingLine:
     line = FindingLine(
         severity=finding.severity,
         label=LABELS[finding.severity],
-        text=f": {reword_titles(finding.statement)}",
+        text=f": {finding.text.styled}",
         note=", ".join(filter(None, (note, finding.validator))),
         block=finding.snippet,
         is_restart_note=is_downtime(finding),
@@ -249,10 +268,7 @@ def split_code(text: str) -> list[tuple[str, bool]]:
 
 def name_finding_object(finding: Finding) -> str:
     """Return "Deployment `web`". The namespace is omitted, as it often differs by environment."""
-    if "/" not in finding.object:
-        return f"`{finding.object}`"
-    kind, *_, name = finding.object.split("/")
-    return reword_titles(f"{kind}/{name}")
+    return finding.about.short.styled if finding.about else ""
 
 
 def is_restart(finding: Finding) -> bool:

@@ -5,8 +5,7 @@ apply. The checks here predict such problems from the tables in `resource_types.
 a phrase from `exposure.py` that describes public access.
 
 The checks read real values, because a masked value could hide a problem. So a check's message may
-contain a secret until `list_findings` masks it, as its last step. A finding's `object` isn't masked
-then: it must be an address, because addresses are replaced with masked ones at the start.
+contain a secret until `list_findings` masks it, as its last step.
 """
 
 from collections import defaultdict
@@ -14,7 +13,8 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final
 
 from foretell.frozen import replace
-from foretell.model.finding import Check, Finding, Severity, format_message_ending, sort_findings
+from foretell.model.finding import Check, Finding, Severity, sort_findings
+from foretell.prose import ObjectKey, Text, compose, join_facts
 from foretell.secrets.masking import Secrets
 from foretell.secrets.sensitivity import normalize_flags
 from foretell.terraform.plan.configuration import (
@@ -44,7 +44,6 @@ from foretell.terraform.plan.resource_types import (
     UniqueName,
     find_matches,
 )
-from foretell.text.wording import join_names
 
 _LIKELY_UNIQUE_NAME: Final = UniqueName("name", NAME_SCOPES)
 """Assumed for the types that aren't in `UNIQUE_NAMES`."""
@@ -89,15 +88,7 @@ def list_findings(
         return ()
 
     mask = Secrets(rules.names, secrets, rules.patterns).mask_text
-    return sort_findings(
-        replace(
-            finding,
-            check=str(finding.check),
-            message=mask(finding.message),
-            snippet=mask(finding.snippet),
-        )
-        for finding in findings
-    )
+    return sort_findings(finding.masked(mask) for finding in findings)
 
 
 def _find_replacements_that_collide(destroyed: Sequence[Change]) -> Iterator[Finding]:
@@ -117,12 +108,16 @@ def _find_replacements_that_collide(destroyed: Sequence[Change]) -> Iterator[Fin
         if change.is_routine and not is_known_unique:
             continue  # it only publishes a new version under the same name
 
-        message = (
-            f"{_describe(change)} with `create_before_destroy`, but keeps its `{attribute}`, which "
-            f"{'must' if is_known_unique else 'may have to'} be unique"
+        message = compose(
+            "{} with `create_before_destroy`, but keeps its `{}`, which {} be unique",
+            _describe(change),
+            attribute,
+            "must" if is_known_unique else "may have to",
         )
         severity = Severity.FAILS if is_known_unique else Severity.NOTE
-        yield Finding(severity, Check.NAME_COLLISION, change.address, attribute, message=message)
+        yield Finding.of(
+            severity, Check.NAME_COLLISION, ObjectKey.at(change.address), message, field=attribute
+        )
 
 
 def _find_duplicates(changes: Sequence[Change], plan: ParsedPlan) -> Iterator[Finding]:
@@ -133,9 +128,15 @@ def _find_duplicates(changes: Sequence[Change], plan: ParsedPlan) -> Iterator[Fi
         attribute = UNIQUE_NAMES[first.type].attribute
         for change in others:
             if "create" in change.actions:
-                message = f"`{change.address}` gets the same `{attribute}` as `{first.address}`"
-                yield Finding(
-                    Severity.FAILS, Check.NAME_COLLISION, change.address, attribute, message=message
+                message = compose(
+                    "`{}` gets the same `{}` as `{}`", change.address, attribute, first.address
+                )
+                yield Finding.of(
+                    Severity.FAILS,
+                    Check.NAME_COLLISION,
+                    ObjectKey.at(change.address),
+                    message,
+                    field=attribute,
                 )
 
 
@@ -167,19 +168,21 @@ def _find_protected(destroyed: Sequence[Change]) -> Iterator[Finding]:
             continue
 
         values = _get_values(change.before)
-        reasons = {attribute: "is on" for attribute, _ in find_matches(values, PROTECTIONS)}
+        reasons = {
+            attribute: compose("is on") for attribute, _ in find_matches(values, PROTECTIONS)
+        }
         takes_snapshot = change.type in SNAPSHOT_TYPES and values.get(SKIP_FINAL_SNAPSHOT) is False
         if takes_snapshot and not values.get(FINAL_SNAPSHOT):
-            reasons[FINAL_SNAPSHOT] = f"is missing, and `{SKIP_FINAL_SNAPSHOT}` is off"
+            reasons[FINAL_SNAPSHOT] = compose("is missing, and `{}` is off", SKIP_FINAL_SNAPSHOT)
 
         for attribute, reason in reasons.items():
-            message = f"{_describe(change)}, but its `{attribute}` {reason}"
-            yield Finding(
+            message = compose("{}, but its `{}` {}", _describe(change), attribute, reason)
+            yield Finding.of(
                 Severity.FAILS,
                 Check.DELETION_PROTECTION,
-                change.address,
-                attribute,
-                message=message,
+                ObjectKey.at(change.address),
+                message,
+                field=attribute,
             )
 
 
@@ -190,12 +193,15 @@ def _describe_renames(renames: list[Change]) -> Iterator[Finding]:
         new = block.new_address
         loss = ", without its data" if any(map(_loses_data, block.renames)) else ""
         snippet = f"moved {{\n  from = {old}\n  to   = {new}\n}}"
-        message = (
-            f"`{old}` is destroyed and created again as `{new}`{loss}. To rename it, add this to "
-            f"the root module{format_message_ending(snippet=snippet)}"
+        message = compose(
+            "`{}` is destroyed and created again as `{}`{}. To rename it, add this to the "
+            "root module",
+            old,
+            new,
+            loss,
         )
-        yield Finding(
-            Severity.BREAKS, Check.MISSING_MOVED, old, field="", message=message, snippet=snippet
+        yield Finding.of(
+            Severity.BREAKS, Check.MISSING_MOVED, ObjectKey.at(old), message, snippet=snippet
         )
 
 
@@ -211,20 +217,22 @@ def _find_unguarded(changes: Sequence[Change], unguarded: Collection[str]) -> It
             continue
 
         if change.is_destructive:
-            message = f"{_describe(change)}, and this change removes its `prevent_destroy`"
-            yield Finding(Severity.BREAKS, check, change.address, field="", message=message)
+            message = compose(
+                "{}, and this change removes its `prevent_destroy`", _describe(change)
+            )
+            yield Finding.of(Severity.BREAKS, check, ObjectKey.at(change.address), message)
         elif change.after is not None:
-            message = f"`{block}` loses its `prevent_destroy`"
-            yield Finding(Severity.NOTE, check, block, field="", message=message)
+            message = compose("`{}` loses its `prevent_destroy`", block)
+            yield Finding.of(Severity.NOTE, check, ObjectKey.at(block), message)
 
 
 def _find_lost_data(destroyed: Sequence[Change], renamed: Collection[str]) -> Iterator[Finding]:
     """Find deletions of data, except at the `renamed` addresses, which have their own finding."""
     for change in destroyed:
         if _loses_data(change) and not change.deposed and change.address not in renamed:
-            message = f"{_describe(change)}, which deletes its data"
-            yield Finding(
-                Severity.BREAKS, Check.LOST_DATA, change.address, field="", message=message
+            message = compose("{}, which deletes its data", _describe(change))
+            yield Finding.of(
+                Severity.BREAKS, Check.LOST_DATA, ObjectKey.at(change.address), message
             )
 
 
@@ -240,14 +248,16 @@ def _find_exposed(changes: Sequence[Change], renames: Sequence[Change]) -> Itera
 
         if change.type == PUBLIC_ACCESS_BLOCK and change.actions == ("delete",):
             if _get_values(change.before).get("bucket", "") in remaining_buckets:
-                yield _make_exposure_finding(change, "is destroyed, but its bucket stays")
+                yield _make_exposure_finding(change, compose("is destroyed, but its bucket stays"))
             continue
 
         before = values_before_rename.get(change.address, change.before)
         old_openings = set(list_openings(change.type, before))
         added_openings = set(list_openings(change.type, change.after)) - old_openings
         if added_openings:
-            yield _make_exposure_finding(change, f"now {join_names(sorted(added_openings))}")
+            yield _make_exposure_finding(
+                change, compose("now {}", join_facts(sorted(added_openings)))
+            )
 
 
 def _find_exposed_by_reads(
@@ -275,12 +285,12 @@ def _find_exposed_by_reads(
         for user in direct_users or possible_users:
             openings -= set(list_openings(user.type, user.before))
         if openings:
-            yield _make_exposure_finding(read, f"now {join_names(sorted(openings))}")
+            yield _make_exposure_finding(read, compose("now {}", join_facts(sorted(openings))))
 
 
-def _make_exposure_finding(change: Change, effect: str) -> Finding:
-    message = f"`{change.address}` {effect}"
-    return Finding(Severity.NOTE, Check.EXPOSED, change.address, field="", message=message)
+def _make_exposure_finding(change: Change, effect: Text) -> Finding:
+    message = compose("`{}` {}", change.address, effect)
+    return Finding.of(Severity.NOTE, Check.EXPOSED, ObjectKey.at(change.address), message)
 
 
 def _has_unknown_policy(change: Change) -> bool:
@@ -304,5 +314,5 @@ def _loses_data(change: Change) -> bool:
     return change.type in DATA_TYPES and not is_copy and not _is_abandoned(change)
 
 
-def _describe(change: Change) -> str:
-    return f"`{change.address}` is {'replaced' if change.is_replace else 'destroyed'}"
+def _describe(change: Change) -> Text:
+    return compose("`{}` is {}", change.address, "replaced" if change.is_replace else "destroyed")

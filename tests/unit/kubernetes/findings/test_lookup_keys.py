@@ -17,6 +17,7 @@ from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.model.finding import Check, Severity
+from foretell.prose import compose
 from foretell.system.isolation.sandbox import CopyingIsolation
 from foretell.system.reads import Changes
 from foretell.text.nested import FieldPath, replace_at
@@ -136,7 +137,7 @@ def check_queue_size(cluster: Transition) -> Iterator[RawFinding]:
     """An example of a new check, which relates a custom resource to a workload."""
     for queue in cluster.head.list_kind(("example.test", "Queue")):
         if queue.value["spec"]["size"] > 1 and cluster.head.list_kind(("apps", "Deployment")):
-            yield queue.report(Severity.NOTE, Check.REPLICAS, (), "too large")
+            yield queue.report(Severity.NOTE, Check.REPLICAS, (), compose("too large"))
 
 
 @pytest.mark.parametrize(

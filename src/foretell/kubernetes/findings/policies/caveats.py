@@ -36,6 +36,7 @@ from foretell.kubernetes.findings.policies.rules import (
 from foretell.kubernetes.findings.validation.caveats import may_be_patch
 from foretell.kubernetes.findings.validation.dry_run import LIMIT_RANGE
 from foretell.kubernetes.findings.validation.unknown_values import find_unknown_values
+from foretell.prose import Text, compose
 from foretell.text.nested import find_maps, find_strings, get_at, get_field, get_map, get_maps
 
 _WORD = re.compile(r"[A-Za-z][\w-]*+|@")
@@ -81,7 +82,7 @@ class RuleCaveats:
     request: AdmissionRequest
     rule: AdmissionRule
 
-    def find_violation_caveat(self) -> str | None:
+    def find_violation_caveat(self) -> Text | str | None:
         """Return a sentence on why the real cluster may admit the request, or None."""
         return next(self._list_violation_caveats(), None)
 
@@ -108,12 +109,12 @@ class RuleCaveats:
                 return mutation
         return None
 
-    def _list_violation_caveats(self) -> Iterator[str]:
+    def _list_violation_caveats(self) -> Iterator[Text | str]:
         request = self.request
         if self._reads_unknown_value(unchanged_in=None):
             yield "That may be due to an unresolved value"
         if mutation := self.find_skipped_mutation():
-            yield f"{mutation.policy} may change the object first"
+            yield compose("{} may change the object first", mutation.policy)
 
         if request.namespace.name is None and "namespace" in str(self.rule.logic):
             yield "Its namespace is unknown"

@@ -16,7 +16,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import NAMESPACE
-from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding, join_objects
+from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.policies.batches import KyvernoRun
 from foretell.kubernetes.findings.policies.caveats import RuleCaveats
 from foretell.kubernetes.findings.policies.evaluation import (
@@ -31,8 +31,8 @@ from foretell.kubernetes.findings.policies.rules import AdmissionRule
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.refusal import quote_safely
 from foretell.model.finding import Check, Severity
+from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import FieldPath, find_by_pointer, find_maps
-from foretell.text.wording import join_names
 
 _PREFIX = re.compile(r"validation (?:error|failure): |Validation rule '[^']*+' failed\. ")
 _LOCATION = re.compile(r"\brule \S++ failed(?: at path (\S++)|$)")
@@ -44,7 +44,7 @@ class _Violation(NamedTuple):
 
     request: AdmissionRequest
     rule: AdmissionRule
-    caveat: str | None
+    caveat: Text | str | None
 
 
 def list_policy_verdicts(cluster: Transition, run: KyvernoRun) -> Iterator[RawFinding]:
@@ -57,7 +57,9 @@ def list_policy_verdicts(cluster: Transition, run: KyvernoRun) -> Iterator[RawFi
     """
     if run.has_crashed:
         # This blocks, because a manifest that crashes the CLI would otherwise pass.
-        message = f"the Kyverno CLI failed twice while it checked this change: {run.problem}"
+        message = compose(
+            "the Kyverno CLI failed twice while it checked this change: {}", run.problem
+        )
         yield RawFinding(Severity.FAILS, Check.NOT_CHECKED, subject=None, field="", message=message)
         return
 
@@ -94,13 +96,19 @@ class _OutcomeReader:
                     causes.append(request.manifest.identity)
 
         parts = [
-            f"{join_objects(sorted(policies, key=str))} may refuse this change, but {reason}"
+            compose(
+                "{} may refuse this change, but {}",
+                join_facts(sorted(policy.identity.key.short for policy in policies)),
+                reason,
+            )
             for reason, policies in sorted(by_reason.items())
         ]
         if self._cluster.changes and (sources := self._cluster.input.unrendered_policies.sources):
-            parts.append(f"{join_names(sources)} may enforce policies that this plan can't see")
+            parts.append(
+                compose("{} may enforce policies that this plan can't see", join_facts(sources))
+            )
         if parts:
-            message = "; ".join(parts)
+            message = join_facts(parts, len(parts), "; ")
             yield RawFinding(
                 Severity.NOTE,
                 Check.POLICY_NOT_EVALUATED,
@@ -108,7 +116,7 @@ class _OutcomeReader:
                 field="",
                 message=message,
                 cause=causes[0] if causes else None,
-                reason=message,
+                reason=str(message),
             )
 
     def _find_skip_reason(
@@ -159,7 +167,9 @@ class _OutcomeReader:
         if not is_refused:
             return None
         successor = "pods" if violation.request.manifest.pod else "version"
-        caveat = f"The current version violates it too, but the new {successor} may be rejected"
+        caveat = compose(
+            "The current version violates it too, but the new {} may be rejected", successor
+        )
         return self._report(violation._replace(caveat=violation.caveat or caveat), Severity.NOTE)
 
     def _has_violation(self, matches: Matches, violation: _Violation) -> bool:
@@ -187,21 +197,22 @@ class _OutcomeReader:
         manifest = request.manifest
         is_tightened = severity is Severity.BREAKS
         if is_tightened:
-            statement = f"{manifest} now violates {rule.policy}"
+            statement = compose("{} {} {}", manifest, "now violates", rule.policy)
         elif request.operation is AdmissionOperation.DELETE:
-            statement = f"deleting {manifest} violates {rule.policy}"
+            statement = compose("{} {} violates {}", "deleting", manifest, rule.policy)
         elif request.is_from_controller:
             kind = request.resource.identity.kind
             children = "pods" if kind == "Pod" else f"{kind}s"
-            statement = f"the {children} of {manifest} violate {rule.policy}"
+            statement = compose("the {} of {} violate {}", children, manifest, rule.policy)
         else:
-            statement = f"{manifest} violates {rule.policy}"
+            statement = compose("{} violates {}", manifest, rule.policy)
 
-        message = ": ".join(filter(None, (statement, self._quote(violation))))
+        quote = self._quote(violation)
+        message = compose("{}: {}", statement, quote) if quote else statement
         if caveat:
-            message += f". {caveat}"
+            message += compose(". {}", caveat)
         elif is_tightened and request.resource.pod:
-            message += ". Running pods stay, but can't be replaced"
+            message += compose(". Running pods stay, but can't be replaced")
         return manifest.report(
             Severity.NOTE if caveat else severity,
             Check.REFUSED,

@@ -9,6 +9,7 @@ from foretell.frozen import Frozen
 from foretell.kubernetes.findings.cluster import ClusterObject
 from foretell.kubernetes.findings.pods import format_field
 from foretell.kubernetes.findings.validation.errors import QUOTED, FieldProblem
+from foretell.prose import Text, compose
 from foretell.secrets.masking import MASK, Secrets
 from foretell.text.nested import FieldPath, find_differences, get_at, get_field
 from foretell.text.wording import shorten
@@ -48,7 +49,7 @@ class ObjectRefusal(Frozen):
         is_same_field = _LIST_INDEX.sub("", self.field) == _LIST_INDEX.sub("", other.field)
         return is_same_field and self.problem.is_like(other.problem)
 
-    def describe(self, secrets: Secrets, versions: Sequence[ClusterObject]) -> str:
+    def describe(self, secrets: Secrets, versions: Sequence[ClusterObject]) -> Text:
         """Return a message without the secrets of the object's old and new `versions`."""
         problem = self.problem
         # The server got a substitute for the cluster IP, which would mean nothing to the user.
@@ -58,9 +59,11 @@ class ObjectRefusal(Frozen):
         text = quote_safely(text, secrets, versions)
 
         if self.is_deletion:
-            return f"{self.resource} can't be deleted: {text}"
-        subject = f"{self.resource} can't create pods" if problem.is_in_pod else str(self.resource)
-        return f"{subject}: `{self.field}`: {text}" if self.field else f"{subject}: {text}"
+            return compose("{} can't be {}: {}", self.resource, "deleted", text)
+        subject = compose("{} can't create pods" if problem.is_in_pod else "{}", self.resource)
+        if self.field:
+            return compose("{}: `{}`: {}", subject, self.field, text)
+        return compose("{}: {}", subject, text)
 
 
 def _locate_field(manifest: object, field: str) -> FieldPath:

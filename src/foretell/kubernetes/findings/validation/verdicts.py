@@ -15,7 +15,6 @@ from foretell.kubernetes.findings.cluster import (
     ClusterInput,
     ClusterObject,
     RawFinding,
-    join_objects,
     report_unchecked,
 )
 from foretell.kubernetes.findings.custom_kinds import is_gitops_object
@@ -51,6 +50,7 @@ from foretell.kubernetes.findings.validation.unknown_values import (
     is_due_to_unknown_value,
 )
 from foretell.model.finding import NOT_VALIDATED, Check, Severity
+from foretell.prose import Text, compose, join_facts
 from foretell.text.versions import read_minor_version
 
 _MISSING_PARAMETER_ERRORS = ("failed to configure", "no params found", "not yet synced")
@@ -71,10 +71,12 @@ def list_verdicts(
     """
     if validation.has_crashed:
         # This blocks, because a manifest that crashes the server would otherwise pass.
-        message = f"kube-apiserver failed twice while it checked this change: {validation.problem}"
+        message = compose(
+            "kube-apiserver failed twice while it checked this change: {}", validation.problem
+        )
         yield RawFinding(Severity.FAILS, Check.NOT_CHECKED, subject=None, field="", message=message)
     elif validation.problem:
-        message = f"{NOT_VALIDATED}, because {validation.problem}"
+        message = compose("{}, because {}", NOT_VALIDATED, validation.problem)
         yield RawFinding(Severity.NOTE, Check.NOT_CHECKED, subject=None, field="", message=message)
     elif validation.result:
         reader = _ResultReader(cluster, validation.result, validation.baseline)
@@ -86,7 +88,7 @@ def list_verdicts(
         yield report_unchecked(f"FORETELL_CRD_SCHEMAS can't be read: {validation.catalog_problem}")
     for _, new in cluster.list_written():
         if is_encrypted(new):
-            yield replace(report_unchecked(f"{new} is encrypted"), subject=new.identity)
+            yield replace(report_unchecked(compose("{} is encrypted", new)), subject=new.identity)
 
 
 def find_accepted_updates(cluster: ClusterInput, result: DryRunResult) -> frozenset[str]:
@@ -147,8 +149,9 @@ class _ResultReader:
         """Yield the refusals, and one "not checked" note for each skipped object."""
         for candidate, failure, _ in match_results(self.cluster, self.result):
             new = candidate.new
-            verdict = self._check_candidate(candidate, failure)
             reported = [finding for finding in built_in if finding.subject == new.identity]
+            is_too_large = any(finding.check is Check.TOO_LARGE for finding in reported)
+            verdict = self._check_candidate(candidate, failure, is_too_large=is_too_large)
             verdict = _drop_reported(verdict, reported)
             yield from verdict.findings
             if verdict.skip_reason and candidate.change:
@@ -167,7 +170,7 @@ class _ResultReader:
     def _report_deletion(self, refusal: ObjectRefusal, candidate: Candidate) -> RawFinding:
         match self._find_cause(refusal, candidate):
             case _Cause.UNKNOWN_VALUE:
-                caveat: str | None = _UNRESOLVED.capitalize()
+                caveat: Text | str | None = _UNRESOLVED.capitalize()
             case _Cause.MISSING_PARAMETERS:
                 return report_unchecked(_NO_PARAMETERS, [refusal.resource])
             case _:  # the baseline deletes nothing, so no denial is pre-existing
@@ -178,7 +181,10 @@ class _ResultReader:
         """Yield the "not checked" notes that apply to the whole cluster."""
         if policies := list(filter(depends_on_user, self.cluster.head.list_kind(POLICY))):
             yield report_unchecked(
-                f"{join_objects(policies)}: the result depends on the user who applies the change"
+                compose(
+                    "{}: the result depends on the user who applies the change",
+                    join_facts(policies),
+                )
             )
         if self._version_skew is not _Skew.NONE_KNOWN:
             yield report_unchecked(
@@ -186,7 +192,9 @@ class _ResultReader:
                 f"kube-apiserver {self.result.version} validated the change"
             )
 
-    def _check_candidate(self, candidate: Candidate, failure: StepFailure | None) -> _Verdict:
+    def _check_candidate(
+        self, candidate: Candidate, failure: StepFailure | None, *, is_too_large: bool
+    ) -> _Verdict:
         """Report the refusals of an object and its pods. The last reason to skip one is shown.
 
         For example, a Deployment gets a privileged container in a `restricted` Namespace. The
@@ -203,6 +211,8 @@ class _ResultReader:
 
         findings = []
         for problem in list_problems(failure):
+            if is_too_large and problem.is_too_long:
+                continue  # a built-in check has reported it
             refusal = ObjectRefusal(new, problem)
             match self._find_cause(refusal, candidate):
                 case _Cause.UNKNOWN_VALUE:
@@ -264,7 +274,7 @@ class _ResultReader:
         if missing_api is MissingApi.PRERELEASE or is_in_use or versions_differ:
             return _Verdict(skip_reason=f"{server} doesn't serve `{api_version}`")
 
-        message = f"{new}: `{api_version}` has no kind `{new.identity.kind}`"
+        message = compose("{}: `{}` has no kind `{}`", new, api_version, new.identity.kind)
         finding = new.report(Severity.FAILS, Check.REFUSED, ("apiVersion",), message)
         return _Verdict([replace(finding, validator=server)])
 
@@ -275,12 +285,12 @@ class _ResultReader:
         )
 
     def _report(
-        self, refusal: ObjectRefusal, candidate: Candidate, *, caveat: str | None
+        self, refusal: ObjectRefusal, candidate: Candidate, *, caveat: Text | str | None
     ) -> RawFinding:
         """Return a failure, or a note if a `caveat` explains why the refusal is uncertain."""
         message = refusal.describe(self.cluster.secrets, candidate.versions)
         if caveat:
-            message += f". {caveat}"
+            message += compose(". {}", caveat)
         severity = Severity.NOTE if caveat else Severity.FAILS
         check = Check.REFUSED_PODS if refusal.problem.is_in_pod else Check.REFUSED
         finding = refusal.resource.report(severity, check, refusal.path, message)
@@ -331,8 +341,6 @@ def _drop_reported(verdict: _Verdict, built_in: Sequence[RawFinding]) -> _Verdic
 
 def _repeats(finding: RawFinding, built_in: RawFinding) -> bool:
     """Return whether a built-in check has reported the same field, or a part of it."""
-    if built_in.check is Check.TOO_LARGE:
-        return "too long" in finding.message.lower()
     if built_in.check not in (Check.IMMUTABLE_FIELD, Check.REMOVED_API):
         return False
     if finding.field == "spec.persistentvolumesource":  # the server's name for `csi`, `nfs`, etc.

@@ -13,6 +13,7 @@ A failed render can also hide an exception or a setting, without which a refusal
 import re
 from collections.abc import Mapping, Sequence
 from functools import reduce
+from operator import attrgetter
 from typing import Any
 
 from foretell.errors import ForetellError
@@ -74,7 +75,10 @@ async def find_unrendered_policies(
         )
         sources = (node.source for node in missing if _may_reach(node, cluster, known))
         by_cluster[cluster] = UnrenderedPolicies(
-            sorted(source.title or "the cluster's directory" for source in sources),
+            [
+                source.deployed_by or "the cluster's directory"
+                for source in sorted(sources, key=attrgetter("title"))
+            ],
             may_exempt=any(node.source.cluster == cluster for node in exempting),
             chart=next((charts[node] for node in charts if node.source.cluster == cluster), None),
         )
