@@ -27,15 +27,17 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Self
 
+from foretell.prose import Text
 from foretell.reasons import Reason
 
 
 class ForetellError(Exception):
     """The base class of all errors that are shown to users."""
 
-    def __init__(self, message: str) -> None:
-        super().__init__(message)
-        self.message = message
+    def __init__(self, message: Text | str) -> None:
+        super().__init__(str(message))
+        self.message = str(message)
+        self.text = Text.of(message)
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +116,7 @@ class AgentError(ForetellError):
 
     def __init__(
         self,
-        message: str,
+        message: Text | str,
         *,
         reason: str | None = None,
         run_url: str = "",
@@ -183,7 +185,7 @@ class NotRenderable(AgentRejected):
 
     def __init__(
         self,
-        message: str,
+        message: Text | str,
         diagnostic_reason: Reason | None = None,
         *,
         reason: str | None = None,

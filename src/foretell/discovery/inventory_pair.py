@@ -24,6 +24,7 @@ from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
 from foretell.model.context import Checkout, ClusterPeer
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inventory import Deployment, Inventory, Policy, Resource
+from foretell.prose import compose
 from foretell.system.reads import Changes
 from foretell.text.stages import rank_stage
 
@@ -220,10 +221,10 @@ def review_list(
 def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assumption | None:
     if target.lacks_deployer:
         path = target.path or "."
-        text = f"{path} was rendered on its own, because Foretell found nothing that deploys it"
+        manner = compose("on its own, because Foretell found nothing that deploys it")
         if target.has_releases:
-            return Assumption(AssumptionKind.UNREFERENCED_RELEASE, text)
-        return Assumption(AssumptionKind.NO_DEPLOYER, text)
+            return Assumption.standalone(AssumptionKind.UNREFERENCED_RELEASE, path, manner)
+        return Assumption.standalone(AssumptionKind.NO_DEPLOYER, path, manner)
     is_one_of_environments = target.is_beside_values_files and target.is_installed_by_ci
     if has_only_defaults(target, settings) and not is_one_of_environments:
         return Assumption(AssumptionKind.DEFAULT_VALUES, _describe_defaults(target))

@@ -35,8 +35,8 @@ from foretell.kubernetes.helm.data_files import is_data_file
 from foretell.kubernetes.sources.files import BASE, RepositoryFiles
 from foretell.model.evidence import SourceUse
 from foretell.model.names import is_collection
+from foretell.prose import ObjectKey, Text, compose, join_facts
 from foretell.text.globs import matches_any
-from foretell.text.wording import join_names
 
 _LITERAL_NAMESPACE = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
 """Matches a valid namespace, and so no template."""
@@ -131,9 +131,8 @@ def _find_unrendered_readers(graph: SourceGraph, file: str, uses: Sequence[Sourc
 
 def _make_source_without_deployer(target: DiscoveredTarget, file: str) -> StandaloneSource:
     # Don't claim that it has no deployer: one may be in a source that failed to render.
-    reason = "because nothing in the plan deploys it"
-    assumption = f"{target.path or '.'} was rendered on its own, {reason}"
-    return StandaloneSource(target, _name_application(target, file), assumption)
+    manner = compose("on its own, because nothing in the plan deploys it")
+    return StandaloneSource(target, _name_application(target, file), manner)
 
 
 def _may_be_unused_values_file(
@@ -160,11 +159,10 @@ def _list_with_values_file(
             continue
 
         guess = replace(target, environment=environment, files=(file,))
-        assumption = (
-            f"{target.path or 'the chart'} was rendered with {file} as its values, because "
-            "Foretell found no other use of that file"
+        manner = compose(
+            "with {} as its values, because Foretell found no other use of that file", file
         )
-        yield StandaloneSource(guess, _name_application(guess, file), assumption)
+        yield StandaloneSource(guess, _name_application(guess, file), manner)
 
 
 def _list_in_place_of_deployers(
@@ -215,22 +213,24 @@ def _make_source_for_deployers(
     namespaces = {use.namespace for use in uses if _LITERAL_NAMESPACE.fullmatch(use.namespace)}
     namespace = namespaces.pop() if len(namespaces) == 1 else "default"
 
-    problems: dict[str, str] = {}  # by deployer
+    problems: dict[ObjectKey | None, Text] = {}  # by deployer
     for use in uses:
         assert use.diagnostic  # every unfollowed deployer has one
-        problems.setdefault(use.deployer, use.diagnostic.detail)
+        problems.setdefault(use.diagnostic.about, use.diagnostic.text)
 
     # `revision` is set if a deployer tracks another branch or a tag. A template simplifies to `*`.
     if all(use.revision and "*" not in simplify(use.revision) for use in uses):
-        reason = f"and {describe_revisions(uses)}"
+        reason = compose("and {}", describe_revisions(uses))
     else:
-        deployers = sorted(problems)
-        reason = f"in place of {join_names(deployers, limit=1)}: {problems[deployers[0]]}"
+        deployers = sorted(problems, key=str)
+        reason = compose(
+            "in place of {}: {}", join_facts(deployers, limit=1), problems[deployers[0]]
+        )
 
     return StandaloneSource(
         guess=replace(target, namespace=namespace),
         application=_name_application(target, file),
-        assumption=f"{target.path or '.'} was rendered on its own, {reason}",
+        manner=compose("on its own, {}", reason),
     )
 
 

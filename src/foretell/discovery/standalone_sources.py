@@ -20,6 +20,7 @@ from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inventory import Guesses
 from foretell.model.names import TargetNames
 from foretell.model.rollup import ASSUMED
+from foretell.prose import Text
 
 _MAX_TARGETS = 200
 
@@ -30,12 +31,12 @@ class StandaloneSource(Frozen):
     Attributes:
         guess: The target that discovery builds for its path, with the names from that path.
         application: Its name in the report.
-        assumption: The report's sentence about why it was rendered on its own.
+        manner: How and why it's rendered, to follow "apps/web was rendered".
     """
 
     guess: DiscoveredTarget
     application: str
-    assumption: str
+    manner: Text
 
     @property
     def target(self) -> DiscoveredTarget:
@@ -112,7 +113,10 @@ def _list_assumptions(sources: Sequence[StandaloneSource]) -> dict[str, Assumpti
     for source in sources:
         path = source.guess.path
         is_undeployed = is_skipped(f"{path}/")
-        assumptions[source.target.identifier] = Assumption(
-            AssumptionKind.UNRENDERED_FILE, source.assumption, is_probably_undeployed=is_undeployed
+        assumption = Assumption.standalone(
+            AssumptionKind.UNRENDERED_FILE, path or ".", source.manner
+        )
+        assumptions[source.target.identifier] = replace(
+            assumption, is_probably_undeployed=is_undeployed
         )
     return assumptions

@@ -13,19 +13,18 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from foretell.frozen import replace
+from foretell.model.message import Message
+from foretell.prose import Mask, ObjectKey, Text, compose, join_facts
 from foretell.reasons import Consequence, Reason
-from foretell.text.wording import join_names
-
-OTHER_NAMES = ", namely "
-"""Starts the rest of a long list at the end of a detail. "About this plan" omits that rest."""
 
 _MAX_SENTENCES = 10
 _MAX_SENTENCE_LENGTH = 2000
 
 
 @dataclass(frozen=True, slots=True)
-class Diagnostic:
-    """One uncertainty in a plan. Secrets in its texts are masked before it leaves the agent.
+class Diagnostic(Message):
+    """An uncertainty in a plan, or a note. Its secrets are masked before it leaves the agent.
 
     Attributes:
         detail: Text for the user, such as `secrets.yaml is encrypted with git-crypt`.
@@ -34,6 +33,7 @@ class Diagnostic:
             affected objects.
         is_certain: For `Reason.NEW_ERROR`, whether the render would fail however it's deployed, as
             with a kustomization that lists a missing file.
+        brief: For "About this plan", the detail without the rest of a long list, if it has one.
     """
 
     reason: Reason
@@ -41,6 +41,37 @@ class Diagnostic:
     subject: str = ""
     is_preexisting: bool = False
     is_certain: bool = field(default=False, compare=False)
+    brief: str = field(default="", compare=False)
+
+    def __post_init__(self) -> None:
+        self._match_strings(self.subject, self.detail)
+
+    @classmethod
+    def of(
+        cls,
+        reason: Reason,
+        text: Text | str,
+        about: ObjectKey | None = None,
+        *,
+        is_preexisting: bool = False,
+    ) -> "Diagnostic":
+        """Return a diagnostic, with the strings for these values."""
+        diagnostic = cls(reason, str(text), is_preexisting=is_preexisting, text=Text.of(text))
+        return diagnostic.with_subject(about)
+
+    @classmethod
+    def note(cls, text: Text | str) -> "Diagnostic":
+        """Return a note, which has no consequences."""
+        return cls.of(Reason.NOTE, text)
+
+    def with_subject(self, about: ObjectKey | None) -> "Diagnostic":
+        return replace(self, about=about, subject=about.title if about else "")
+
+    def masked(self, mask: Mask) -> "Diagnostic":
+        """Return the diagnostic without secrets."""
+        text = self.text.masked(mask)
+        masked = replace(self, text=text, detail=str(text), brief=mask(self.brief))
+        return masked.with_subject(self.about and self.about.masked(mask))
 
     @property
     def is_top_level(self) -> bool:
@@ -59,6 +90,11 @@ class Diagnostic:
     @property
     def is_note(self) -> bool:
         return not (self.is_assumption or self.hides_objects)
+
+    @property
+    def is_plain_note(self) -> bool:
+        """Whether it only comments on the change. JSON also lists these under `notes`."""
+        return self.reason in (Reason.NOTE, Reason.UNUSED_VALUES) and not self.is_preexisting
 
 
 class AssumptionKind(StrEnum):
@@ -88,11 +124,19 @@ class Assumption:
     Attributes:
         is_probably_undeployed: True for targets such as examples. Even their certain render errors
             don't become blocking findings.
+        path, manner: For a target that is rendered standalone, the parts of `detail`.
     """
 
     kind: AssumptionKind
     detail: str
     is_probably_undeployed: bool = False
+    path: str = ""
+    manner: Text | None = None
+
+    @classmethod
+    def standalone(cls, kind: AssumptionKind, path: str, manner: Text) -> "Assumption":
+        """Return the assumption "PATH was rendered MANNER"."""
+        return cls(kind, f"{path} was rendered {manner}", path=path, manner=manner)
 
 
 def assess_completeness(
@@ -140,49 +184,61 @@ def diagnose_no_changes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
 
     is_repair = all(cause.reason is Reason.REPAIRED for cause in causes)
     reason = Reason.UNREADABLE_BASE if is_repair else Reason.UNSEEN_CHANGE
-    return [Diagnostic(reason, f"no object changes, but {causes[0].detail}", causes[0].subject)]
+    return [
+        Diagnostic.of(reason, compose("no object changes, but {}", causes[0].text), causes[0].about)
+    ]
 
 
-def describe_diagnostics(diagnostics: Iterable[Diagnostic]) -> Iterator[str]:
+def describe_diagnostics(diagnostics: Iterable[Diagnostic]) -> Iterator[Text]:
     """Yield a sentence for each group of diagnostics that differ only in their subject.
 
-    >>> list(describe_diagnostics([Diagnostic(Reason.NOT_FETCHED, "timeout", "HelmRelease/web")]))
-    ['changes are unknown for HelmRelease/web: timeout']
+    Plain notes about the change come last, and are never cut.
+
+    >>> print(*describe_diagnostics([Diagnostic(Reason.NOT_FETCHED, "timeout", "HelmRelease/web")]))
+    changes are unknown for HelmRelease/web: timeout
     """
-    subjects_by_group = defaultdict[Diagnostic, set[str]](set)
+    subjects_by_group = defaultdict[Diagnostic, set[ObjectKey | None]](set)
+    notes = {}
     for diagnostic in diagnostics:
-        group = Diagnostic(
-            diagnostic.reason, diagnostic.detail, is_preexisting=diagnostic.is_preexisting
-        )
-        subjects_by_group[group].add(diagnostic.subject)
+        if diagnostic.is_plain_note:
+            notes[diagnostic.detail] = diagnostic.text
+        else:
+            subjects_by_group[diagnostic.with_subject(None)].add(diagnostic.about)
 
     for group, subjects in list(subjects_by_group.items())[:_MAX_SENTENCES]:
-        names = join_names(sorted(subjects - {""}), limit=1)
-        yield _format_sentence(group, names)[:_MAX_SENTENCE_LENGTH]
+        sentence = _format_sentence(group, sorted(filter(None, subjects), key=str))
+        is_short = len(str(sentence)) <= _MAX_SENTENCE_LENGTH
+        yield sentence if is_short else Text.of(str(sentence)[:_MAX_SENTENCE_LENGTH])
 
     omitted_count = len(subjects_by_group) - _MAX_SENTENCES
     if omitted_count > 0:
-        yield f"and {omitted_count} more"
+        yield compose("and {} more", omitted_count)
+    yield from notes.values()
 
 
-def _format_sentence(diagnostic: Diagnostic, names: str) -> str:
-    """Combine the detail with the subjects' names, if any. Specific reasons are tested first."""
+def describe_new_errors(diagnostics: Iterable[Diagnostic]) -> str:
+    """Return the render errors that the change causes, or "" if there are none."""
+    errors = (diagnostic for diagnostic in diagnostics if diagnostic.reason is Reason.NEW_ERROR)
+    return "; ".join(map(str, describe_diagnostics(errors)))
+
+
+def _format_sentence(diagnostic: Diagnostic, subjects: Sequence[ObjectKey]) -> Text:
+    """Combine the text with the subjects, if any. Specific reasons are tested first."""
     reason = diagnostic.reason
-    detail = diagnostic.detail
-
-    # These details need no prefix, as in `Kustomization/flux-system/apps is resumed`.
+    text = diagnostic.text
+    names = join_facts(subjects, limit=1)
+    # These texts need no prefix, as in `Kustomization/flux-system/apps is resumed`.
     if diagnostic.is_note or reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED):
-        return detail
+        return text
     if diagnostic.is_assumption:
-        return f"{names}: {detail}" if names else detail
-
+        return compose("{}: {}", names, text) if subjects else text
     if reason is Reason.NEW_ERROR:
-        return f"cannot render {names}: {detail}" if names else detail
+        return compose("cannot render {}: {}", names, text) if subjects else text
     if reason in (Reason.NOT_COMPARABLE, Reason.HIDDEN_SECRET):
-        return f"it is unknown whether {names} changes: {detail}"
+        return compose("it is unknown whether {} changes: {}", names, text)
     if diagnostic.is_preexisting:
-        objects = f"some objects of {names}" if names else "some objects"
-        return f"{objects} can't be shown, but this change doesn't touch them: {detail}"
-    if names:
-        return f"changes are unknown for {names}: {detail}"
-    return f"changes are unknown: {detail}"
+        objects = compose("some objects of {}", names) if subjects else compose("some objects")
+        return compose("{} can't be shown, but this change doesn't touch them: {}", objects, text)
+    if subjects:
+        return compose("changes are unknown for {}: {}", names, text)
+    return compose("changes are unknown: {}", text)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from foretell.model.baseline import NOT_COMPARED, ComparedRevisions
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.names import TargetNames
+from foretell.prose import ObjectKey
 from foretell.reasons import Reason
 
 TARGET_ENVIRONMENT = ""
@@ -41,6 +42,7 @@ class SourceUse:
         has_unknown_url: No setting names the repository of its first source.
         passes_values: It has Helm values or Jsonnet variables besides the files in `paths`.
         deployer_name: Its `metadata.name`.
+        deployer_key: The parts of `deployer`.
     """
 
     files: tuple[str, ...]
@@ -55,6 +57,7 @@ class SourceUse:
     passes_values: bool = False
     deployer_name: str = ""
     has_unknown_url: bool = False
+    deployer_key: ObjectKey | None = None
 
     @property
     def main_path(self) -> str | None:
@@ -111,9 +114,9 @@ class Evidence:
     outage: str | None = None
     """A temporary problem without which the result might differ. A server plans it again."""
     diagnostics: tuple[Diagnostic, ...] = ()
-    """The reasons why a result is unknown or partial, and any assumptions."""
+    """The reasons why a result is unknown or partial, and any assumptions and notes."""
     notes: tuple[str, ...] = ()
-    """Further sentences for the report, which don't repeat a diagnostic."""
+    """A shorthand for diagnostics with `Reason.NOTE`. They move there, so this is always empty."""
     is_affected: bool = True
     """False if rendering was skipped, because no input differs between the revisions."""
     matches_target_branch: bool = False
@@ -150,6 +153,13 @@ class Evidence:
     planned files must not control it."""
     enforces_policies: bool = False
     """For `planning/peer_policies.py`: a source seems to have an enforced admission policy."""
+
+    def __post_init__(self) -> None:
+        if self.notes:
+            known = {diagnostic.detail for diagnostic in self.diagnostics}
+            added = (Diagnostic.note(note) for note in self.notes if note and note not in known)
+            object.__setattr__(self, "diagnostics", (*self.diagnostics, *added))
+            object.__setattr__(self, "notes", ())
 
 
 NO_EVIDENCE = Evidence()

@@ -43,7 +43,6 @@ UNRENDERED = Kind("unrendered")
 Without it, policy rules couldn't detect a partial render whose main result has changes.
 """
 
-UNUSED_VALUES_NOTE = "the Helm values change, but no object does"
 
 _CASCADING_DELETES = {
     "CustomResourceDefinition": "all its custom resources",
@@ -185,8 +184,7 @@ class Done(Evidence):
                 diagnostics.append(diagnostic)
 
         lines = (
-            *describe_diagnostics(diagnostics),
-            *self.notes,
+            *map(str, describe_diagnostics(diagnostics)),
             *_describe_cascading_deletes(self.results),
         )
         return join_notes(dict.fromkeys(lines))
@@ -242,8 +240,10 @@ def require_proof_of_no_changes(done: Done) -> Done:
         result if result.kind in input_kinds else replace(result, has_changes=None)
         for result in done.results
     )
-    notes = tuple(note for note in done.notes if note != UNUSED_VALUES_NOTE)
-    return replace(done, results=results, diagnostics=diagnostics, notes=notes)
+    kept = (
+        diagnostic for diagnostic in diagnostics if diagnostic.reason is not Reason.UNUSED_VALUES
+    )
+    return replace(done, results=results, diagnostics=tuple(kept))
 
 
 def _get_evidence_fields(evidence: Evidence) -> dict[str, Any]:

@@ -162,11 +162,8 @@ class TargetRollup:
     @property
     def assumptions(self) -> tuple[str, ...]:
         """A sentence for each assumption that was needed to render the target."""
-        return tuple(
-            describe_diagnostics(
-                diagnostic for diagnostic in self.diagnostics if diagnostic.is_assumption
-            )
-        )
+        assumed = (diagnostic for diagnostic in self.diagnostics if diagnostic.is_assumption)
+        return tuple(map(str, describe_diagnostics(assumed)))
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:

@@ -445,7 +445,7 @@ def test_a_secret_hidden_by_the_server_is_unknown(command: DiffCommand, write: W
     hidden = write("a.yaml", secret("data: {p: ++++++++}"))
     code, out, _ = command(hidden, hidden, "--detailed-exitcode")
     assert code == 2
-    assert "Argo CD hides the values, so they can't be compared: Secret/ns/s" in out
+    assert "it is unknown whether Secret/ns/s changes: Argo CD hides its values" in out
     assert command.json(hidden, hidden)["hasChanges"] is None
 
 

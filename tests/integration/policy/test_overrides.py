@@ -89,7 +89,7 @@ async def test_a_finding_blocks_until_it_is_overridden(
     assert (await api.override(plan, "kim", rule="too-large")).status_code == 201
     after, _ = await api.get_plan(plan)
     assert get_exit_code_and_conclusion(after) == (0, Conclusion.NEUTRAL)
-    assert "A/a is too large (too-large, overridden by kim" in format_comment(after)
+    assert "A `a` is too large (too-large, overridden by kim" in format_comment(after)
 
 
 async def test_the_stored_report_has_the_override(harness: PolicyHarness, api: PolicyApi) -> None:

@@ -40,6 +40,7 @@ from tests.support.kubernetes.gitops import (
     list_reasons,
     manifest,
 )
+from tests.support.notes import list_notes
 
 KUSTOMIZATION = "overlays/production/kustomization.yaml"
 PATCH = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {%s}}"
@@ -242,7 +243,7 @@ async def test_addresses_and_plugins_are_unknown(planner: Planner, field: str) -
     assert (done.results[0].has_changes, list_changes(done)) == (None, [])
     reasons = {reason for reason, _ in list_reasons(done)}
     assert reasons & {Reason.NOT_ALLOWED, Reason.UNSUPPORTED, Reason.PLUGIN}
-    assert done.notes == (), "no note may claim that all objects are deleted"
+    assert list_notes(done) == (), "no note may claim that all objects are deleted"
     assert_absent(CANARY, repr(done))
 
 

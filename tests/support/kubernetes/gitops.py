@@ -70,7 +70,8 @@ def manifest(kind: str, name: str, **fields: Any) -> str:
 def describe_preexisting(done: Done) -> str:
     """Return what a report says under "About this plan"."""
     return "\n".join(
-        describe_diagnostics(
+        str(text)
+        for text in describe_diagnostics(
             diagnostic for diagnostic in done.diagnostics if diagnostic.is_preexisting
         )
     )
@@ -81,7 +82,7 @@ def list_reasons(done: Done, *, preexisting: bool = False) -> list[tuple[Reason,
     return sorted(
         (diagnostic.reason, diagnostic.subject)
         for diagnostic in done.diagnostics
-        if diagnostic.is_preexisting == preexisting
+        if diagnostic.is_preexisting == preexisting and not diagnostic.is_plain_note
     )
 
 

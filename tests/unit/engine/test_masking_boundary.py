@@ -25,6 +25,7 @@ from foretell.system.target_secrets import (
 )
 from foretell.testing.agents import make_context, make_side
 from foretell.testing.scripted import make_result
+from tests.support.notes import list_notes
 
 CANARY = 'canary"Plüm7'
 Respond = Callable[[str], Outcome | Exception]
@@ -80,7 +81,7 @@ async def test_a_render_can_neither_hide_a_note_nor_test_a_guess_with_a_rule() -
     done = await plan(lambda _: Done((result,), notes=("found Harbor7!x",)))
 
     assert isinstance(done, Done)
-    assert done.notes == ("found Harbor7!x",)
+    assert list_notes(done) == ("found Harbor7!x",)
     assert done.results[0].unmasked == result.unmasked
 
 

@@ -12,6 +12,7 @@ from foretell.kubernetes.sources.error_messages import strip_positions
 from foretell.model.change import Action
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.testing.agents import agent_tools
+from tests.support.notes import list_notes
 
 SECRET = "c4n4ry-v4lue"
 BEFORE = """\
@@ -53,7 +54,7 @@ async def compare(
 async def test_by_default_only_secrets_are_hidden(tools: AgentTools) -> None:
     diff = await compare(tools, Manifests(BEFORE), Manifests(AFTER))
     assert [change.action for change in diff.result.resources] == [Action.MODIFY, Action.MODIFY]
-    assert (diff.result.suppressed, diff.warnings) == (0, (LEAK_WARNING,))
+    assert (diff.result.suppressed, list_notes(diff)) == (0, (LEAK_WARNING,))
     assert SECRET not in repr(diff)
     assert "COLOR: red" in diff.result.proposed
 
@@ -68,7 +69,7 @@ async def test_an_ignored_difference_is_counted_but_is_no_change(
     settings = CompareSettings(ignore=(entry,))
     diff = await compare(tools, Manifests(BEFORE), Manifests(ONLY_REPLICAS), settings)
     assert (diff.result.has_changes, diff.result.suppressed) == (False, 1)
-    assert diff.warnings == ("1 object with only suppressed changes",)
+    assert list_notes(diff) == ("1 object with only suppressed changes",)
 
 
 async def test_an_invalid_jq_expression_is_an_error_that_names_it(tools: AgentTools) -> None:
@@ -80,7 +81,7 @@ async def test_an_invalid_jq_expression_is_an_error_that_names_it(tools: AgentTo
 async def test_a_jq_expression_that_fails_is_a_warning(tools: AgentTools) -> None:
     entry = IgnoreEntry(jq=(".spec.containers[]",), kind="Deployment")
     sides = Manifests(BEFORE, namespace="shop"), Manifests(AFTER, namespace="shop")
-    (_, warning) = (await compare(tools, *sides, CompareSettings((entry,)))).warnings
+    (_, warning) = list_notes(await compare(tools, *sides, CompareSettings((entry,))))
     assert "plan.ignore[0].jq[0]" in warning
     assert "Deployment/shop/web" in warning
 
@@ -100,9 +101,11 @@ async def test_an_unknown_current_side_makes_every_object_an_add(tools: AgentToo
 async def test_a_removed_target_deletes_every_object(tools: AgentTools) -> None:
     removed = await compare(tools, Manifests(BEFORE), None)
     assert {change.action for change in removed.result.resources} == {Action.DELETE}
-    assert removed.warnings == ()
+    assert list_notes(removed) == ()
     emptied = await compare(tools, Manifests(BEFORE), Manifests(""))
-    assert emptied.warnings == ("the chart no longer renders any objects: everything is deleted",)
+    assert list_notes(emptied) == (
+        "the chart no longer renders any objects: everything is deleted",
+    )
 
 
 async def test_objects_move_with_the_namespace_of_their_side(tools: AgentTools) -> None:

@@ -5,7 +5,7 @@ An error's type decides the next step: AgentUnavailable is retried, and AgentRej
 
 import errno
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 from foretell.errors import (
@@ -17,6 +17,7 @@ from foretell.errors import (
 )
 from foretell.frozen import replace
 from foretell.model.result import Done, Outcome, Pending, Unsupported
+from foretell.prose import Mask
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.system.target_secrets import collect_target_secrets, list_target_secrets
@@ -141,22 +142,13 @@ def mask_outcome(outcome: Outcome) -> Outcome:
     return _mask_done(outcome, mask)
 
 
-def _mask_done(done: Done, mask: Callable[[str], str]) -> Done:
-    diagnostics = tuple(
-        replace(
-            diagnostic,
-            subject=mask(diagnostic.subject),
-            detail=mask(diagnostic.detail),
-        )
-        for diagnostic in done.diagnostics
-    )
+def _mask_done(done: Done, mask: Mask) -> Done:
     return replace(
         done,
         failure=done.failure and mask(done.failure),
         outage=done.outage and mask(done.outage),
         run_url=done.run_url if mask(done.run_url) == done.run_url else "",
-        notes=tuple(map(mask, done.notes)),
-        diagnostics=diagnostics,
+        diagnostics=tuple(diagnostic.masked(mask) for diagnostic in done.diagnostics),
         applications={
             name: _mask_done(application, mask) for name, application in done.applications.items()
         },

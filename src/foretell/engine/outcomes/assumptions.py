@@ -34,7 +34,7 @@ from foretell.model.finding import Check, Finding, Severity, sort_findings
 from foretell.model.invocation import Status
 from foretell.model.result import Done, Kind, KindResult
 from foretell.model.state import CRASH_REASONS
-from foretell.prose import compose
+from foretell.prose import Text, compose
 from foretell.reasons import Reason
 
 _NOT_RENDERED = KindResult(Kind("manifest"), current="", proposed="", has_changes=None)
@@ -93,8 +93,10 @@ def _add_definition_note(
 ) -> Done | FinalStatus:
     if not isinstance(response, Done):
         return response
-    notes = (assumption.detail, *response.notes)
-    return replace(response, results=_make_unchanged_unknown(response.results), notes=notes)
+    diagnostics = (Diagnostic.note(assumption.detail), *response.diagnostics)
+    return replace(
+        response, results=_make_unchanged_unknown(response.results), diagnostics=diagnostics
+    )
 
 
 def _make_unchanged_unknown(results: Iterable[KindResult]) -> tuple[KindResult, ...]:
@@ -139,24 +141,28 @@ def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContex
             detail = describe_sources(deployers)
         return Diagnostic(Reason.ASSUMED_SOURCE, detail)
 
-    path, verb, manner = detail.partition(" was rendered ")
-    if verb and all(result.has_changes is None for result in done.results):
-        detail = f"Foretell tried to render {path} {manner}"
+    text = Text.of(detail)
+    if assumption.manner and all(result.has_changes is None for result in done.results):
+        text = compose("Foretell tried to render {} {}", assumption.path, assumption.manner)
+    elif assumption.manner:
+        text = compose("{} was rendered {}", assumption.path, assumption.manner)
 
     is_preexisting = bool(context.current and context.proposed)
-    return Diagnostic(Reason.RENDERED_STANDALONE, detail, is_preexisting=is_preexisting)
+    return Diagnostic.of(Reason.RENDERED_STANDALONE, text, is_preexisting=is_preexisting)
 
 
 def _exempt_failure(done: Done) -> Done:
     """Turn a failure into an unknown result: the real deployer may provide a missing value."""
-    diagnostics = done.diagnostics
+    diagnostics = tuple(
+        diagnostic for diagnostic in done.diagnostics if not diagnostic.is_plain_note
+    )
     if not is_unknown(diagnostics):
         diagnostics += (
             Diagnostic(Reason.OLD_ERROR, f"rendering with guessed settings fails: {done.failure}"),
         )
 
     results = _make_unchanged_unknown(done.results)  # a failed render can't prove "No changes"
-    return replace(done, results=results, diagnostics=diagnostics, failure="", notes=())
+    return replace(done, results=results, diagnostics=diagnostics, failure="")
 
 
 def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
@@ -168,8 +174,7 @@ def _report_certain_errors(done: Done, context: DispatchContext) -> Done:
     errors = describe_diagnostics(
         diagnostic for diagnostic in done.diagnostics if diagnostic.is_certain
     )
-    check = Check.RENDER_ERROR.value
-    findings = [Finding(severity, check, object="", field="", message=text) for text in errors]
+    findings = [Finding.of(severity, Check.RENDER_ERROR, None, text) for text in errors]
 
     first, *others = done.results  # `run_attempt` rejects an outcome without results
     first = replace(first, findings=sort_findings((*first.findings, *findings)))

@@ -34,7 +34,7 @@ from foretell.kubernetes.agent.manifests import (
 )
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.model.context import ComparisonMode, DispatchContext, Side, Version
-from foretell.model.diagnostic import Diagnostic, describe_diagnostics
+from foretell.model.diagnostic import Diagnostic, describe_new_errors
 from foretell.model.plan import JsonObject
 from foretell.model.result import Done, KindResult, Outcome, require_proof_of_no_changes
 from foretell.model.revision import is_plain_commit, is_same_commit
@@ -306,11 +306,10 @@ def _make_changes_unknown(done: Done, cause: Diagnostic) -> Done:
 def _fail_on_new_errors(done: Done) -> Done:
     """Fail an outcome, and each application in it, that has an error which the change causes."""
     diagnostics = tuple(dict.fromkeys(done.diagnostics))
-    errors = [diagnostic for diagnostic in diagnostics if diagnostic.reason is Reason.NEW_ERROR]
     return replace(
         done,
         diagnostics=diagnostics,
-        failure=done.failure or "; ".join(describe_diagnostics(errors)),
+        failure=done.failure or describe_new_errors(diagnostics),
         applications={
             name: _fail_on_new_errors(application)
             for name, application in done.applications.items()

@@ -18,8 +18,8 @@ from foretell.frozen import replace
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests, make_cache_key
 from foretell.kubernetes.diff import (
     CompareOptions,
+    collect_notes,
     collect_secrets,
-    collect_warnings,
     compare,
     make_kind_result,
 )
@@ -54,16 +54,15 @@ async def compare_target(
 ) -> Done:
     """Return the result of `compare_manifests` as an outcome, with a note if a side is missing."""
     diff = await compare_manifests(tools, current, proposed, diff_config)
-    warnings = diff.warnings
     diagnostics = diff.diagnostics
     if proposed is None and are_all_deleted(diff.result.resources):
-        warnings = (TARGET_REMOVED_NOTE, *warnings)
+        diagnostics = (Diagnostic.note(TARGET_REMOVED_NOTE), *diagnostics)
     if current is None and context.mode is ComparisonMode.REVISIONS:
-        warnings = (*warnings, TARGET_ADDED_NOTE)
+        diagnostics = (*diagnostics, Diagnostic.note(TARGET_ADDED_NOTE))
     elif current is None:
         detail = f"{UNKNOWN_CURRENT_NOTE}: {diff_config.unknown_current_hint}"
         diagnostics = (*diagnostics, Diagnostic(Reason.NOT_RECORDED, detail))
-    return Done((diff.result,), notes=warnings, diagnostics=diagnostics)
+    return Done((diff.result,), diagnostics=diagnostics)
 
 
 async def compare_manifests(
@@ -179,7 +178,7 @@ async def _diff_with_ignore_rules(
             hmac_key=hmac_key,
         )
         rule_warnings = map(Secrets(values=diff_config.placeholders).mask_text, rules.warnings)
-        return replace(diff, warnings=(*diff.warnings, *rule_warnings))
+        return replace(diff, diagnostics=(*diff.diagnostics, *map(Diagnostic.note, rule_warnings)))
 
 
 def _find_jq_expressions(releases: Sequence[ReleaseObjects]) -> dict[str, str]:
@@ -228,18 +227,18 @@ def _diff_and_mask(
         # Omit the hash: different Secrets would get the same hash if their values are redacted.
         result = replace(result, content_hash="", plan_key_id="")
 
-    diagnostics = (*comparison.diagnostics, *deployers.list_diagnostics())
+    diagnostics = (*comparison.diagnostics, *deployers.list_diagnostics(secrets.mask_title))
     if deployers.changes_a_release:
         result = replace(result, has_changes=True)
     elif is_unknown(diagnostics) and not result.has_changes:
         result = replace(result, has_changes=None)  # Unknown
 
-    warnings = collect_warnings(comparison, diff_config.subject)
+    # A subject is masked as a title, which keeps a name readable that merely equals a password.
     masked = (
-        replace(diagnostic, detail=secrets.mask_text(diagnostic.detail))
-        for diagnostic in diagnostics
+        diagnostic.masked(secrets.mask_text).with_subject(diagnostic.about)
+        for diagnostic in (*diagnostics, *collect_notes(comparison, diff_config.subject))
     )
-    return ManifestDiff(result, tuple(map(secrets.mask_text, warnings)), tuple(masked))
+    return ManifestDiff(result, tuple(masked))
 
 
 def _add_render_options(

@@ -136,7 +136,6 @@ class ManifestDiff(Frozen):
     """The result of comparing two renders, and notes for the report."""
 
     result: KindResult
-    warnings: tuple[str, ...] = ()
     diagnostics: tuple[Diagnostic, ...] = ()
 
 

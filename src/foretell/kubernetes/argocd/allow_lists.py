@@ -15,6 +15,7 @@ from collections.abc import Iterable
 
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.prose import compose
 from foretell.reasons import Reason
 
 _JSONNET_VARIABLE = AllowList("name value code")
@@ -105,7 +106,7 @@ def describe_undeclared(paths: Iterable[str]) -> list[RenderProblem]:
     """Report each unlisted field, which is a typo or comes from a newer Argo CD."""
     return [
         RenderProblem(
-            f"{path} isn't a field of Argo CD 3.5. Check its spelling",
+            compose("{} isn't a field of Argo CD 3.5", path).advise("Check its spelling"),
             Reason.UNKNOWN_FIELD,
             lacks_objects=False,
         )

@@ -29,13 +29,10 @@ from foretell.kubernetes.sources.specs import ApplicationSet
 from foretell.kubernetes.sources.steps import StepContext, map_together
 from foretell.model.config_merge import merge_config
 from foretell.model.digest import digest
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.text.wording import join_names
 from foretell.text.yaml import dump
-
-_HOW_TO_LIST_CLUSTERS = (
-    "Commit their cluster Secrets, or list them under `clusters` in the inventory"
-)
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -194,7 +191,9 @@ def _drop_duplicate_names(
 def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
     if source.clusters is None and source.uses_clusters:
         yield RenderProblem(
-            f"the list of Argo CD's clusters isn't in git. {_HOW_TO_LIST_CLUSTERS}",
+            compose("the list of Argo CD's clusters isn't in git").advise(
+                "Commit their cluster Secrets, or list them under `clusters` in the inventory"
+            ),
             Reason.UNKNOWN_CLUSTERS,
         )
 
@@ -204,8 +203,9 @@ def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
     if unreadable:
         names = join_names(unreadable, limit=1)
         yield RenderProblem(
-            f"cannot read the name and the server of the cluster in {names}. "
-            "List the clusters under `clusters` in the inventory",
+            compose("cannot read the name and the server of the cluster in {}", names).advise(
+                "List the clusters under `clusters` in the inventory"
+            ),
             Reason.UNKNOWN_CLUSTERS,
             fingerprint=digest("clusters", *unreadable),
         )

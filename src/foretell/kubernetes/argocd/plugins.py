@@ -17,6 +17,7 @@ from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource
+from foretell.prose import compose
 from foretell.reasons import Reason
 
 _ENV_PREFIX = "ARGOCD_ENV_"
@@ -29,8 +30,9 @@ def find_equivalent(source: ArgoSource, plugin: Fields) -> Fields:
     key = name if name in source.plugins else next(matching_keys, None)
     if key is None:
         raise NotRenderable(
-            f"only Argo CD can run the plug-in {name}".rstrip()
-            + ". If it only wraps kustomize or helm, add it to `plugins` in the inventory",
+            compose("only Argo CD can run the {}", f"plug-in {name}".rstrip()).advise(
+                "If it only wraps kustomize or helm, add it to `plugins` in the inventory"
+            ),
             Reason.PLUGIN,
         )
     return Fields(source.plugins[key], f"plugins.{key}.")

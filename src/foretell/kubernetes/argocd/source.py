@@ -36,13 +36,15 @@ from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec
 from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.config_merge import merge_config
+from foretell.prose import compose
 from foretell.reasons import Reason
 
 TOOLS = ("kustomize", "helm", "directory", "plugin")
 """The fields of a source that select a tool."""
 _UNKNOWN_REVISION_PROBLEM = RenderProblem(
-    "the Application uses $ARGOCD_APP_REVISION, which is known only after the merge. The diff "
-    f"has `{UNKNOWN_REVISION}` in its place",
+    compose(
+        "the Application uses $ARGOCD_APP_REVISION, which is known only after the merge"
+    ).advise("The diff has `{}` in its place", UNKNOWN_REVISION),
     Reason.CLUSTER_DATA,
     lacks_objects=False,
 )

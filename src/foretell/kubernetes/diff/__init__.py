@@ -1,6 +1,6 @@
 """Compare Kubernetes manifests, object by object, without showing secrets.
 
-`compare` takes the rendered YAML of two revisions. `make_kind_result` and `collect_warnings` turn
+`compare` takes the rendered YAML of two revisions. `make_kind_result` and `collect_notes` turn
 its result into that of a plan. Start reading at `comparison.py`, which runs these steps:
 
 1. `sides.py` parses both revisions (`manifests.py`), and removes differences that aren't changes:
@@ -14,7 +14,7 @@ its result into that of a plan. Start reading at `comparison.py`, which runs the
 from foretell.kubernetes.diff.comparison import (
     SCHEME,
     Comparison,
-    collect_warnings,
+    collect_notes,
     compare,
     make_kind_result,
 )
@@ -27,8 +27,8 @@ __all__ = [
     "Comparison",
     "IgnoreRule",
     "ManifestInput",
+    "collect_notes",
     "collect_secrets",
-    "collect_warnings",
     "compare",
     "make_kind_result",
 ]

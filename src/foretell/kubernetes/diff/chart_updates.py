@@ -21,6 +21,7 @@ from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update
 from foretell.text.wording import join_names
@@ -151,11 +152,10 @@ def _diagnose_empty_diff(
     else:
         return None
 
-    detail = (
-        f"{subject}, but the rendered objects don't. The deployed ones still may, because {reason}"
+    detail = compose("{}, but the rendered objects don't", subject).advise(
+        "The deployed ones still may, because {}", reason
     )
-    title = format_title(release.deployer)
-    return Diagnostic(Reason.UNSEEN_CHANGE, detail, title)
+    return Diagnostic.of(Reason.UNSEEN_CHANGE, detail, release.deployer)
 
 
 def _changes_values(old: ChartVersion, new: ChartVersion) -> bool:

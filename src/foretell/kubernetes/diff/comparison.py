@@ -2,7 +2,7 @@
 
 `compare` runs the steps of this package: read both renders, pair their objects, diff each pair, and
 predict its effect on the cluster. The result has masked text for reports, and real values for
-policy rules. `make_kind_result` and `collect_warnings` convert it to the result of a plan.
+policy rules. `make_kind_result` and `collect_notes` convert it to the result of a plan.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from foretell.frozen import replace
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff, split_field_names
 from foretell.kubernetes.diff.deployers import Deployers
-from foretell.kubernetes.diff.identity import KubeObject, summarize_titles
+from foretell.kubernetes.diff.identity import Identity, KubeObject, summarize_titles
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
 from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import list_hidden_keys
@@ -22,6 +22,7 @@ from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unkno
 from foretell.model.digest import Key, digest_with_key
 from foretell.model.impact import raise_impact
 from foretell.model.result import ChangeValues, Kind, KindResult, Unmasked
+from foretell.prose import Text, compose
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
@@ -50,13 +51,19 @@ class Comparison:
     current: str
     proposed: str
     changes: tuple[ResourceChange, ...]
-    warnings: tuple[str, ...] = ()
+    notes: tuple[Diagnostic, ...] = ()
     suppressed: int = 0
     diagnostics: tuple[Diagnostic, ...] = ()
     deletes_everything: bool = False
     empty: bool = False
     objects: tuple[KubeObject, ...] = field(default=(), repr=False)
     unmasked: Unmasked | None = field(default=None, repr=False, compare=False)
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """A sentence for each note, and for each object whose change is unknown."""
+        messages = (*self.diagnostics, *self.notes)
+        return tuple(str(text) for message in messages for text in describe_diagnostics([message]))
 
     @property
     def incomparable(self) -> int:
@@ -119,20 +126,15 @@ def compare(
     diffs, deployer_warnings = deployers.predict(diffs, differ, sides)
     changes, unmasked = _collect_changes(diffs, sides)
 
-    redacted_titles = _find_redacted_secrets(sides)
-    redacted = [
-        Diagnostic(Reason.HIDDEN_SECRET, "Argo CD hides its values", secrets.mask_title(title))
-        for title in redacted_titles
+    diagnostics = [
+        Diagnostic.of(Reason.HIDDEN_SECRET, "Argo CD hides its values", identity.key)
+        for identity in _find_redacted_secrets(sides)
     ]
-    uncertain = [
-        Diagnostic(Reason.NOT_COMPARABLE, f"it {reason}", secrets.mask_title(identity.title))
-        for identity, reason in sorted(sides.uncertain.items())
-    ]
+    for identity, reason in sorted(sides.uncertain.items()):
+        diagnostics.append(Diagnostic.of(Reason.NOT_COMPARABLE, f"it {reason}", identity.key))
     warnings = (
         *sides.warnings,
         *deployer_warnings,
-        *_describe_redacted_secrets(redacted_titles),
-        *describe_diagnostics(uncertain),
         *_describe_missing_namespaces(pairs),
         *_describe_exposed_secrets(diffs),
         *sides.unstable.make_warnings(lacks_values=options.lacks_values),
@@ -145,11 +147,11 @@ def compare(
         current=_join_documents(diff.old_yaml for diff in diffs),
         proposed=_join_documents(diff.new_yaml for diff in diffs),
         changes=changes,
-        warnings=tuple(map(secrets.mask_title, warnings)),
+        notes=tuple(Diagnostic.note(text).masked(secrets.mask_title) for text in warnings),
         suppressed=sum(
             change.action is Action.NO_OP and change.is_suppressed for change in changes
         ),
-        diagnostics=(*redacted, *uncertain),
+        diagnostics=tuple(diagnostic.masked(secrets.mask_title) for diagnostic in diagnostics),
         deletes_everything=renders_nothing and are_all_deleted(changes),
         empty=not sides.old and not sides.new,
         objects=tuple(sides.new[identity] for identity in sorted(sides.new)),
@@ -228,23 +230,18 @@ def are_all_deleted(changes: Iterable[ResourceChange]) -> bool:
     return Effect.DELETED in effects and Effect.KEPT not in effects
 
 
-def _find_redacted_secrets(sides: PreparedObjects) -> list[str]:
-    """Return the titles of the Secrets whose values Argo CD has masked."""
+def _find_redacted_secrets(sides: PreparedObjects) -> list[Identity]:
+    """Return the Secrets whose values Argo CD has masked."""
     identities = {
         identity
         for side in (sides.old, sides.new)
         for identity, value in side.items()
         if list_hidden_keys(value)
     }
-    return [identity.title for identity in sorted(identities)]
+    return sorted(identities)
 
 
-def _describe_redacted_secrets(titles: list[str]) -> Iterator[str]:
-    if titles:
-        yield f"Argo CD hides the values, so they can't be compared: {', '.join(titles)}"
-
-
-def _describe_missing_namespaces(pairs: list[Pair]) -> Iterator[str]:
+def _describe_missing_namespaces(pairs: list[Pair]) -> Iterator[Text]:
     """Yield a warning if objects seem to move because only one side sets their namespace."""
     moved = []
     for pair in pairs:
@@ -254,24 +251,30 @@ def _describe_missing_namespaces(pairs: list[Pair]) -> Iterator[str]:
             moved.append(old)
     if moved:
         yield (
-            f"only one side sets the namespace of {summarize_titles(moved)}: set the"
-            " default namespace (--namespace) to compare them as the same objects"
+            compose(
+                "only one side sets the namespace of {}: set the default namespace "
+                "(--namespace) to compare them as the same objects",
+                summarize_titles(moved),
+            )
         )
 
 
-def _describe_exposed_secrets(diffs: list[ObjectDiff]) -> Iterator[str]:
+def _describe_exposed_secrets(diffs: list[ObjectDiff]) -> Iterator[Text]:
     identities = [diff.identity for diff in diffs if diff.exposes_secret]
     if identities:
         yield (
-            f"a value in {summarize_titles(identities)} looks like a secret, so this report masks "
-            "it. Keep real secrets in a Secret"
+            compose(
+                "a value in {} looks like a secret, so this report masks it. Keep real secrets "
+                "in a Secret",
+                summarize_titles(identities),
+            )
         )
 
 
-def _describe_approximate_diffs(diffs: list[ObjectDiff]) -> Iterator[str]:
+def _describe_approximate_diffs(diffs: list[ObjectDiff]) -> Iterator[Text]:
     for diff in diffs:
         if diff.is_approximate:
-            yield f"{diff.identity.title}: the diff may show unchanged lines as changed"
+            yield compose("{}: the diff may show unchanged lines as changed", diff.identity.key)
 
 
 def make_kind_result(
@@ -305,13 +308,12 @@ def make_kind_result(
     )
 
 
-def collect_warnings(comparison: Comparison, subject: str) -> Sequence[str]:
-    """Return the warnings for a plan, except those that repeat one of the diagnostics.
+def collect_notes(comparison: Comparison, subject: str) -> list[Diagnostic]:
+    """Return the notes for a plan.
 
     `subject` names the source of the manifests, such as "the chart".
     """
-    diagnostics = set(describe_diagnostics(comparison.diagnostics))
-    warnings = [warning for warning in comparison.warnings if warning not in diagnostics]
+    warnings = []
     if comparison.suppressed:
         warnings.append(
             f"{pluralize(comparison.suppressed, 'object')} with only suppressed changes"
@@ -320,4 +322,4 @@ def collect_warnings(comparison: Comparison, subject: str) -> Sequence[str]:
         warnings.append(f"{subject} renders no objects on either side")
     if comparison.deletes_everything:
         warnings.append(f"{subject} {DELETES_EVERYTHING}")
-    return warnings
+    return [*comparison.notes, *map(Diagnostic.note, warnings)]

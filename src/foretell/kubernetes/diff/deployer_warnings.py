@@ -1,7 +1,6 @@
 """Warn about consequences of a change that no single object's diff shows.
 
-If a deployer is resumed, for example, it also applies every commit that was merged while it was
-suspended.
+If a deployer starts to prune, for example, it also deletes the objects that it has kept so far.
 """
 
 from collections import defaultdict
@@ -13,14 +12,12 @@ from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, waits_for_deployer
 from foretell.kubernetes.diff.identity import (
     Identity,
-    format_title,
     read_hook_phases,
     summarize_titles,
 )
 from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, ReleaseSetting
 from foretell.model.change import DEPLOYER_KINDS, Effect, Impact
-from foretell.prose import ObjectKey
-from foretell.text.wording import join_names
+from foretell.prose import ObjectKey, Text, compose, join_facts
 
 
 class PredictedObject(Frozen):
@@ -31,37 +28,38 @@ class PredictedObject(Frozen):
     diff: ObjectDiff
 
 
-def list_deployer_warnings(deployer: DeployerChange) -> Iterator[str]:
+def list_deployer_warnings(deployer: DeployerChange) -> Iterator[Text | str]:
     """Yield warnings about changes to the deployer's own settings."""
     old = deployer.old
     new = deployer.new
     if not (old and new):
         return
 
-    title = deployer.title
+    key = new.deployer or ""
     if deployer.changed_release_setting:
         yield _describe_new_identity(old, new, deployer.changed_release_setting)
     if new.is_recreated and deployer.deletes_its_objects:
-        yield f"{title} is {deployer.own_effect}, which also deletes the objects that it deploys"
+        yield compose(
+            "{} is {}, which also deletes the objects that it deploys", key, deployer.own_effect
+        )
     if deployer.releases_earlier_edits:
         yield (
-            f"{title} gets a new version of its chart, which also releases all earlier edits of "
-            f"the chart since {old.chart.version}. This plan doesn't show those"
+            compose(
+                "{} gets a new version of its chart, which also releases all earlier edits of "
+                "the chart since {}. This plan doesn't show those",
+                key,
+                old.chart.version,
+            )
         )
 
-    if deployer.is_resumed:
-        yield describe_resumption(title)
-    elif deployer.is_suspended_too_late:
-        yield f"{title} may apply this change before it's suspended: suspend it first"
+    if deployer.is_suspended_too_late and not deployer.is_resumed:
+        yield compose("{} may apply this change before it's suspended: suspend it first", key)
 
     is_argo = deployer.rules.tool in (DeployTool.ARGO_CD, DeployTool.APPLICATION_SET)
     if is_argo and deployer.starts_pruning:
-        yield f"{title} starts to prune, and also deletes the objects that it has kept so far"
-
-
-def describe_resumption(title: str) -> str:
-    """Return the text of both the warning and the diagnostic for a resumed deployer."""
-    return f"{title} is resumed, and also applies all changes since it was suspended"
+        yield compose(
+            "{} starts to prune, and also deletes the objects that it has kept so far", key
+        )
 
 
 def _describe_new_identity(old: ReleaseObjects, new: ReleaseObjects, key: ReleaseSetting) -> str:
@@ -81,18 +79,20 @@ def _describe_new_identity(old: ReleaseObjects, new: ReleaseObjects, key: Releas
     )
 
 
-def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
+def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[Text | str]:
     """Yield a warning for each object whose deployer applies it later."""
     for obj in objects:
         if waits_for_deployer(obj.case, obj.prediction):
             deployer = obj.case.deployer
             # Beside a changed child Application, "the Application" would seem to mean the child.
             is_parent = obj.diff.identity.kind in DEPLOYER_KINDS
-            subject = deployer.title if is_parent else f"the {deployer.latest.kind}"
-            yield f"{subject} applies its changes {deployer.delay}"
+            subject = (
+                (deployer.latest.deployer or "") if is_parent else f"the {deployer.latest.kind}"
+            )
+            yield compose("{} applies its changes {}", subject, deployer.delay)
 
 
-def list_pruning_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
+def list_pruning_warnings(objects: Sequence[PredictedObject]) -> Iterator[Text | str]:
     """Yield a warning for each deletion that depends on an unknown tool, such as kubectl in CI."""
     for obj in objects:
         # An object is deleted with its Namespace or CRD in any case, and that gets the warning.
@@ -106,10 +106,10 @@ def list_pruning_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
             )
 
 
-def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]:
+def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[Text | str]:
     """Yield warnings about objects that move or have several deployers, merging equal ones."""
     deployers_with_finding = _find_deployers_that_lose_data(objects)
-    identities_by_warning = defaultdict[str, list[Identity]](list)
+    identities_by_warning = defaultdict[Text, list[Identity]](list)
     for obj in objects:
         move = obj.prediction.move
         if move and move.old not in deployers_with_finding:
@@ -119,7 +119,7 @@ def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[str]
             identities_by_warning[conflict].append(obj.diff.identity)
 
     for warning, identities in identities_by_warning.items():
-        yield f"{summarize_titles(identities)}: {warning}"
+        yield compose("{}: {}", summarize_titles(identities), warning)
 
 
 def _find_deployers_that_lose_data(objects: Sequence[PredictedObject]) -> set[ObjectKey | None]:
@@ -135,32 +135,35 @@ def _find_deployers_that_lose_data(objects: Sequence[PredictedObject]) -> set[Ob
     }
 
 
-def _describe_move(old_deployer: ObjectKey | None, new_claims: Sequence[Claim]) -> str:
+def _describe_move(old_deployer: ObjectKey | None, new_claims: Sequence[Claim]) -> Text:
     # A path that the user deploys directly has no title.
-    old = format_title(old_deployer) or "the old deployer"
-    new = join_names(_list_titles(new_claims)) or "the new deployer"
-    return (
-        f"{old} can delete this object before {new} adopts it. Protect it from deletion in an "
-        "earlier commit"
+    old = old_deployer or "the old deployer"
+    new = join_facts(_list_deployers(new_claims) or ["the new deployer"])
+    return compose(
+        "{} can delete this object before {} adopts it. Protect it from deletion in an "
+        "earlier commit",
+        old,
+        new,
     )
 
 
-def _describe_existing_conflict(case: ObjectCase) -> str | None:
+def _describe_existing_conflict(case: ObjectCase) -> Text | None:
     """Describe an object with several deployers at both revisions. A new conflict is a finding."""
-    old = _list_titles(case.old_claims)
-    new = _list_titles(case.new_claims)
+    old = _list_deployers(case.old_claims)
+    new = _list_deployers(case.new_claims)
     stays_shared = len(old) > 1 and len(new) > 1
     is_affected = case.is_changed or old != new
     is_hook = case.new is not None and read_hook_phases(case.new)
     if stays_shared and is_affected and not is_hook:
-        return (
-            f"{join_names(new[:-1])} and {new[-1]} both deploy this object, and overwrite each "
-            "other"
+        return compose(
+            "{} and {} both deploy this object, and overwrite each other",
+            join_facts(new[:-1]),
+            new[-1],
         )
     return None
 
 
-def _list_titles(claims: Sequence[Claim]) -> list[str]:
-    """Return the deployers' titles. Omit claims from `crds/`, which upgrades skip by default."""
-    titles = {claim.deployer.title for claim in claims if not claim.is_in_crds}
-    return sorted(title for title in titles if title)
+def _list_deployers(claims: Sequence[Claim]) -> list[ObjectKey]:
+    """Return the deployers. Omit claims from `crds/`, which upgrades skip by default."""
+    keys = {claim.deployer.latest.deployer for claim in claims if not claim.is_in_crds}
+    return sorted(filter(None, keys))

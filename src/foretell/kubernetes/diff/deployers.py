@@ -19,7 +19,6 @@ from foretell.kubernetes.diff.deleted_scopes import DeletedScope, find_scope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deployers
 from foretell.kubernetes.diff.deployer_warnings import (
     PredictedObject,
-    describe_resumption,
     list_delay_warnings,
     list_deployer_warnings,
     list_ownership_warnings,
@@ -39,7 +38,7 @@ from foretell.kubernetes.diff.upgrades import MoveOutcome, find_moves
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
-from foretell.prose import ObjectKey
+from foretell.prose import Mask, ObjectKey, Text, compose
 from foretell.reasons import Reason
 from foretell.text.nested import FieldPath, find_differences, format_path, get_dotted
 from foretell.text.wording import join_names
@@ -118,7 +117,7 @@ class Deployers:
 
     def predict(
         self, diffs: Sequence[ObjectDiff], differ: Differ, sides: PreparedObjects
-    ) -> tuple[list[ObjectDiff], list[str]]:
+    ) -> tuple[list[ObjectDiff], list[Text | str]]:
         """Return the diffs with the effect on each object, and warnings about the deployers."""
         claims = find_claims(self._deployers, diffs, sides)
         objects = [self._make_object(diff, claims[diff.identity], sides) for diff in diffs]
@@ -142,10 +141,14 @@ class Deployers:
         head = [deployer.new for deployer in self._deployers if deployer.new]
         return any(find_release_moves(base, head))
 
-    def list_diagnostics(self) -> list[Diagnostic]:
+    def list_diagnostics(self, mask: Mask) -> list[Diagnostic]:
         """Report each resumed deployer, as it also applies commits that the plan doesn't show."""
-        resumed = (deployer.title for deployer in self._deployers if deployer.is_resumed)
-        return [Diagnostic(Reason.RESUMED, describe_resumption(title), title) for title in resumed]
+        resumed = (deployer.latest.deployer for deployer in self._deployers if deployer.is_resumed)
+        wording = "{} is resumed, and also applies all changes since it was suspended"
+        return [
+            Diagnostic.of(Reason.RESUMED, compose(wording, key), key).masked(mask)
+            for key in resumed
+        ]
 
     def _make_object(
         self, diff: ObjectDiff, claims: ObjectClaims, sides: PreparedObjects
@@ -220,8 +223,8 @@ class Deployers:
                     scopes.append(scope)
         return scopes
 
-    def _list_warnings(self, objects: Sequence[PredictedObject]) -> list[str]:
-        warnings: list[str] = []
+    def _list_warnings(self, objects: Sequence[PredictedObject]) -> list[Text | str]:
+        warnings: list[Text | str] = []
         for deployer in self._deployers:
             warnings += list_deployer_warnings(deployer)
         for deployer, moves in self._moves.items():

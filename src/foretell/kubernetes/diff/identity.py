@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from foretell.prose import ObjectKey
+from foretell.prose import ObjectKey, Text, compose
 from foretell.text.nested import get_map
 from foretell.text.wording import pluralize
 
@@ -75,12 +75,12 @@ def has_generated_name(identity: Identity) -> bool:
     return has_random_name(identity) or GENERATED_SUFFIX.removesuffix(">") in identity.name
 
 
-def summarize_titles(identities: Sequence[Identity]) -> str:
+def summarize_titles(identities: Sequence[Identity]) -> Text:
     """Name the first object and count the others: `ConfigMap/shop/web and 2 more objects`."""
     first, *others = identities
     if not others:
-        return first.title
-    return f"{first.title} and {pluralize(len(others), 'more object')}"
+        return Text.of(first.key)
+    return compose("{} and {}", first.key, pluralize(len(others), "more object"))
 
 
 CLUSTER_SCOPED: frozenset[GroupKind] = frozenset(

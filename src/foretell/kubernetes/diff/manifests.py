@@ -27,6 +27,7 @@ from foretell.kubernetes.diff.identity import (
     read_hook_phases,
 )
 from foretell.kubernetes.diff.options import ManifestInput
+from foretell.prose import Text, compose
 from foretell.text.nested import describe_type
 
 
@@ -66,7 +67,7 @@ class ParsedRender(Frozen):
     """
 
     manifests: tuple[Manifest, ...]
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[Text | str, ...] = ()
     overridden: tuple[Manifest, ...] = ()
 
     @property
@@ -119,7 +120,7 @@ def _identify_objects(
     unique: dict[Identity, Manifest] = {}
     hooks_and_generated: list[Manifest] = []
     overridden: list[Manifest] = []
-    warnings = list(render.warnings)
+    warnings: list[Text | str] = list(render.warnings)
     for located in render.objects:
         identity = _read_identity(located, namespaces, default_namespace)
         manifest = Manifest(identity, located.value, located.location)
@@ -141,11 +142,13 @@ def _identify_objects(
     )
 
 
-def _describe_override(first: Manifest, second: Manifest) -> str:
+def _describe_override(first: Manifest, second: Manifest) -> Text:
     locations = first.location
     if second.location != first.location:
         locations += f" and {second.location}"
-    return f"{first.identity.title} is defined twice, in {locations}; the last definition wins"
+    return compose(
+        "{} is defined twice, in {}; the last definition wins", first.identity.key, locations
+    )
 
 
 def _read_identity(

@@ -21,6 +21,7 @@ from foretell.kubernetes.diff.normalize import Normalizer
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
 from foretell.kubernetes.diff.unstable import UnstableValues, find_unstable_values
 from foretell.kubernetes.diff.variants import Definition, select_new_definitions
+from foretell.prose import Text
 from foretell.secrets.masking import Secrets
 from foretell.text.nested import format_path, is_equal
 
@@ -43,7 +44,7 @@ class PreparedObjects(Frozen):
     new: Objects
     unstable: UnstableValues
     secrets: Secrets
-    warnings: tuple[str, ...]
+    warnings: tuple[Text | str, ...]
     uncertain: dict[Identity, str]
     old_identities: dict[Identity, Identity]
     new_identities: dict[Identity, Identity]

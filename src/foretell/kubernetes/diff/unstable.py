@@ -29,6 +29,7 @@ from foretell.kubernetes.diff.random_text import (
     replace_random_base64,
     replace_random_text,
 )
+from foretell.prose import Text, compose, join_facts
 from foretell.secrets.masking import Secrets
 from foretell.secrets.privileges import find_privileges
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -132,7 +133,7 @@ class UnstableValues(Frozen):
         fields = sorted(map(format_path, self.random_paths.get(identity, ())))
         return [f"{_UNSTABLE_NOTE}: {name}" for name in fields]
 
-    def make_warnings(self, *, lacks_values: bool) -> list[str]:
+    def make_warnings(self, *, lacks_values: bool) -> list[Text]:
         """Warn about fields that vary between renders, and the workloads that they restart."""
         count = sum(len(paths) for paths in self.random_paths.values())
         if not count:
@@ -140,16 +141,20 @@ class UnstableValues(Frozen):
 
         fields = pluralize(count, "field differs", "fields differ")
         if lacks_values:  # charts often generate a password only if none is passed
-            return [f"{fields} on each render with the planned values"]
+            return [compose("{} on each render with the planned values", fields)]
 
         workloads = sorted(
-            identity.title
+            identity.key
             for identity, paths in self.random_paths.items()
             if identity.group_kind in _KINDS_WITH_POD_TEMPLATE
             and any(path[:2] == ("spec", "template") for path in paths)
         )
-        effect = f"; a sync will restart {', '.join(workloads)}" if workloads else ""
-        return [f"{fields} on each render{effect}"]
+        effect = (
+            compose("; a sync will restart {}", join_facts(workloads, len(workloads)))
+            if workloads
+            else ""
+        )
+        return [compose("{} on each render{}", fields, effect)]
 
 
 def find_unstable_values(*revisions: Sequence[Objects]) -> UnstableValues:

@@ -27,7 +27,7 @@ from foretell.kubernetes.diff.helm_objects import (
     split_release,
 )
 from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
-from foretell.prose import ObjectKey
+from foretell.prose import ObjectKey, Text, compose, join_facts
 
 
 class MoveOutcome(Enum):
@@ -60,27 +60,37 @@ class ReleaseMoves(Frozen):
         """Return the newly unmanaged objects that have one of the outcomes."""
         return [key for key, outcome in self.outcomes.items() if outcome in outcomes]
 
-    def make_warnings(self, deployer_rules: DeployerRules) -> Iterator[str]:
+    def make_warnings(self, deployer_rules: DeployerRules) -> Iterator[Text]:
         """Yield warnings about objects that move between the release, its hooks and `crds/`."""
         if deleted := self.select(MoveOutcome.DELETED):
             yield (
-                f"the upgrade deletes {_join_titles(deleted)}, although the chart "
-                "still has it: Helm deletes an object that becomes a hook or moves to crds/"
+                compose(
+                    "the upgrade deletes {}, although the chart still has it: Helm deletes an "
+                    "object that becomes a hook or moves to crds/",
+                    _join_titles(deleted),
+                )
             )
         if self.conflicting:
             yield (
-                f"the hook {_join_titles(self.conflicting)} already exists, so the upgrade fails "
-                "unless it uses Helm 4's server-side apply. Don't turn this object into a hook"
+                compose(
+                    "the hook {} already exists, so the upgrade fails unless it uses Helm 4's "
+                    "server-side apply. Don't turn this object into a hook",
+                    _join_titles(self.conflicting),
+                )
             )
         if self.may_block_upgrade and not deployer_rules.takes_ownership:
             yield (
-                f"Helm refuses the upgrade if {_join_titles(self.may_block_upgrade)} already "
-                f"exists, because it was not part of the release: {deployer_rules.ownership_hint}"
+                compose(
+                    "Helm refuses the upgrade if {} already exists, because it was not part of "
+                    "the release: {}",
+                    _join_titles(self.may_block_upgrade),
+                    deployer_rules.ownership_hint,
+                )
             )
 
 
-def _join_titles(keys: Collection[ObjectKey]) -> str:
-    return ", ".join(ObjectKey(*key).title for key in sorted(keys))
+def _join_titles(keys: Collection[ObjectKey]) -> Text:
+    return join_facts(sorted(keys), len(keys))
 
 
 def find_moves(base: ReleaseObjects, head: ReleaseObjects) -> ReleaseMoves:

@@ -14,6 +14,7 @@ from foretell.kubernetes.file_diff.sides import STDIN, DiffSide, read_revision, 
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import Review, collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.inventory import CompareSettings
 from foretell.report.comparison import TargetReport
 from foretell.system.api_server import ApiServers
@@ -116,8 +117,9 @@ async def _compare_sides(before: DiffSide, after: DiffSide, request: DiffRequest
 
         # Compare in a thread to keep this event loop free: it runs the ignore rules' jq filters.
         comparison = await asyncio.to_thread(compare, before.files, after.files, options)
-        warnings = (*before.warnings, *after.warnings, *comparison.warnings, *rules.warnings)
-    return replace(comparison, warnings=warnings)
+        of_files = map(Diagnostic.note, (*before.warnings, *after.warnings))
+    notes = (*of_files, *comparison.notes, *map(Diagnostic.note, rules.warnings))
+    return replace(comparison, notes=notes)
 
 
 def _read_ignore_file(path: str) -> str:

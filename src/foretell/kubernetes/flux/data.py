@@ -18,6 +18,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import Placeholder, find_placeholders
 from foretell.model.digest import digest
+from foretell.prose import ObjectKey, Text, compose
 
 UNREADABLE_PREFIX = "ENC[AES256_GCM,"
 """Marks an encrypted, binary or external value. SOPS's own values already start with it."""
@@ -32,14 +33,14 @@ class ObjectData:
     """The entries of a ConfigMap or Secret.
 
     Attributes:
-        source: The object that defines them, as `KIND/NAMESPACE/NAME`.
+        source: The object that defines them.
         entries: The decoded values. One with `UNREADABLE_PREFIX` only serves to detect changes.
         is_complete: The cluster has no keys besides those in `entries`.
         version: For an incomplete object in git, a digest of its manifest.
         placeholders: Those that an earlier variable substitution has left in the values.
     """
 
-    source: str
+    source: ObjectKey
     entries: Mapping[str, str] = field(default_factory=dict, repr=False)
     is_secret: bool = False
     is_in_git: bool = True
@@ -64,9 +65,11 @@ class ObjectData:
         """Return a placeholder without text, for a render that lacks all values of the object."""
         return Placeholder("", self.source, is_defined=True)
 
-    def describe_absence(self) -> str:
+    def describe_absence(self) -> Text:
         """Return the note for an optional object that isn't in git."""
-        return f"the optional {self.source} isn't in the planned files, so its values aren't used"
+        return compose(
+            "the optional {} isn't in the planned files, so its values aren't used", self.source
+        )
 
 
 class _Entries(NamedTuple):
@@ -78,7 +81,7 @@ def list_own_placeholders(deployer: RenderedObject) -> Iterator[Placeholder]:
     """Yield a placeholder for each text in a Flux object whose real value isn't in git."""
     yield from deployer.placeholders
     for text in sorted(set(_ENCRYPTED_VALUE.findall(deployer.text))):
-        yield Placeholder(text, deployer.title, is_defined=True)
+        yield Placeholder(text, deployer.object_key, is_defined=True)
 
     # A Kustomization outside the plan may substitute `${NAME}` in the directory where it starts.
     if deployer.deployed_by is None:
@@ -97,12 +100,14 @@ def read_data(reference: Fields, resolver: ReferenceResolver) -> ObjectData:
     if definition is None and kind == "Secret":
         definition = _find_secret_creator(name, resolver)
     if definition is None:
-        return ObjectData(f"{kind}/{resolver.namespace}/{name}", is_in_git=False, is_complete=False)
+        return ObjectData(
+            ObjectKey(kind, resolver.namespace, name), is_in_git=False, is_complete=False
+        )
 
     manifest = Fields(definition.value, f"{definition.title}: ")
     entries, is_complete = _read_entries(definition.kind, manifest)
     return ObjectData(
-        definition.title,
+        definition.object_key,
         entries,
         is_secret=kind == "Secret",
         is_complete=is_complete,

@@ -18,6 +18,7 @@ from foretell.kubernetes.helm.config import OciChoice
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import Artifact, GitPath, RemoteChart
+from foretell.prose import ObjectKey, compose
 from foretell.reasons import Reason
 
 BOOTSTRAP_REPOSITORY = "flux-system"
@@ -55,8 +56,9 @@ class ReferenceResolver(Frozen):
         if (kind, name) == ("GitRepository", BOOTSTRAP_REPOSITORY):
             return _PLANNED_REPOSITORY_SPEC
         raise NotRenderable(
-            f"{kind}/{resolver.namespace}/{name} isn't defined in the planned files. If it should "
-            "exist, commit its manifest in the cluster's directory",
+            compose(
+                "{} isn't defined in the planned files", ObjectKey(kind, resolver.namespace, name)
+            ).advise("If it should exist, commit its manifest in the cluster's directory"),
             Reason.MISSING_SOURCE,
         )
 

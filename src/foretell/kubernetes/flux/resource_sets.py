@@ -30,6 +30,7 @@ from foretell.kubernetes.sources.objects import (
 )
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, ResourceSet
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.text.go_template import TOKEN, find_actions, split_fields
 from foretell.text.nested import get_field, get_map
@@ -62,7 +63,8 @@ def read_resource_set(deployer: RenderedObject, objects: Sequence[RenderedObject
     inputs = _read_inputs(deployer, spec)
     if len(templates) * len(inputs) > _MAX_RENDERS:
         raise NotRenderable(
-            f"the ResourceSet has more than {_MAX_RENDERS:,} resources. Split it", Reason.LIMIT
+            compose("the ResourceSet has more than {} resources", _MAX_RENDERS).advise("Split it"),
+            Reason.LIMIT,
         )
     if not inputs:  # each template is still rendered once
         inputs = [{}]

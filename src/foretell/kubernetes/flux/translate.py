@@ -105,7 +105,7 @@ def _read_variables(
     """
     entries = post_build.get_str_map("substitute")
     inline = ObjectData(
-        deployer.title,
+        deployer.object_key,
         entries,
         placeholders=tuple(list_own_placeholders(deployer)),
         is_complete=True,

@@ -24,6 +24,7 @@ from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import escape_value, set_values
 from foretell.kubernetes.sources.specs import Assignment, Placeholder, find_placeholders
 from foretell.model.digest import digest
+from foretell.prose import Text, compose
 from foretell.reasons import Reason
 
 
@@ -40,7 +41,7 @@ class ReleaseValues:
     placeholders: list[Placeholder] = field(default_factory=list)
     lacks_references: bool = False
     problems: list[RenderProblem] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
+    notes: list[Text] = field(default_factory=list)
 
 
 class _EntryType(Enum):
@@ -140,7 +141,7 @@ def _read_values_file(data: ObjectData, key: str) -> tuple[dict[str, Any], list[
 def _describe_unreadable(data: ObjectData, key: str) -> RenderProblem:
     reason = "Foretell can't read it" if data.is_in_git else "no planned file defines it"
     return RenderProblem(
-        f"the release takes values from {data.source}, and {reason}",
+        compose("the release takes values from {}, and {}", data.source, reason),
         Reason.HIDDEN_VALUE,
         lacks_objects=False,
         has_placeholder=True,
@@ -216,7 +217,8 @@ def _hide_values(
             return value
         if str(value).startswith(UNREADABLE_PREFIX) and str(value).endswith("type:bool]"):
             raise NotRenderable(
-                f"the release takes an encrypted boolean from {data.source}", Reason.HIDDEN_VALUE
+                compose("the release takes an encrypted boolean from {}", data.source),
+                Reason.HIDDEN_VALUE,
             )
 
         text = _name_placeholder(path)

@@ -18,9 +18,8 @@ from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
-from foretell.prose import ObjectKey
+from foretell.prose import ObjectKey, Text, compose, join_facts
 from foretell.reasons import Reason
-from foretell.text.wording import join_names
 
 _MAX_NAMED_OBJECTS = 10
 
@@ -76,17 +75,19 @@ def _diagnose_definitions(
         has_several_changes = len(texts - other_texts) > 1
         has_switch = texts == other_texts and _has_edited_definition(definitions, others)
         hides_change = has_several_changes or has_switch
-        detail = "several applications change this object, and only one of these changes is shown"
+        detail = compose(
+            "several applications change this object, and only one of these changes is shown"
+        )
     else:
         hides_change = texts != other_texts
-        detail = (
-            "this object is defined several times. If the definitions are for different "
-            "clusters, plan each cluster's directory separately"
+        detail = compose("this object is defined several times").advise(
+            "If the definitions are for different clusters, plan each cluster's directory "
+            "separately"
         )
 
     if not hides_change:
         return None
-    return Diagnostic(Reason.SEVERAL_DEFINITIONS, detail, definitions[0].title)
+    return Diagnostic.of(Reason.SEVERAL_DEFINITIONS, detail, definitions[0].object_key)
 
 
 def diagnose_shared_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[Diagnostic]:
@@ -98,20 +99,21 @@ def diagnose_shared_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[D
     incomparable = {obj.key for obj in left_out.base | left_out.head}
     namesakes = _find_namesakes(pairs.base) | _find_namesakes(pairs.head)
 
-    titles_by_edits = defaultdict[_Edits, list[str]](list)
+    keys_by_edits = defaultdict[_Edits, list[ObjectKey]](list)
     for key in sorted((base.keys() | head.keys()) - incomparable):
         old = base.get(key, [])
         new = head.get(key, [])
         if edits := _find_merged_edits(old, new, namesakes):
-            titles_by_edits[edits].append((old or new)[0].title)
+            keys_by_edits[edits].append((old or new)[0].object_key)
 
-    for edits, titles in titles_by_edits.items():
-        detail = (
-            f"the diff merges several definitions of {join_names(titles, limit=_MAX_NAMED_OBJECTS)}"
-            f": {edits.describe()}"
+    for edits, keys in keys_by_edits.items():
+        detail = compose(
+            "the diff merges several definitions of {}: {}",
+            join_facts(keys, limit=_MAX_NAMED_OBJECTS),
+            edits.describe(),
         )
-        first_chain = min(map(_list_titles, edits.old or edits.new))
-        yield Diagnostic(Reason.SHARED_OBJECT, detail, first_chain[-1])
+        first_chain = min(edits.old or edits.new, key=_list_titles)
+        yield Diagnostic.of(Reason.SHARED_OBJECT, detail, first_chain[-1])
 
 
 class _Edits(NamedTuple):
@@ -121,20 +123,20 @@ class _Edits(NamedTuple):
     new: frozenset[DeployerChain]
     unchanged: frozenset[DeployerChain]
 
-    def describe(self) -> str:
+    def describe(self) -> Text:
         groups = {
             "removed from": self.old - self.new,
             "added to": self.new - self.old,
             "changed in": self.old & self.new,
             "unchanged in": self.unchanged,
         }
-        all_chains = set(map(_list_titles, self.old | self.new | self.unchanged))
+        all_chains = self.old | self.new | self.unchanged
         clauses = []
         for verb, chains in groups.items():
-            ordered = sorted(map(_list_titles, chains))
+            ordered = sorted(chains, key=_list_titles)
             if names := [_name_deployer(chain, all_chains) for chain in ordered]:
-                clauses.append(f"{verb} {join_names(names)}")
-        return "; ".join(clauses)
+                clauses.append(compose("{} {}", verb, join_facts(names)))
+        return join_facts(clauses, len(clauses), "; ")
 
 
 def _find_merged_edits(
@@ -181,15 +183,11 @@ def _list_titles(chain: DeployerChain) -> tuple[str, ...]:
     return tuple(map(format_title, chain))
 
 
-def _name_deployer(chain: tuple[str, ...], all_chains: Set[tuple[str, ...]]) -> str:
-    """Name the last deployer of a chain, with a parent if another one has the same title.
-
-    >>> _name_deployer(("", "dev", "web"), {("", "dev", "web"), ("", "prod", "web")})
-    'web of dev'
-    """
+def _name_deployer(chain: DeployerChain, all_chains: Set[DeployerChain]) -> Text:
+    """Name the last deployer of a chain, with a parent if another one has the same key."""
     namesakes = [other for other in all_chains - {chain} if other[-1] == chain[-1]]
-    parents = [title for title in chain if any(title not in other for other in namesakes)]
-    return " of ".join([chain[-1] or "the planned path", *parents[:1]])
+    parents = [key for key in chain if key and any(key not in other for other in namesakes)]
+    return join_facts([chain[-1] or "the planned path", *parents[:1]], separator=" of ")
 
 
 def join_unique(objects: Iterable[RenderedObject]) -> str:

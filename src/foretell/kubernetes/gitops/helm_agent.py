@@ -252,7 +252,7 @@ def _flag_deployers(diff: Done, render: Render) -> Done:
         diagnostic = Diagnostic(Reason.NOT_FOLLOWED, _HAS_DEPLOYERS_NOTE)
         return replace(diff, diagnostics=(*diff.diagnostics, diagnostic))
     if any((manifest.group, manifest.kind) in SPEC_READERS for manifest in render.objects):
-        return replace(diff, notes=(*diff.notes, _HAS_DEPLOYERS_NOTE))
+        return replace(diff, diagnostics=(*diff.diagnostics, Diagnostic.note(_HAS_DEPLOYERS_NOTE)))
     return diff
 
 

@@ -150,7 +150,7 @@ def _describe_objects(
         detail = (
             f"the object may be {action}, but the old or the new version can't be fully rendered"
         )
-        yield Diagnostic(reason, detail, obj.title)
+        yield Diagnostic.of(reason, detail, obj.object_key)
 
 
 def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, RenderedObject]]:

@@ -45,7 +45,7 @@ def align_references(pairs: SourcePairs, left_out: LeftOut) -> tuple[SourcePairs
                 "references to some objects aren't compared, because only their old or their new "
                 "version can be rendered"
             )
-            diagnostics.append(Diagnostic(Reason.ONE_SIDE, detail, new.title))
+            diagnostics.append(Diagnostic.of(Reason.ONE_SIDE, detail, new.object_key))
         return replace(new, text=text, value=value)
 
     aligned = []

@@ -116,7 +116,7 @@ class Render(Frozen):
         generators: The names of Kustomize's ConfigMap and Secret generators.
         variable_sources: For each Flux variable in use, the unreadable objects that may set it, or
             "" if its value is known.
-        replaced_by: The title of a Flux Kustomization that deploys this same directory, as
+        replaced_by: A Flux Kustomization that deploys this same directory, as
             `flux-system` does, or "". The objects are then in that Kustomization's render.
         has_origins: The file of each object was tracked. Otherwise, objects may lack their `file`.
         source_fingerprints: For an incomplete render of several `DeploySpec.sources`, a digest of
@@ -134,7 +134,7 @@ class Render(Frozen):
     remotes: frozenset[RemoteVersion] = frozenset()
     generators: tuple[str, ...] = ()
     variable_sources: Mapping[str, str] = msgspec.field(default_factory=dict)
-    replaced_by: str = ""
+    replaced_by: ObjectKey | None = None
     has_origins: bool = False
     source_fingerprints: tuple[str | None, ...] = ()
 

@@ -50,6 +50,7 @@ from foretell.kubernetes.sources.remotes import parse_remote, parse_remote_file
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.digest import digest
+from foretell.prose import compose
 from foretell.system.reads import Reads
 from foretell.text.yaml import check_key_case, dump
 
@@ -202,8 +203,11 @@ class KustomizationCopier:
             if not (self._directory.is_built_by_flux or self._parents):
                 kustomization.reject_unsupported(key)  # `kubectl apply -f` accepts the file
             raise AgentRejected(
-                f"{kustomization.prefix}this is a Flux Kustomization, but kustomize reads a file "
-                "of this name as its own configuration. Rename the file"
+                compose(
+                    "{}this is a Flux Kustomization, but kustomize reads a file of this name as "
+                    "its own configuration",
+                    kustomization.prefix,
+                ).advise("Rename the file")
             )
 
         # Flux rewrites the kustomization in its `path`, and drops the unknown fields: see
@@ -370,8 +374,9 @@ class KustomizationCopier:
 
         if _SSH_USER.match(reference):
             raise NotRenderable(
-                f"{self._directory.name} has a base that may be a URL or a directory. Write "
-                "USER@HOST:PATH or ./DIRECTORY"
+                compose(
+                    "{} has a base that may be a URL or a directory", self._directory.name
+                ).advise("Write USER@HOST:PATH or ./DIRECTORY")
             )
 
         path = self._directory.resolve(reference)
@@ -468,7 +473,7 @@ class KustomizationCopier:
             return self._copy_plugin(entry)
         except NotRenderable as error:
             cause = SkippedGenerator(digest_plugin_config(self._directory, entry))
-            problem = RenderProblem(error.message, error.diagnostic_reason, cause=cause)
+            problem = RenderProblem(error.text, error.diagnostic_reason, cause=cause)
             self._build.problems.append(problem)
             self._reader.record_possible_inputs(self._directory.path)
             return None

@@ -32,6 +32,7 @@ from foretell.kubernetes.sources.problems import (
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.set_values import format_placeholder, is_named_like_switch
 from foretell.kubernetes.sources.specs import GitPath, Release
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.text.nested import find_scalars
 from foretell.text.wording import join_names
@@ -192,8 +193,9 @@ class PlaceholderSearch:
         # Unless CI is known to pass the value, the chart's demand for it is the better explanation.
         cause = f"With it: {error.message}" if is_set_by_ci else f"Without it: {first.message}"
         failure = RenderProblem(
-            f"the chart fails with a placeholder for {names}. {cause}. To plan it, set that value "
-            "in the inventory",
+            compose("the chart fails with a placeholder for {}", names).advise(
+                "{}. To plan it, set that value in the inventory", cause
+            ),
             Reason.HIDDEN_VALUE,
             cause=None if is_set_by_ci else PlaceholderFailed(),
         )

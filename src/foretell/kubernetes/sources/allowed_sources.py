@@ -27,6 +27,7 @@ from foretell.kubernetes.sources.remotes import (
     require_url,
 )
 from foretell.kubernetes.sources.specs import GitPath, RemoteFile
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.system.tree import join_without_links
 from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
@@ -81,8 +82,10 @@ def _require_pin(location: GitPath) -> None:
     """Refuse another branch of the planned repository. A commit or tag is allowed."""
     if not find_pin(location):
         raise NotRenderable(
-            f"the source tracks {location.revision}. If you merge into that branch, set "
-            "`discovery.branch`, or the agent's `branch` for a deployment that you list yourself",
+            compose("the source tracks {}", location.revision).advise(
+                "If you merge into that branch, set `discovery.branch`, or the agent's `branch` "
+                "for a deployment that you list yourself"
+            ),
             Reason.OTHER_REVISION,
         )
 
@@ -98,8 +101,10 @@ def _check_unlisted(
         return
 
     raise NotRenderable(
-        f"the files to deploy are in {url}. If that is the repository being planned, add the URL "
-        "to repoAliases. Otherwise, add it to allowedSources",
+        compose("the files to deploy are in {}", url).advise(
+            "If that is the repository being planned, add the URL to repoAliases. Otherwise, "
+            "add it to allowedSources"
+        ),
         Reason.NOT_ALLOWED,
     )
 

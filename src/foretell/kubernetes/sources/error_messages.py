@@ -4,6 +4,7 @@ import re
 
 from foretell.errors import AgentError, AgentUnavailable, MachineFailure, VersionNotFound
 from foretell.model.file_formats import is_renderer_code
+from foretell.prose import Text
 
 _POSITION = re.compile(
     r"(?<=line )\d+|(?<=column )\d+|(?<=document )\d+"
@@ -31,7 +32,7 @@ def _strip_position_in_file(match: re.Match[str]) -> str:
     return suffix if is_file else match[0]
 
 
-def describe_fetch_error(error: AgentError, name: str) -> str:
+def describe_fetch_error(error: AgentError, name: str) -> Text | str:
     """Return one line on why `name` couldn't be downloaded, as the reason for an Unknown result.
 
     Reraises VersionNotFound and MachineFailure, which must be reported as errors instead.
@@ -42,4 +43,4 @@ def describe_fetch_error(error: AgentError, name: str) -> str:
     if isinstance(error, AgentUnavailable):
         # Keep only the cause, so that reports merge the failures of one host.
         return f"cannot fetch {name}: {message.rpartition(': ')[2]}"
-    return message
+    return error.text if message == error.message else message

@@ -41,6 +41,7 @@ from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.context import Checkout
 from foretell.model.digest import digest
 from foretell.model.evidence import RemoteVersion
+from foretell.prose import Text
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.network import Network
@@ -53,7 +54,7 @@ F = TypeVar("F", Path, bytes, PulledChart)
 
 
 class _FailedFetch(Frozen):
-    message: str
+    message: Text | str
 
 
 @dataclass(slots=True)

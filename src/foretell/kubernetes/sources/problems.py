@@ -26,6 +26,7 @@ from typing import Any, Self
 from foretell.errors import ForetellError, NotRenderable
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.error_messages import strip_positions
+from foretell.prose import Text
 from foretell.reasons import Reason
 
 _HELM_FAILURE_PREFIX = re.compile(r"execution error at \([^()]*+\): ")
@@ -149,7 +150,7 @@ class RenderProblem:
         source_index: The entry of `DeploySpec.sources` that it comes from, if only from one.
     """
 
-    message: str
+    message: Text | str
     reason: Reason = Reason.UNSUPPORTED
     is_error: bool = False
     lacks_objects: bool = True
@@ -163,12 +164,12 @@ class RenderProblem:
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
         """Return the problem of a source that may be valid, but that Foretell can't render."""
-        return cls(error.message, error.diagnostic_reason)
+        return cls(error.text, error.diagnostic_reason)
 
     @property
     def identity(self) -> tuple[object, ...]:
         """A key that matches the same problem in the other revision, even on another line."""
-        subject = self.missing_input or strip_positions(self.message)
+        subject = self.missing_input or strip_positions(str(self.message))
         if self.lacks_apis:
             # Keep only the chart's own message, which an update may move to another template.
             subject = _HELM_FAILURE_PREFIX.split(subject, maxsplit=1)[-1]

@@ -25,7 +25,7 @@ from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders
 from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
 from foretell.model.config_merge import merge_config
-from foretell.prose import ObjectKey
+from foretell.prose import ObjectKey, Text, compose
 from foretell.text.nested import get_map, is_equal
 from foretell.text.wording import join_names
 from foretell.text.yaml import dump
@@ -126,7 +126,7 @@ def _substitute(document: YamlDocument, substitution: Substitution) -> _Substitu
             return _Substituted(document)
 
     names = (str(get_map(value, "metadata").get(key) or "") for key in ("namespace", "name"))
-    failure = f"post build failed for {ObjectKey(value['kind'], *names).title}"
+    failure = compose("post build failed for {}", ObjectKey(value["kind"], *names))
     try:
         expansion = substitution.expand(document.text)
     except InvalidSubstitution as error:
@@ -137,8 +137,12 @@ def _substitute(document: YamlDocument, substitution: Substitution) -> _Substitu
         unset = join_names([f'"{name}"' for name in sorted(expansion.unset)])
         refusal = _make_refusal(
             FluxCheck.VARIABLES,
-            f"{failure}: variable not set (strict mode): {unset}. Flux before 2.9 leaves it empty. "
-            "Set it, or write $${ for a literal ${",
+            compose(
+                "{}: variable not set (strict mode): {}. Flux before 2.9 leaves it empty. Set "
+                "it, or write $${ for a literal ${",
+                failure,
+                unset,
+            ),
         )
     if expansion.text != document.text:
         document = replace(document, text=expansion.text, value=None)  # None: parse it again
@@ -158,7 +162,7 @@ def _apply_flux_namespace(
     has_namespaced_crd = kind in crd_is_cluster_scoped
     if not identity.namespace and (has_namespaced_crd or is_namespaced(kind)):
         reason = "namespace not specified. Set metadata.namespace or spec.targetNamespace"
-        refusal = _make_refusal(FluxCheck.NAMESPACE, f"{identity.title} {reason}")
+        refusal = _make_refusal(FluxCheck.NAMESPACE, compose("{} {}", identity.key, reason))
         return replace(manifest, identity=identity._replace(namespace="default")), [refusal]
     return manifest, []
 
@@ -180,7 +184,9 @@ def _apply_flux_decryption(
     identity = manifest.identity
     if identity.group_kind == ("", "Secret"):
         reason = "is SOPS encrypted, configuring decryption is required: set spec.decryption"
-        return manifest, [_make_refusal(FluxCheck.DECRYPTION, f"{identity.title} {reason}")]
+        return manifest, [
+            _make_refusal(FluxCheck.DECRYPTION, compose("{} {}", identity.key, reason))
+        ]
     return manifest, []
 
 
@@ -218,10 +224,10 @@ def _refuse_duplicates(identities: Iterable[Identity]) -> Iterator[RenderProblem
     seen = set()
     for identity in identities:
         if identity in seen:
-            message = f"kustomize build failed: {identity.title} is defined twice"
+            message = compose("kustomize build failed: {} is defined twice", identity.key)
             yield _make_refusal(FluxCheck.FILES, message)
         seen.add(identity)
 
 
-def _make_refusal(check: FluxCheck, message: str) -> RenderProblem:
+def _make_refusal(check: FluxCheck, message: Text) -> RenderProblem:
     return RenderProblem(message, is_error=True, lacks_objects=False, cause=check)

@@ -19,6 +19,7 @@ from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.evidence import RemoteVersion
 from foretell.model.revision import is_pinned
+from foretell.prose import compose
 from foretell.text.urls import HTTP_SCHEMES, Url, parse_url_or_path, to_git_syntax
 
 _REMOTE = re.compile(r"(?i)[\w+:]+://|git::|[\w-]+@[^/]+:|github\.com[:/]")
@@ -57,7 +58,9 @@ def parse_remote(reference: str) -> Remote | None:
     if "#" in reference or repeats_parameter or _INVALID_IN_QUERY.search(query):
         # Kustomize parses such URLs differently, and could deploy another revision or file.
         raise NotRenderable(
-            "a URL has a `#`, or a repeated or invalid parameter. Remove that part of the URL"
+            compose("a URL has a `#`, or a repeated or invalid parameter").advise(
+                "Remove that part of the URL"
+            )
         )
 
     if raw_url.lower().startswith(("github.com/", "github.com:")):

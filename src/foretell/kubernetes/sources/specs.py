@@ -20,6 +20,7 @@ from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff.releases import APPLY, DeployerRules
 from foretell.kubernetes.helm.config import ChartReference, OciChoice
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.prose import ObjectKey, Text
 
 PLACEHOLDER_PREFIX = "placeholder-"
 """The start of a made-up value, which replaces one that isn't available to a plan."""
@@ -261,13 +262,13 @@ class Placeholder:
 
     Attributes:
         text: The text in the render. It's empty if nothing was inserted for the value.
-        source: The title of the object with the value, such as `Secret/shop/vars`.
+        source: The object with the value, or a description of it if it isn't in git.
         version: A digest that changes whenever the value may have. Never show it.
         is_defined: The files in git prove that the value exists.
     """
 
     text: str
-    source: str
+    source: ObjectKey | str
     version: str = field(default="", repr=False)
     is_defined: bool = False
 
@@ -321,7 +322,7 @@ class DeploySpec(Frozen):
     variables: Variables | None = None
     metadata: Mapping[str, Any] = msgspec.field(default_factory=dict)
     problems: tuple[RenderProblem, ...] = ()
-    notes: tuple[str, ...] = ()
+    notes: tuple[Text, ...] = ()
     placeholders: tuple[Placeholder, ...] = ()
     lacks_references: bool = False
     is_applied_by_flux: bool = False

@@ -149,7 +149,7 @@ class Substitution:
             placeholders = self._find_placeholders(expression)
             # Keep the first nonempty entry: `${A:-web}` ignores optional objects, unlike `${A}`.
             if not self.sources.get(expression.name):
-                titles = (placeholder.source for placeholder in placeholders)
+                titles = (str(placeholder.source) for placeholder in placeholders)
                 self.sources[expression.name] = ", ".join(titles)
             result = self._evaluate(expression, placeholders)
 

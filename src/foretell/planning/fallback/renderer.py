@@ -52,7 +52,6 @@ from foretell.planning.fallback.listed import (
 from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets, list_uses
 from foretell.reasons import Reason
-from foretell.report.changes.sentences import reword_titles
 from foretell.text.globs import matches_any
 
 _STRAY_NOTE = (
@@ -141,8 +140,9 @@ def _find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
 
 
 def _describe_foreign_use(use: SourceUse) -> str:
+    deployer = use.deployer_key.styled if use.deployer_key else use.deployer
     return (
-        f"the plan assumes that {reword_titles(use.deployer)} reads `{use.main_path}` from another "
+        f"the plan assumes that {deployer} reads `{use.main_path}` from another "
         "repository. If it reads this one, list its source in `discovery.repoAliases`"
     )
 

@@ -10,7 +10,6 @@ The two stay separate until `format_sentence`, so that objects with the same pre
 sentence: "Deployment `web` and Service `web` are added".
 """
 
-import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -32,8 +31,6 @@ _GENERIC_KEYS = frozenset(
     | {"containers", "initContainers"}
 )
 """Keys that are too generic to name the section of an object that changes."""
-_OBJECT_TITLE = re.compile(r"(?<![\w/.-])([A-Z][a-zA-Z0-9]{2,60}+)/((?>[\w@*/-]|[.:](?=\w))++)")
-"""Matches `Deployment/web`, but not inside a path or URL, and without a final period or colon."""
 
 
 class Verb(NamedTuple):
@@ -160,19 +157,6 @@ def name_field(path: str) -> str:
     if last == ".name" and len(parents) >= 2 and parents[-1].startswith("["):
         return f"{parents[-2].removeprefix('.')}.name"
     return shorten_path(path)
-
-
-def reword_titles(message: str) -> str:
-    """Rewrite each `Kind/name` outside backticks in the style of the other sentences.
-
-    >>> reword_titles("Deployment/web mounts `Data/files`")
-    'Deployment `web` mounts `Data/files`'
-    """
-    parts = message.split("`")
-    if len(parts) % 2 == 0:  # unbalanced backticks
-        return message
-    parts[::2] = (_OBJECT_TITLE.sub(r"\1 `\2`", part) for part in parts[::2])
-    return "`".join(parts)
 
 
 def format_update(update: Update, context: str = "") -> str:

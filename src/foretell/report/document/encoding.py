@@ -324,7 +324,7 @@ def _make_agent_document(rollup: AgentRollup, mode: DiffMode) -> AgentDocument:
         changed_files=evidence.changed_files,
         diagnostics=tuple(map(_make_diagnostic_document, evidence.diagnostics)),
         compared=msgspec.convert(evidence.compared, ComparedDocument, from_attributes=True),
-        notes=evidence.notes,
+        notes=tuple(note.detail for note in evidence.diagnostics if note.is_plain_note),
         phases=evidence.phases,
         results=tuple(_make_result_document(result, mode) for result in invocation.results),
         validations=tuple(map(_make_verdict_document, invocation.verdicts)),

@@ -14,7 +14,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from foretell.model.changed_file import ChangedFile
-from foretell.model.diagnostic import Diagnostic, describe_diagnostics
+from foretell.model.diagnostic import Diagnostic, describe_diagnostics, describe_new_errors
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.result import join_notes
@@ -25,7 +25,7 @@ from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code
-from foretell.report.changes.sentences import join_objects, reword_titles
+from foretell.report.changes.sentences import join_objects
 from foretell.report.changes.target_status import has_render_finding
 from foretell.report.sections.deletions import list_deletion_lines
 from foretell.report.sections.diagnostics import explain_diagnostic
@@ -139,9 +139,7 @@ def _list_error_lines(
 
 def _describe_error(invocation: InvocationState) -> str:
     """Prefer the render errors to the message, which also repeats all other diagnostics."""
-    diagnostics = invocation.evidence.diagnostics
-    errors = (diagnostic for diagnostic in diagnostics if diagnostic.reason is Reason.NEW_ERROR)
-    return "; ".join(describe_diagnostics(errors)) or invocation.message
+    return describe_new_errors(invocation.evidence.diagnostics) or invocation.message
 
 
 def _list_diagnostic_lines(
@@ -152,11 +150,10 @@ def _list_diagnostic_lines(
     objects_by_diagnostic = defaultdict[Diagnostic, list[str]](list)
     for rollup in targets:
         for diagnostic in _select_diagnostics(rollup):
-            without_subject = Diagnostic(diagnostic.reason, diagnostic.detail)
+            without_subject = diagnostic.with_subject(None)
             targets_by_diagnostic[without_subject].append(rollup)
-            if "/" in diagnostic.subject:  # an object's title, such as `HelmRelease/shop/web`
-                kind, *_, name = diagnostic.subject.split("/")
-                objects_by_diagnostic[without_subject].append(reword_titles(f"{kind}/{name}"))
+            if diagnostic.about and diagnostic.about.kind:
+                objects_by_diagnostic[without_subject].append(diagnostic.about.short.styled)
 
     for diagnostic, affected in targets_by_diagnostic.items():
         objects = list(dict.fromkeys(objects_by_diagnostic[diagnostic]))
@@ -209,7 +206,7 @@ def _list_note_lines(
                     targets_by_note[is_unexplained, note].append(rollup)
 
     for (is_unexplained, note), affected in targets_by_note.items():
-        text = f"{destinations.locate_applications(affected)}: {reword_titles(note)}"
+        text = f"{destinations.locate_applications(affected)}: {note}"
         if is_unexplained:
             yield FindingLine(_YELLOW, "Unknown", text)
         else:
@@ -223,7 +220,7 @@ def _list_agent_notes(invocation: InvocationState) -> list[str]:
         for diagnostic in evidence.diagnostics
         if diagnostic.is_note and not diagnostic.is_preexisting
     ]
-    notes = [*describe_diagnostics(informational), *evidence.notes]
+    notes = [text.styled for text in describe_diagnostics(informational)]
     if not invocation.results:  # no agent has run, and the message has the reason
         notes.append(invocation.message)
     return [join_notes([note]) for note in dict.fromkeys(notes) if note]

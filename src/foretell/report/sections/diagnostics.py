@@ -4,7 +4,6 @@ from collections.abc import Iterable
 
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.rollup import TargetRollup, list_open_diagnostics
-from foretell.report.changes.sentences import reword_titles
 
 
 def name_common_cause(targets: Iterable[TargetRollup]) -> str | None:
@@ -21,12 +20,12 @@ def name_common_cause(targets: Iterable[TargetRollup]) -> str | None:
 def explain_diagnostic(diagnostic: Diagnostic) -> str:
     """Return the diagnostic's detail, followed by advice.
 
+    >>> from foretell.reasons import Reason
     >>> explain_diagnostic(Diagnostic(Reason.RANDOM, "a template uses the time"))
     'a template uses the time. Pass a fixed value to the template.'
     """
-    detail = reword_titles(diagnostic.detail).rstrip(".")
+    detail = diagnostic.text.styled.rstrip(".")
     advice = diagnostic.reason.advice
-    has_advice = ". " in detail  # a second sentence is taken to be more specific advice
-    if has_advice or not advice:
+    if diagnostic.text.has_advice or not advice:
         return f"{detail}."
     return f"{detail}. {advice}."

@@ -6,10 +6,11 @@ missing. The change doesn't cause them, so reports collapse them instead of show
 
 from collections.abc import Iterator, Sequence
 
-from foretell.model.diagnostic import OTHER_NAMES, describe_diagnostics
+from foretell.frozen import replace
+from foretell.model.diagnostic import describe_diagnostics
 from foretell.model.finding import Check, is_preexisting_limit
 from foretell.model.rollup import TargetRollup
-from foretell.report.changes.sentences import join_objects, reword_titles
+from foretell.report.changes.sentences import join_objects
 from foretell.report.sections.findings import (
     NOT_CHECKED,
     name_finding_object,
@@ -22,14 +23,14 @@ _ORDINARY_FIRST_WORDS = ("the", "a", "it", "no", "too")
 def list_preexisting_facts(targets: Sequence[TargetRollup]) -> list[str]:
     """Return a sentence for each distinct pre-existing limitation."""
     diagnostics = [
-        diagnostic
+        replace(diagnostic, detail=diagnostic.brief or diagnostic.detail)
         for rollup in targets
         for diagnostic in rollup.diagnostics
         if diagnostic.is_preexisting
     ]
-    sentences = [text.partition(OTHER_NAMES)[0] for text in describe_diagnostics(diagnostics)]
+    sentences = [text.styled for text in describe_diagnostics(diagnostics)]
     sentences += _describe_unchecked_objects(targets)
-    return [_capitalize(reword_titles(sentence)) for sentence in sentences]
+    return list(map(_capitalize, sentences))
 
 
 def _describe_unchecked_objects(targets: Sequence[TargetRollup]) -> Iterator[str]:
@@ -38,8 +39,9 @@ def _describe_unchecked_objects(targets: Sequence[TargetRollup]) -> Iterator[str
     for rollup in targets:
         for finding in filter(is_preexisting_limit, rollup.findings):
             suffix = "" if finding.check == Check.NOT_CHECKED else f" ({finding.check})"
-            names = names_by_reason.setdefault(finding.reason + suffix, [])
             is_about_object = finding.message != finding.reason
+            reason = finding.reason if is_about_object else finding.text.styled
+            names = names_by_reason.setdefault(reason + suffix, [])
             if is_about_object:
                 names.append(name_finding_object(finding))
 

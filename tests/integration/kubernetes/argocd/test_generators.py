@@ -141,16 +141,16 @@ def test_the_first_of_two_applications_with_one_name_is_deployed(tmp_path: Path)
     template = {"metadata": {"name": "x"}, "spec": {"project": "{{a}}"}}
     output = generate(tmp_path, listed(A1, A2), "", template=template)
     assert [item["spec"]["project"] for item in parse(output)] == ["1"]
-    assert [(problem.is_error, "named x" in problem.message) for problem in output.problems] == [
-        (1, 1)
-    ]
+    assert [
+        (problem.is_error, "named x" in str(problem.message)) for problem in output.problems
+    ] == [(1, 1)]
 
 
 def test_a_generator_that_asks_another_system_leaves_the_others(tmp_path: Path) -> None:
     generators = [matrix(listed(A1), {"pullRequest": {}}), listed(A2)]
     output = generate(tmp_path, None, "{{a}}", generators=generators)
     assert list_names(output) == ["2"]
-    assert "spec.generators[0].matrix.generators[1].pullRequest" in output.problems[0].message
+    assert "spec.generators[0].matrix.generators[1].pullRequest" in str(output.problems[0].message)
 
 
 @pytest.mark.parametrize(
@@ -168,7 +168,7 @@ def test_unknown_clusters_are_a_problem(
     output = generate(tmp_path, {"clusters": generator}, name, clusters)
     assert list_names(output) == names
     assert [
-        "under `clusters`" in problem.message and problem.lacks_objects
+        "under `clusters`" in str(problem.message) and problem.lacks_objects
         for problem in output.problems
     ] == [True]
 

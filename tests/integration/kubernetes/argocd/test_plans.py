@@ -314,7 +314,7 @@ async def test_secrets_masked_by_the_server_make_the_result_unknown(harness: Arg
     before, after = Directory([secret(p="one")]), Directory([secret(p="two")])
     outcome = await harness.plan(await deploy(harness, before, after))
     assert get_manifest(outcome).has_changes is None
-    assert "can't be compared: Secret/shop/web" in outcome.message
+    assert "whether Secret/shop/web changes: Argo CD hides" in outcome.message
 
 
 async def test_a_removed_key_of_a_secret_shows(harness: ArgoCdHarness) -> None:

@@ -253,7 +253,7 @@ def test_the_dry_source_of_the_hydrator_is_rendered() -> None:
 
 def test_a_field_of_a_newer_version_is_named() -> None:
     (problem,) = read_spec(source={"repoURL": URL, "path": "app", "tagSuffix": "a/"}).problems
-    assert problem.message.startswith("spec.source.tagSuffix isn't")
+    assert str(problem.message).startswith("spec.source.tagSuffix isn't")
 
 
 def test_a_plugin_is_rendered_by_its_equivalent(tmp_path: Path) -> None:
@@ -265,7 +265,7 @@ def test_a_plugin_is_rendered_by_its_equivalent(tmp_path: Path) -> None:
     source = replace(source, plugins=plugins, plugin_variables={"KUBE_VERSION": "1.33"})
     assert resolve_release(tmp_path, {}, source).assignments[0].text == "a=web-1.33"
     (problem,) = resolve(tmp_path, {}, source).problems
-    assert "spec.source.plugin.env B" in problem.message
+    assert "spec.source.plugin.env B" in str(problem.message)
 
 
 @pytest.mark.parametrize(("paths", "watched"), [(" ", ("",)), ("/lib/*.go; ", ("lib",))])

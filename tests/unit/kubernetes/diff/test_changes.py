@@ -129,7 +129,9 @@ def test_secret_with_values_hidden_by_the_server_is_unknown() -> None:
     hidden = secret(data={"p": "+++++++++", "q": "++++++++++"})
     result = diff([hidden], [hidden])
     assert (result.changes, result.incomparable, result.has_changes) == ((), 1, None)
-    assert result.warnings == ("Argo CD hides the values, so they can't be compared: Secret/n/s",)
+    assert result.warnings == (
+        "it is unknown whether Secret/n/s changes: Argo CD hides its values",
+    )
 
 
 def test_tracking_id_of_argo_cd_is_no_change() -> None:

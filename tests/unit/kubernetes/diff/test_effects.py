@@ -376,7 +376,6 @@ def test_a_rule_that_changes_with_the_files_may_come_too_late(
 @pytest.mark.parametrize(
     ("before", "after", "warning"),
     [
-        (flux(suspend=True), flux(), "is resumed, and also applies all changes"),
         (flux(), flux(suspend=True), "may apply this change before it's suspended"),
         (argo(automated={}), argo(), "also deletes the objects that it has kept so far"),
         (argo(automated=None), argo(automated=None), "applies its changes at the next manual sync"),

@@ -177,7 +177,7 @@ def test_change_of_an_overridden_definition_makes_the_result_unknown() -> None:
         "Unknown",
         "1 object with unknown changes",
     )
-    assert result.warnings[-1] == (
+    assert result.warnings[0] == (
         "it is unknown whether ConfigMap/n/c changes: it is defined several times, and an"
         " overridden definition changes"
     )

@@ -143,7 +143,7 @@ def check_queue_size(cluster: Transition) -> Iterator[RawFinding]:
 @pytest.mark.parametrize(
     ("declared", "missed"),
     [
-        (lookups.NOTHING, ["too large"]),
+        (lookups.NOTHING, [compose("too large")]),
         ((lambda update: update.surroundings,), []),
         ([lookups.on_nonroutine_edit(("example.test", "Queue"))], []),
     ],

@@ -12,6 +12,7 @@ from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.model.change import Impact
 from foretell.model.result import Done, KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side
+from tests.support.notes import list_notes
 
 CRD = "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\n"
 IN_CRDS_DIRECTORY = f"---\n# Source: web/crds/all.yaml\n{CRD}metadata: {{name: a.test}}\n---\n{CRD}"
@@ -123,7 +124,7 @@ async def test_a_crd_that_moves_to_the_crds_directory_is_deleted(tools: AgentToo
     assert summarize_changes(annotated.results[0]) == {
         "lamps.acme.test": ("delete", KEPT_BY_POLICY)
     }
-    assert annotated.notes == ()
+    assert list_notes(annotated) == ()
 
 
 async def test_a_crd_that_enters_the_release_may_block_the_upgrade(tools: AgentTools) -> None:
@@ -133,7 +134,7 @@ async def test_a_crd_that_enters_the_release_may_block_the_upgrade(tools: AgentT
         render_file("templates/lamp.yaml", LAMP_CRD % ""),
     )
     assert moved.results[0].has_changes is True
-    assert "refuses the upgrade if CustomResourceDefinition/lamps.acme.test" in moved.notes[0]
+    assert "refuses the upgrade if CustomResourceDefinition/lamps.acme.test" in list_notes(moved)[0]
 
 
 @pytest.mark.parametrize(
@@ -219,7 +220,7 @@ async def test_a_hook_with_the_name_of_an_ordinary_object_is_an_add(tools: Agent
         render_file("templates/s.yaml", f"{ordinary}---\n{hook}"),
     )
     assert summarize_changes(added.results[0]) == {"settings": ("add", ("hook: pre-upgrade",))}
-    assert added.notes == ()
+    assert list_notes(added) == ()
 
 
 async def test_a_crd_that_becomes_a_hook_is_deleted_or_blocks_the_upgrade(
@@ -232,7 +233,7 @@ async def test_a_crd_that_becomes_a_hook_is_deleted_or_blocks_the_upgrade(
         render_file("templates/lamp.yaml", hook),
     )
     assert [change.action for change in blocked.results[0].resources] == ["delete"]
-    assert any("so the upgrade fails" in warning for warning in blocked.notes)
+    assert any("so the upgrade fails" in warning for warning in list_notes(blocked))
 
 
 @pytest.mark.parametrize(("policy", "is_blocked"), [("", True), ("hook-succeeded", False)])
@@ -246,7 +247,7 @@ async def test_a_hook_that_enters_the_release_may_block_the_upgrade(
         render_file("templates/s.yaml", CONFIG_MAP % ""),
     )
     assert summarize_changes(moved.results[0]) == {"settings": ("add", ())}
-    assert any("refuses the upgrade" in warning for warning in moved.notes) is is_blocked
+    assert any("refuses the upgrade" in warning for warning in list_notes(moved)) is is_blocked
 
 
 async def test_a_crd_in_both_directories_belongs_to_the_release(tools: AgentTools) -> None:
@@ -263,7 +264,7 @@ async def test_another_release_with_the_same_objects_is_a_change(tools: AgentToo
     renamed = make_render(CHART, release="store")
     diff = await compare_sides(tools, make_render(CHART), renamed)
     assert diff.results[0].has_changes
-    assert "the release changes from shop/web to shop/store" in diff.notes[0]
+    assert "the release changes from shop/web to shop/store" in list_notes(diff)[0]
 
 
 @pytest.mark.parametrize("phase", ["pre-upgrade", "post-upgrade"])

@@ -254,7 +254,9 @@ class ApplicationPlanner:
 
         with translate_errors():
             if not await _can_bypass_cache(target.server, proposed_query):
-                return replace(diff, warnings=(*diff.warnings, _RANDOM_VALUES_WARNING))
+                return replace(
+                    diff, diagnostics=(*diff.diagnostics, Diagnostic.note(_RANDOM_VALUES_WARNING))
+                )
             second = await self._render(
                 target, proposed_query.bypass_cache(), target.desired.pinned_sources
             )
@@ -390,7 +392,12 @@ def _make_outcome(
     current = renders.base
     proposed = renders.head
     manifest_result = attach_source_file(manifest_diff.result, target, proposed_query)
-    diagnostics = [*manifest_diff.diagnostics, *application_diff.diagnostics]
+    notes = (*list_current_notes(target), *list_proposed_notes(target, proposed_query))
+    diagnostics = [
+        *map(Diagnostic.note, notes),
+        *manifest_diff.diagnostics,
+        *application_diff.diagnostics,
+    ]
     if current is not None and current.error and not manifest_result.has_changes:
         # Without the current manifests, an empty diff proves nothing. None means unknown.
         manifest_result = replace(manifest_result, has_changes=None)
@@ -408,11 +415,7 @@ def _make_outcome(
     return Done(
         (manifest_result, application_result),
         notes=(
-            *list_current_notes(target),
-            *list_proposed_notes(target, proposed_query),
-            *manifest_diff.warnings,
             *list_temporary_name_notes(list(renders)),
-            *application_diff.warnings,
             *describe_side_effects(target, current),
         ),
         diagnostics=tuple(diagnostics),

@@ -35,8 +35,11 @@ from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
 from foretell.model.change import CLUSTER_NOTE, Action
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import UNUSED_VALUES_NOTE, KindResult
+from foretell.model.result import KindResult
 from foretell.prose import ObjectKey
+from foretell.reasons import Reason
+
+_UNUSED_VALUES = Diagnostic(Reason.UNUSED_VALUES, "the Helm values change, but no object does")
 
 
 class ClusterDiff(Frozen):
@@ -49,7 +52,6 @@ class ClusterDiff(Frozen):
 
     cluster: str
     result: KindResult
-    notes: tuple[str, ...]
     diagnostics: tuple[Diagnostic, ...]
     is_fully_shown: bool
     findings_input: ComparedApplication
@@ -107,9 +109,9 @@ class ClusterComparer(Frozen):
             [release for release in new_releases if release.deployer in own_deployers],
             result.resources,
         )
-        notes = diff.notes
+        diagnostics = (*diff.diagnostics, *updates.diagnostics)
         if updates.has_unused_values and result.has_changes is False:
-            notes = (*notes, UNUSED_VALUES_NOTE)
+            diagnostics += (_UNUSED_VALUES,)
 
         if cluster != OWN_CLUSTER:
             mask = target.make_mask(secrets)
@@ -117,8 +119,7 @@ class ClusterComparer(Frozen):
         return ClusterDiff(
             cluster,
             result,
-            notes=notes,
-            diagnostics=(*diff.diagnostics, *updates.diagnostics),
+            diagnostics=diagnostics,
             is_fully_shown=updates.is_fully_shown,
             findings_input=findings_input,
         )

@@ -252,7 +252,6 @@ async def _combine_cluster_diffs(
     shows_deployed_objects = comparer.target.config.follow or not changes_a_deployer(result)
     return Done(
         tuple(results),
-        notes=tuple(dict.fromkeys(note for diff in diffs for note in diff.notes)),
         diagnostics=tuple(diagnostics),
         is_fully_shown=shows_deployed_objects and all(diff.is_fully_shown for diff in diffs),
     )
@@ -308,19 +307,17 @@ def _mask_diagnostics(
     can merge the equal diagnostics of several applications. A pre-existing problem keeps its
     subject, because it's listed apart from the applications.
     """
-    source_titles = {pair.source.title for pair in application.pairs}
+    deployers = filter(None, (pair.source.deployed_by for pair in application.pairs))
+    own = {
+        key for key in deployers if application.name in (key.name, f"{key.namespace}/{key.name}")
+    }
     for diagnostic in diagnostics:
         drops_subject = (
-            diagnostic.subject in source_titles
-            and diagnostic.subject.endswith(f"/{application.name}")
+            diagnostic.about in own
             and diagnostic.reason not in _REASONS_THAT_KEEP_SUBJECT
             and not (diagnostic.is_preexisting and diagnostic.hides_objects)
         )
-        yield replace(
-            diagnostic,
-            subject="" if drops_subject else mask(diagnostic.subject),
-            detail=mask(diagnostic.detail),
-        )
+        yield (diagnostic.with_subject(None) if drops_subject else diagnostic).masked(mask)
 
 
 async def _add_findings(

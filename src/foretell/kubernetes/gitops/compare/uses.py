@@ -55,7 +55,9 @@ def list_uses(
         deployer = mask(pair.source.title)
         diagnostic = None
         if problem := _find_blocking_problem(pair):
-            diagnostic = Diagnostic(problem.reason, mask(problem.message), deployer)
+            diagnostic = Diagnostic.of(
+                problem.reason, problem.message, pair.source.deployed_by
+            ).masked(mask)
 
         locations = list_git_paths(pair.source)
         missing_source = _find_undefined_git_repository(pairs, pair.source)
@@ -67,6 +69,7 @@ def list_uses(
             files=tuple(sorted(pair.changed_files)),
             deployer=deployer,
             deployer_name=mask(pair.source.deployed_by.name) if pair.source.deployed_by else "",
+            deployer_key=pair.source.deployed_by and pair.source.deployed_by.masked(mask),
             paths=tuple(mask_path(location.path) for location in locations),
             revision=mask(_find_other_revision(locations, target.config)),
             namespace=mask(_get_target_namespace(pair.source)),

@@ -43,8 +43,8 @@ class TargetChange:
         return [obj for obj in (*old, *new) if obj.text in texts]
 
     @cached_property
-    def edited_titles(self) -> set[str]:
-        return {obj.title for obj in self.edited_objects}
+    def edited_keys(self) -> set[ObjectKey]:
+        return {obj.object_key for obj in self.edited_objects}
 
     @cached_property
     def deployers_with_edits(self) -> set[ObjectKey | None]:

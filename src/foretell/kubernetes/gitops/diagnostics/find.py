@@ -19,6 +19,7 @@ from foretell.kubernetes.gitops.incomparable import list_toggled_namespaces
 from foretell.kubernetes.gitops.pairs import SourcePair
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import diagnose_unpinned_remotes
+from foretell.prose import compose
 from foretell.reasons import Reason
 
 
@@ -46,11 +47,10 @@ def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]
 def _diagnose_toggled_namespaces(pair: SourcePair) -> Iterator[Diagnostic]:
     """Report the objects that gain or lose a namespace, if the scope of their kind is unknown."""
     for _, new in list_toggled_namespaces(pair):
-        detail = (
-            f"{new.kind}/{new.name} gains or loses its namespace. Check whether its kind is "
-            "namespaced, because Flux then requires a namespace"
+        detail = compose("{} gains or loses its namespace", new.object_key.short).advise(
+            "Check whether its kind is namespaced, because Flux then requires a namespace"
         )
-        yield Diagnostic(Reason.CLUSTER_DATA, detail, pair.source.title)
+        yield Diagnostic.of(Reason.CLUSTER_DATA, detail, pair.source.deployed_by)
 
 
 def _diagnose_new_root_kustomization(pair: SourcePair) -> Iterator[Diagnostic]:
@@ -67,7 +67,7 @@ def _diagnose_new_root_kustomization(pair: SourcePair) -> Iterator[Diagnostic]:
             "the Kustomization now deploys the planned directory, so files that Flux skips "
             "aren't compared"
         )
-        yield Diagnostic(Reason.TIMING, detail, head.replaced_by)
+        yield Diagnostic.of(Reason.TIMING, detail, head.replaced_by)
 
 
 def _list_render_notes(pair: SourcePair) -> Iterator[Diagnostic]:
@@ -76,8 +76,8 @@ def _list_render_notes(pair: SourcePair) -> Iterator[Diagnostic]:
         return
     old_notes = pair.base.notes if pair.base else ()
     for note in pair.head.notes:
-        yield replace(note, subject=pair.source.title, is_preexisting=note in old_notes)
+        yield replace(note.with_subject(pair.source.deployed_by), is_preexisting=note in old_notes)
 
     old_remotes = pair.base.remotes if pair.base else frozenset()
     for note in diagnose_unpinned_remotes(old_remotes, pair.head.remotes):
-        yield replace(note, subject=pair.source.title)
+        yield note.with_subject(pair.source.deployed_by)

@@ -16,6 +16,7 @@ from foretell.kubernetes.gitops.pairs import Render, SourcePair
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders
 from foretell.model.diagnostic import Diagnostic
+from foretell.prose import ObjectKey, compose
 from foretell.reasons import Reason
 
 _CHART_FILE = re.compile(r"(?:^|/)(?:templates/|Chart\.yaml\Z|values\.yaml\Z)|\.tgz\Z")
@@ -51,7 +52,7 @@ def _diagnose_object(new: RenderedObject, change: TargetChange) -> Iterator[Diag
     remaining = {placeholder for placeholder in old_placeholders if placeholder.text in new.text}
     differing = remaining.symmetric_difference(new.placeholders)
     old_texts = {placeholder.text for placeholder in differing if placeholder.text in old_manifest}
-    yield from _diagnose_suppliers(new.title, change, differing, texts_in_base=old_texts)
+    yield from _diagnose_suppliers(new.object_key, change, differing, texts_in_base=old_texts)
 
 
 def _diagnose_chart_values(
@@ -64,11 +65,11 @@ def _diagnose_chart_values(
     if not new_placeholders:
         return
 
-    title = head.source.title
+    subject = head.source.deployed_by
     old_placeholders = _list_placeholders(base) if base and base.charts else ()
     old_texts = {placeholder.text for placeholder in old_placeholders}
     differing = set(new_placeholders) - set(old_placeholders)
-    yield from _diagnose_suppliers(title, change, differing, texts_in_base=old_texts)
+    yield from _diagnose_suppliers(subject, change, differing, texts_in_base=old_texts)
 
     # Equal objects don't prove that an edit of the chart or its values has no effect: with the real
     # value, a template may take another branch, as in `{{ if eq .Values.tier "gold" }}`.
@@ -78,11 +79,11 @@ def _diagnose_chart_values(
         return
     changes_templates = base.charts[0].templates_digest != head.charts[0].templates_digest
     if changes_templates or base.values != head.values:
-        detail = (
-            f"no object changes with a placeholder for {new_placeholders[0].source}, but one may "
-            "with the real value"
+        detail = compose(
+            "no object changes with a placeholder for {}, but one may with the real value",
+            new_placeholders[0].source,
         )
-        yield Diagnostic(Reason.HIDDEN_VALUE, detail, title)
+        yield Diagnostic.of(Reason.HIDDEN_VALUE, detail, subject)
 
 
 def _list_placeholders(render: Render) -> tuple[Placeholder, ...]:
@@ -91,7 +92,7 @@ def _list_placeholders(render: Render) -> tuple[Placeholder, ...]:
 
 
 def _diagnose_suppliers(
-    subject: str,
+    subject: ObjectKey | None,
     change: TargetChange,
     differing: Collection[Placeholder],
     *,
@@ -109,16 +110,16 @@ def _diagnose_suppliers(
         supplier = placeholder.source
         if not supplier:  # there is no object to name
             continue
-        if placeholder.text in texts_in_base or supplier in change.edited_titles:
+        if placeholder.text in texts_in_base or supplier in change.edited_keys:
             changed_suppliers.add(supplier)
         elif not placeholder.is_defined:
             unverified_suppliers.add(supplier)
 
-    for supplier in sorted(changed_suppliers | unverified_suppliers):
+    for supplier in sorted(changed_suppliers | unverified_suppliers, key=str):
         is_changed = supplier in changed_suppliers
         state = "may change with this commit" if is_changed else "only the cluster has"
-        detail = f"the rendered output depends on a value from {supplier} that {state}"
-        yield Diagnostic(Reason.HIDDEN_VALUE, detail, subject)
+        detail = compose("the rendered output depends on a value from {} that {}", supplier, state)
+        yield Diagnostic.of(Reason.HIDDEN_VALUE, detail, subject)
 
 
 def _diagnose_new_cluster_queries(
@@ -136,7 +137,7 @@ def _diagnose_new_cluster_queries(
             "the chart has a new use of `lookup` or `.Capabilities`, whose result policy rules "
             "can't check"
         )
-        yield Diagnostic(Reason.NEW_USE, detail, head.source.title)
+        yield Diagnostic.of(Reason.NEW_USE, detail, head.source.deployed_by)
 
 
 def _diagnose_new_placeholder_uses(head: Render, change: TargetChange) -> Iterator[Diagnostic]:
@@ -148,9 +149,9 @@ def _diagnose_new_placeholder_uses(head: Render, change: TargetChange) -> Iterat
         old_lines = old.text.split("\n") if old else ()
         added = "\n".join(set(new.text.split("\n")).difference(old_lines))
         placeholders = find_placeholders(new.placeholders, added)
-        for supplier in sorted({placeholder.source for placeholder in placeholders}):
-            detail = (
-                f"the object has a new use of a value from {supplier}, which policy rules can't "
-                "check"
+        for supplier in sorted({placeholder.source for placeholder in placeholders}, key=str):
+            detail = compose(
+                "the object has a new use of a value from {}, which policy rules can't check",
+                supplier,
             )
-            yield Diagnostic(Reason.NEW_USE, detail, new.title)
+            yield Diagnostic.of(Reason.NEW_USE, detail, new.object_key)

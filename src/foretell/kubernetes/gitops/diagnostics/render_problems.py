@@ -42,7 +42,8 @@ from foretell.kubernetes.sources.problems import (
     ValueOrigin,
 )
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.diagnostic import OTHER_NAMES, Diagnostic
+from foretell.model.diagnostic import Diagnostic
+from foretell.prose import Text, compose
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
 from foretell.text.wording import join_names, join_with_and
@@ -79,13 +80,15 @@ def diagnose_render_problems(pair: SourcePair, change: TargetChange) -> Iterator
 def _diagnose_new_problem(
     problem: RenderProblem, pair: SourcePair, change: TargetChange
 ) -> Diagnostic:
-    title = pair.source.title
+    subject = pair.source.deployed_by
     if _is_error_of_change(problem, pair, change):
         is_certain = _is_certain_error(problem, pair, assumes_sources=change.assumes_sources)
-        return Diagnostic(Reason.NEW_ERROR, problem.message, title, is_certain=is_certain)
+        return replace(
+            Diagnostic.of(Reason.NEW_ERROR, problem.message, subject), is_certain=is_certain
+        )
     if problem.has_placeholder and (problem.missing_input or pair.base is None):
         return _describe_placeholder(problem, pair)
-    return Diagnostic(_get_blameless_reason(problem), problem.message, title)
+    return Diagnostic.of(_get_blameless_reason(problem), problem.message, subject)
 
 
 def _is_error_of_change(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
@@ -142,7 +145,7 @@ def _is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_sourc
     """
     if isinstance(problem.cause, MissingValue | FluxCheck) or not problem.is_error:
         return False
-    if _mentions_variable(problem.message):
+    if any(map(_mentions_variable, map(str, Text.of(problem.message).facts))):
         return False
 
     error = problem.cause.error if isinstance(problem.cause, RaisedError) else None
@@ -174,7 +177,7 @@ def _diagnose_remaining_problems(
     problems: Iterable[RenderProblem], pair: SourcePair, change: TargetChange
 ) -> Iterator[Diagnostic]:
     """Report the problems of both revisions, which may hide the effect of the change."""
-    title = pair.source.title
+    subject = pair.source.deployed_by
     reported_checks = set()
     for problem in problems:
         match _classify_remaining(problem, pair, change):
@@ -184,19 +187,23 @@ def _diagnose_remaining_problems(
                 ):
                     continue
                 reported_checks.add(problem.flux_check)
-                detail = f"depending on its version, Flux may refuse {title}: {problem.message}"
-                yield Diagnostic(Reason.NOTE, detail, title, is_preexisting=True)
+                detail = compose(
+                    "depending on its version, Flux may refuse {}: {}",
+                    subject or "it",
+                    problem.message,
+                )
+                yield Diagnostic.of(Reason.NOTE, detail, subject, is_preexisting=True)
             case _Remaining.BROKEN_SINCE_DEPLOYED:
-                yield Diagnostic(Reason.NEW_ERROR, problem.message, title)
+                yield Diagnostic.of(Reason.NEW_ERROR, problem.message, subject)
             case _Remaining.UNCHANGED_PLACEHOLDER:
                 yield replace(_describe_placeholder(problem, pair), is_preexisting=True)
             case _Remaining.MAY_HIDE_CHANGES:
                 prefix = "rendering fails with or without this change: " if problem.is_error else ""
                 is_untouched = _is_untouched(problem, pair, change)
-                yield Diagnostic(
+                yield Diagnostic.of(
                     _get_blameless_reason(problem),
-                    prefix + problem.message,
-                    title,
+                    compose("{}{}", prefix, problem.message),
+                    subject,
                     # A mandatory policy rule needs all objects, even unchanged ones (ADR 45).
                     is_preexisting=is_untouched and not change.has_mandatory_rules,
                 )
@@ -284,11 +291,13 @@ def _diagnose_removed_problems(
     pair: SourcePair, new_problems: Iterable[RenderProblem]
 ) -> Iterator[Diagnostic]:
     """Report the problems of the base only, which leave nothing to compare the head with."""
-    title = pair.source.title
+    subject = pair.source.deployed_by
     problems = list_removed_problems(pair)
     if is_repaired(pair):
         error = next(problem.message for problem in problems if problem.is_undeployable)
-        yield Diagnostic(Reason.REPAIRED, f"this change fixes a render error: {error}", title)
+        yield Diagnostic.of(
+            Reason.REPAIRED, compose("this change fixes a render error: {}", error), subject
+        )
         return
 
     is_yaml_repair = only_repairs_yaml(pair)
@@ -297,12 +306,14 @@ def _diagnose_removed_problems(
         if head_needs_values and _needs_hidden_values(problem):
             continue  # the values are already reported as unknown, with their new source
         if is_yaml_repair:
-            yield Diagnostic(Reason.UNREADABLE_BASE, problem.message, title)
+            yield Diagnostic.of(Reason.UNREADABLE_BASE, problem.message, subject)
         elif problem.missing_input:
             yield _describe_placeholder(problem, pair)
         elif problem.lacks_objects or not problem.flux_check:  # a Flux check alone hides nothing
             prefix = "the old version fails to render: " if problem.is_error else ""
-            yield Diagnostic(_get_blameless_reason(problem), prefix + problem.message, title)
+            yield Diagnostic.of(
+                _get_blameless_reason(problem), compose("{}{}", prefix, problem.message), subject
+            )
 
 
 def _needs_hidden_values(problem: RenderProblem) -> bool:
@@ -316,7 +327,7 @@ def _get_blameless_reason(problem: RenderProblem) -> Reason:
 
 def _describe_placeholder(problem: RenderProblem, pair: SourcePair) -> Diagnostic:
     """Report that a placeholder was used. All missing Helm values of a source share one text."""
-    title = pair.source.title
+    subject = pair.source.deployed_by
     if isinstance(problem.cause, MissingValue):
         values = [other.cause for other in pair.problems if isinstance(other.cause, MissingValue)]
         names = sorted(set(map(str, values)))
@@ -326,11 +337,12 @@ def _describe_placeholder(problem: RenderProblem, pair: SourcePair) -> Diagnosti
             shown = join_names(names, _MAX_NAMES)
             detail = f"the plan uses placeholders for values that {origin}: {shown}"
             if others := names[_MAX_NAMES:]:
-                detail += OTHER_NAMES + join_with_and(others)
+                whole = f"{detail}, namely {join_with_and(others)}"
+                return replace(Diagnostic.of(Reason.PLACEHOLDER, whole, subject), brief=detail)
         else:
             detail = f"the planned values lack {problem.cause}, so the plan uses a placeholder"
-        return Diagnostic(Reason.PLACEHOLDER, detail, title)
+        return Diagnostic.of(Reason.PLACEHOLDER, detail, subject)
 
     cause = f"{problem.missing_input} isn't in git" if problem.missing_input else problem.message
     effect = "renders the chart without them" if problem.omits_values else "uses a placeholder"
-    return Diagnostic(Reason.PLACEHOLDER, f"{cause}, so the plan {effect}", title)
+    return Diagnostic.of(Reason.PLACEHOLDER, compose("{}, so the plan {}", cause, effect), subject)

@@ -14,6 +14,7 @@ from foretell.kubernetes.gitops.pairs import ObjectSource, SourcePair
 from foretell.kubernetes.sources.remotes import is_same_repository, parse_source_url
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
 from foretell.model.diagnostic import Diagnostic
+from foretell.prose import ObjectKey, compose
 from foretell.reasons import Reason
 
 
@@ -29,25 +30,25 @@ def diagnose_assumed_repositories(pair: SourcePair, change: TargetChange) -> Ite
     if not (change.assumed_aliases or change.pairs.assumed_repositories):
         return
 
-    title = pair.source.title
+    subject = pair.source.deployed_by
     # An added or removed source has only one render, so its repositories count as unchanged.
     old = _list_repositories(pair.earliest.source)
     new = _list_repositories(pair.latest.source)
     for name in _find_assumed_names(old | new, change):
         if old == new:
-            yield _describe_assumption(name, title)
+            yield _describe_assumption(name, subject)
         else:
             # With a new `repoURL`, both revisions would render the same files and hide the change.
             detail = (
                 f"the source repository changes, and `{name}` may be this one. If it is, add it "
                 "to `discovery.repoAliases`"
             )
-            yield Diagnostic(Reason.MISSING_SETTING, detail, title)
+            yield Diagnostic.of(Reason.MISSING_SETTING, detail, subject)
 
     # The Flux or Argo CD object itself may have been read from an assumed repository.
     for ancestor in change.find_ancestors(pair):
         for name in _find_assumed_names(_list_repositories(ancestor.source), change):
-            yield _describe_assumption(name, title)
+            yield _describe_assumption(name, subject)
 
 
 def diagnose_oci_artifacts(pair: SourcePair) -> Iterator[Diagnostic]:
@@ -60,11 +61,10 @@ def diagnose_oci_artifacts(pair: SourcePair) -> Iterator[Diagnostic]:
         return
     for entry in spec.sources:
         if isinstance(entry, Directory) and entry.location.archive:
-            detail = (
-                f"Flux reads {entry.location.path} from an OCI artifact. If your CI builds it "
-                "from this repository, the next artifact has this change"
+            detail = compose("Flux reads {} from an OCI artifact", entry.location.path).advise(
+                "If your CI builds it from this repository, the next artifact has this change"
             )
-            yield Diagnostic(Reason.OWN_ARTIFACT, detail, pair.source.title)
+            yield Diagnostic.of(Reason.OWN_ARTIFACT, detail, pair.source.deployed_by)
 
 
 def _list_repositories(source: ObjectSource) -> set[_Repository]:
@@ -85,9 +85,9 @@ def _find_assumed_names(repositories: Iterable[_Repository], change: TargetChang
     return sorted(names)
 
 
-def _describe_assumption(name: str, title: str) -> Diagnostic:
+def _describe_assumption(name: str, subject: ObjectKey | None) -> Diagnostic:
     detail = (
         f"the plan assumes that `{name}` is this repository, because paths that are deployed from "
         "it exist here. To confirm that, add it to `discovery.repoAliases`"
     )
-    return Diagnostic(Reason.ASSUMED_SOURCE, detail, title, is_preexisting=True)
+    return Diagnostic.of(Reason.ASSUMED_SOURCE, detail, subject, is_preexisting=True)

@@ -26,6 +26,7 @@ from foretell.kubernetes.gitops.walk.word_search import may_generate_secrets
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.reads import Changes
@@ -204,10 +205,9 @@ def _find_old_spec_problems(state: WalkState, changes: Changes) -> dict[Node, li
     for node in old_nodes:
         for path in sorted(unread_files):
             if _would_deploy(node.inputs, path):
-                message = (
-                    f"{path} may be deployed with the old spec, before the new spec takes effect. "
-                    "Change that file in a separate pull request"
-                )
+                message = compose(
+                    "{} may be deployed with the old spec, before the new spec takes effect", path
+                ).advise("Change that file in a separate pull request")
                 problems[node].append(RenderProblem(message, Reason.TIMING, lacks_objects=False))
     return problems
 

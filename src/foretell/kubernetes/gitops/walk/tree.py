@@ -47,6 +47,7 @@ from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
 from foretell.model.digest import digest
 from foretell.model.sides import Sides
+from foretell.prose import ObjectKey
 
 MAX_INPUT_BYTES = 512 * 1024**2
 """The limit for the `Inputs` of a tree. They're kept outside the sandbox's memory limit."""
@@ -74,7 +75,7 @@ class Node:
             are unknown.
         has_hidden_inputs: `inputs` includes the files that its unrendered deployers may read.
         deploying_chart: Its remote chart, if that may deploy files of this repository.
-        replaced_by: The title of a Kustomization in it that deploys this same directory, or "".
+        replaced_by: A Kustomization in it that deploys this same directory.
     """
 
     source: ObjectSource
@@ -86,7 +87,7 @@ class Node:
     has_hidden_inputs: bool = False
     deploying_chart: DeployingChart | None = None
     render: Render | None = None
-    replaced_by: str = ""
+    replaced_by: ObjectKey | None = None
 
     @property
     def readiness(self) -> SpecReadiness:
@@ -229,8 +230,8 @@ async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node])
             if _replaces_parent(child.source, parents[deployer].source, tree.context):
                 successors.setdefault(parents[deployer], child)
         for node in level:
-            title = successors[node].source.title if node in successors else ""
-            nodes.append(replace(node, replaced_by=title))
+            key = successors[node].source.deployed_by if node in successors else None
+            nodes.append(replace(node, replaced_by=key))
 
         level = []
         for deployer, child in children.items():

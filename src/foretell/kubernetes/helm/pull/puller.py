@@ -46,6 +46,7 @@ from foretell.kubernetes.helm.pull.oci import (
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, find_newest, is_range
 from foretell.model.context import Checkout
 from foretell.model.digest import digest
+from foretell.prose import compose
 from foretell.system.cache import CacheLimit
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.download import Downloader
@@ -113,7 +114,9 @@ class _Puller(Frozen):
             key = self._make_key(self.reference.version)
             return await self._run_once(key, self._resolve_and_download)
         except AccessDenied as error:
-            raise AgentRejected(f"{prefix}: {error}. {self._advise_credentials()}") from None
+            raise AgentRejected(
+                compose("{}: {}", prefix, error).advise("{}", self._advise_credentials())
+            ) from None
         except (AgentRejected, AgentUnavailable) as error:
             raise type(error)(f"{prefix}: {error}") from error
 

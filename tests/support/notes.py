@@ -1,0 +1,8 @@
+"""Read the notes of an outcome."""
+
+from foretell.kubernetes.agent.manifests import ManifestDiff
+from foretell.model.evidence import Evidence
+
+
+def list_notes(outcome: Evidence | ManifestDiff) -> tuple[str, ...]:
+    return tuple(note.detail for note in outcome.diagnostics if note.is_plain_note)
