@@ -27,7 +27,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Self
 
-from foretell.prose import Text
+from foretell.prose import Text, compose
 from foretell.reasons import Reason
 
 
@@ -110,6 +110,7 @@ class AgentError(ForetellError):
     `reason` is the value of the target's `reason` field, such as `timeout` or `unavailable`.
     `run_url` is the page of a failed run in another system, like `Evidence.run_url`.
     `changed_files` keeps the files of a failed target covered, like `Evidence.changed_files`.
+    `cause` is the message without its `prefix`, which names the side that has failed.
     """
 
     reason = "rejected"
@@ -121,8 +122,11 @@ class AgentError(ForetellError):
         reason: str | None = None,
         run_url: str = "",
         changed_files: tuple[str, ...] | None = None,
+        prefix: str = "",
     ) -> None:
-        super().__init__(message)
+        super().__init__(compose("{}{}", prefix, message) if prefix else message)
+        self.prefix = prefix
+        self.cause = str(message)
         self.changed_files = changed_files
         self.run_url = run_url
         if reason is not None:
@@ -135,9 +139,14 @@ class AgentUnavailable(AgentError):
     reason = "unavailable"
 
     def __init__(
-        self, message: str, *, reason: str | None = None, retry_after: timedelta | None = None
+        self,
+        message: str,
+        *,
+        reason: str | None = None,
+        retry_after: timedelta | None = None,
+        prefix: str = "",
     ) -> None:
-        super().__init__(message, reason=reason)
+        super().__init__(message, reason=reason, prefix=prefix)
         self.retry_after = retry_after
 
 

@@ -56,6 +56,7 @@ class FieldError(Frozen):
     message: str
     is_missing: bool = False
     is_unknown_key: bool = False
+    is_typo: bool = False
 
     @property
     def field(self) -> str:
@@ -75,12 +76,15 @@ def describe_field_errors(error: ValidationError, model: type[BaseModel]) -> lis
 
 
 def _make_field_error(detail: ErrorDetails, model: type[BaseModel]) -> FieldError:
+    is_unknown_key = detail["type"] == "extra_forbidden"
+    keys = _list_keys(model, list(detail["loc"][:-1])) if is_unknown_key else []
     # pydantic appends "[key]" to the path if a map's key is invalid, and not its value.
     return FieldError(
         path=tuple(step for step in detail["loc"] if step != "[key]"),
         message=_describe_error(detail, model),
         is_missing=detail["type"] == "missing",
-        is_unknown_key=detail["type"] == "extra_forbidden",
+        is_unknown_key=is_unknown_key,
+        is_typo=bool(keys and _find_similar(str(detail["loc"][-1]), keys)),
     )
 
 
@@ -118,6 +122,12 @@ def _describe_type(value: Any) -> str:
 
 def suggest(word: str, choices: Sequence[str]) -> str:
     """Return "did you mean …?" with the closest choice. If none is close, list all choices."""
+    if similar := _find_similar(word, choices):
+        return f"did you mean {similar!r}?"
+    return f"expected one of {', '.join(sorted(choices))}"
+
+
+def _find_similar(word: str, choices: Sequence[str]) -> str | None:
     from rapidfuzz import fuzz, process  # slow to import
 
     names = [name for name in choices if len(name) > 2]  # `id` partially matches too many words
@@ -127,10 +137,7 @@ def suggest(word: str, choices: Sequence[str]) -> str:
     )
     if not best:
         best = process.extractOne(word, names, score_cutoff=_MIN_PARTIAL_SIMILARITY)
-
-    if best:
-        return f"did you mean {best[0]!r}?"
-    return f"expected one of {', '.join(sorted(choices))}"
+    return best[0] if best else None
 
 
 def find_closest(word: str, choices: Sequence[str]) -> str | None:

@@ -63,7 +63,7 @@ def reject_unreachable_hosts(enabled: bool) -> Iterator[None]:
         yield
     except AgentUnavailable as error:
         if enabled and _UNREACHABLE_HOST.search(error.message):
-            raise AgentRejected(f"{error.message}; check the URL") from error
+            raise AgentRejected(f"{error.cause}; check the URL", prefix=error.prefix) from error
         raise
 
 
@@ -78,8 +78,8 @@ def limit_attempts(attempt: int, *, is_local: bool) -> Iterator[None]:
         yield
     except AgentUnavailable as error:
         if attempt >= (_MAX_LOCAL_ATTEMPTS if is_local else MAX_SERVER_ATTEMPTS):
-            message = f"{error.message}\n(tried {attempt} times)"
-            raise AgentRejected(message, reason=error.reason) from error
+            message = f"{error.cause}\n(tried {attempt} times)"
+            raise AgentRejected(message, reason=error.reason, prefix=error.prefix) from error
         raise
 
 
@@ -105,33 +105,39 @@ def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]
     """
 
     def mask(message: str) -> str:
-        return prefix + Secrets(values=list_target_secrets().union(secrets)).mask_text(message)
+        return Secrets(values=list_target_secrets().union(secrets)).mask_text(message)
 
     with collect_target_secrets():
         try:
             yield
         except AgentUnavailable as error:
             raise AgentUnavailable(
-                mask(error.message), reason=error.reason, retry_after=error.retry_after
+                mask(error.cause),
+                prefix=prefix + error.prefix,
+                reason=error.reason,
+                retry_after=error.retry_after,
             ) from None
         except RendererError as error:
-            raise RendererError(prefix + error.message, reason=error.reason) from None
+            raise RendererError(
+                error.cause, prefix=prefix + error.prefix, reason=error.reason
+            ) from None
         except AgentError as error:  # must follow its two subclasses above
             error_type = MachineFailure if isinstance(error, MachineFailure) else AgentRejected
-            run_url = error.run_url if mask(error.run_url) == prefix + error.run_url else ""
+            run_url = error.run_url if mask(error.run_url) == error.run_url else ""
             raise error_type(
-                mask(str(error)),
+                mask(error.cause),
+                prefix=prefix + error.prefix,
                 reason=error.reason,
                 run_url=run_url,
                 changed_files=error.changed_files,
             ) from None
         except ForetellError as error:
-            raise AgentRejected(mask(str(error))) from None
+            raise AgentRejected(mask(str(error)), prefix=prefix) from None
         except OSError as error:
             message = mask(f"{error.strerror or type(error).__name__} on this machine")
             if error.errno in _TEMPORARY_ERRORS:
-                raise AgentUnavailable(message) from error
-            raise AgentRejected(message, reason="internal") from error
+                raise AgentUnavailable(message, prefix=prefix) from error
+            raise AgentRejected(message, reason="internal", prefix=prefix) from error
 
 
 def mask_outcome(outcome: Outcome) -> Outcome:

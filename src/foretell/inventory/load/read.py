@@ -149,7 +149,7 @@ def parse_inventory(
 async def parse_untrusted_inventory(
     files: Mapping[str, str], agents: InstalledAgents, isolation: Isolation
 ) -> LoadedInventory:
-    """Parse an inventory like `parse_inventory`, but leave `targets` empty.
+    """Parse an inventory like `parse_inventory`, but without rule files or `targets`.
 
     YAML, templates and selectors are read in `isolation`. Raises InvalidRequest if the inventory is
     invalid, or if reading it exceeds a limit.
@@ -187,7 +187,7 @@ def with_discovered_items(loaded: LoadedInventory, items: DiscoveredItems) -> Lo
 
 def _parse_without_agents(files: Mapping[str, str]) -> tuple[LoadedInventory, AgentConfigs]:
     """Return the inventory without targets, and the configs that agents still have to check."""
-    loaded, parsed = _parse_files(files)
+    loaded, parsed = _parse_files(files, FilesInMemory({}))
     loaded, configs = _add_targets(loaded, parsed)
     # There can be too many targets to send from this child process to the parent.
     return replace(loaded, targets={}), configs

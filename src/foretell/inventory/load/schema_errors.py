@@ -115,6 +115,6 @@ def _has_only_unknown_keys(source: SourceFile, errors: Sequence[FieldError]) -> 
     unknown = {
         error.path[0]
         for error in errors
-        if error.is_unknown_key and len(error.path) == 1 and "did you mean" not in error.message
+        if error.is_unknown_key and len(error.path) == 1 and not error.is_typo
     }
     return bool(unknown) and unknown == set(source.value)

@@ -117,7 +117,7 @@ class KubernetesAgent(Agent, Generic[C]):
             with limit_attempts(context.attempt, is_local=False):  # an old URL may be gone for good
                 return await self._configure_and_diff(context)
         except AgentRejected as error:
-            cause = error.message.removeprefix(CURRENT_ERROR_PREFIX).rstrip(".")
+            cause = error.cause.rstrip(".")
             outage = cause if error.reason in TEMPORARY_REASONS else None
 
         # This raises again if the proposed side has an error, and else gives the rules its objects.
@@ -150,7 +150,7 @@ class KubernetesAgent(Agent, Generic[C]):
             if is_commit or done.compared.current_commit == merge_base:
                 return done
         except AgentRejected as error:
-            cause = error.message.removeprefix(CURRENT_ERROR_PREFIX)
+            cause = error.cause
 
         # This raises again if the proposed side has an error.
         done = await self._configure_and_diff(replace(context, current=None))

@@ -25,7 +25,6 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
 JsonMap = Mapping[str, Any]
-UNTIL_MANUAL_PRUNE = "until a manual sync prunes"
 
 
 def read_application_rules(
@@ -53,7 +52,7 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
     return DeployerRules(
         DeployTool.ARGO_CD,
         delay="at the next manual sync" if not is_automated else "",
-        no_prune=f"{UNTIL_MANUAL_PRUNE} it" if not prunes else "",
+        no_prune="until a manual sync prunes it" if not prunes else "",
         no_cascade="its Application has no finalizer" if not cascades else "",
         no_emptying="nothing would be left, and allowEmpty is off" if refuses_emptying else "",
         creates_namespace=creates_namespace,

@@ -40,11 +40,13 @@ class Prediction(Frozen):
     Attributes:
         reason: Why or when it happens, such as "after confirmation", or "" if that is obvious.
         move: The move that causes the effect, if any.
+        waits_for_prune: The object is kept only until a manual sync of Argo CD prunes it.
     """
 
     effect: Effect
     reason: str = ""
     move: DeployerMove | None = None
+    waits_for_prune: bool = False
 
 
 class Claim(Frozen):
@@ -186,7 +188,9 @@ def _decide_cascade(claim: Claim, base: ReleaseObjects, live: KubeObject) -> Pre
     """Return the effect on an object whose deployer is deleted, with its settings at the `base`."""
     rules = claim.read_rules(base.deployer_rules, live)
     if rules.no_cascade:
-        return Prediction(Effect.KEPT, rules.no_cascade)
+        is_inherited = rules.no_cascade == base.deployer_rules.no_cascade
+        waits = is_inherited and base.deployer_rules.waits_for_prune
+        return Prediction(Effect.KEPT, rules.no_cascade, waits_for_prune=waits)
     if base.hold:
         return Prediction(Effect.NOT_APPLIED, base.hold)
     cause = "" if base.is_direct else f"its {base.kind} is {claim.deployer.own_effect}"
@@ -209,7 +213,9 @@ def _decide_prune(claim: Claim, live: KubeObject, helm_move: Effect | None) -> P
     earliest = claim.read_rules(deployer.earliest_rules, live)
     latest = claim.read_rules(deployer.rules, live)
     if earliest.no_prune and latest.no_prune and helm_move is not Effect.DELETED:
-        return Prediction(Effect.KEPT, latest.no_prune)
+        is_inherited = latest.no_prune == deployer.rules.no_prune
+        waits = is_inherited and deployer.rules.tool is DeployTool.ARGO_CD
+        return Prediction(Effect.KEPT, latest.no_prune, waits_for_prune=waits)
     if deployer.blocker:
         return Prediction(Effect.NOT_APPLIED, deployer.blocker)
     stops_pruning = latest.no_prune and not earliest.no_prune

@@ -82,6 +82,7 @@ class DeployerRules(Frozen):
         no_update: Existing objects aren't updated.
         no_prune: Objects that are no longer rendered stay in the cluster.
         no_cascade: Objects stay in the cluster if the deployer is deleted.
+        waits_for_prune: `no_cascade` lasts only until somebody prunes the deployer by hand.
         no_emptying: Nothing is applied if no object would be left (Argo CD's `allowEmpty`).
         force: An object is recreated if an immutable field changes.
         managed_namespace: The Namespace that Argo CD applies for `managedNamespaceMetadata`.
@@ -100,6 +101,7 @@ class DeployerRules(Frozen):
     no_update: str = ""
     no_prune: str = ""
     no_cascade: str = ""
+    waits_for_prune: bool = False
     no_emptying: str = ""
     force: str = ""
     creates_namespace: bool = False

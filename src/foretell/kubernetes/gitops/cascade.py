@@ -20,7 +20,6 @@ these fields of each deployer's `ReleaseObjects` (ADR 27), each with a reason fo
 from collections.abc import Collection, Iterator, Mapping
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.argocd.deployer import UNTIL_MANUAL_PRUNE
 from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deployers
@@ -223,9 +222,11 @@ def _qualify_removal(
     if manifest.effect is Effect.NOT_APPLIED:
         return replace(release, hold=f"the change of its {release.kind} isn't applied")
     reason = "its destination changes" if is_in_head else f"its {release.kind} stays"
-    if manifest.reason.startswith(UNTIL_MANUAL_PRUNE) and not release.deployer_rules.no_cascade:
-        reason = f"{UNTIL_MANUAL_PRUNE} its {release.kind}"
-    return replace(release, deployer_rules=replace(release.deployer_rules, no_cascade=reason))
+    waits = manifest.waits_for_prune and not release.deployer_rules.no_cascade
+    if waits:
+        reason = f"until a manual sync prunes its {release.kind}"
+    rules = replace(release.deployer_rules, no_cascade=reason, waits_for_prune=waits)
+    return replace(release, deployer_rules=rules)
 
 
 def _list_changed_inputs(

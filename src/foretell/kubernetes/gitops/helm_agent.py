@@ -108,8 +108,8 @@ class HelmAgent(SourceAgent[HelmConfig]):
         except RendererError as error:
             if not (sides.placeholders and MASK in error.message):
                 raise
-            message = f"{error.message}\n{_PLACEHOLDER_HINT}"
-            raise RendererError(message, reason=error.reason) from None
+            message = f"{error.cause}\n{_PLACEHOLDER_HINT}"
+            raise RendererError(message, reason=error.reason, prefix=error.prefix) from None
 
     async def open_side(self, side: ConfiguredSide[HelmConfig]) -> OpenSide:
         """Check out the chart, or for a chart that is pulled, the files with its values."""

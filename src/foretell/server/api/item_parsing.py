@@ -33,8 +33,6 @@ _REF_KEYS = {InventoryKind.DEPLOYMENT: "slug", InventoryKind.RESOURCE: "identifi
 """The key of an item's ref, if that isn't `name`."""
 # The inventory parser takes files, so it gets two made-up ones: the request's body, and a file that
 # names the workspace from the URL.
-_BODY_FILE = "body.yaml"
-_URL_FILE = "url.yaml"
 _UNSAFE_IN_YAML = re.compile("[\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
 """Characters that are valid in JSON, but must be escaped in YAML."""
 
@@ -99,25 +97,8 @@ async def parse_inventory_body(
     """Parse the inventory in `text`. Raises InvalidRequest if it names another workspace."""
     # Add a file with the URL's workspace. If the body names another workspace, the parser rejects
     # the two files as inconsistent.
-    files = {_URL_FILE: f"workspace: {json.dumps(workspace_slug)}\n", _BODY_FILE: text}
-    try:
-        loaded = await parse_untrusted_inventory(files, services.agents, services.isolation)
-    except InvalidRequest as error:
-        problems = [
-            replace(
-                problem,
-                where=problem.where.replace(_BODY_FILE, "body"),
-                message=problem.message.replace(_URL_FILE, "the URL"),
-            )
-            for problem in error.problems
-        ]
-        raise InvalidRequest(error.message.replace(_BODY_FILE, "the body"), problems) from error
-
-    warnings = tuple(
-        replace(warning, where=warning.where.replace(_BODY_FILE, "body"))
-        for warning in loaded.warnings
-    )
-    return replace(loaded, warnings=warnings)
+    files = {"the URL": f"workspace: {json.dumps(workspace_slug)}\n", "body": text}
+    return await parse_untrusted_inventory(files, services.agents, services.isolation)
 
 
 def copy_with_id(item: InventoryItem, id: str) -> InventoryItem:

@@ -47,8 +47,6 @@ from foretell.terraform.plan.values import Line, escape_text
 from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict
 from foretell.text.wording import join_names, pluralize
 
-SIMILAR_UPDATES_PREFIX: Final = "the same for "
-"""Starts the comment below a shared diff, which lists the group's other resources."""
 _MAX_LISTED: Final = 20
 _MAX_SIMILAR_LISTED: Final = 5
 _SIGNS: Final = {
@@ -212,12 +210,12 @@ def _format_similar_updates(
         yield Line(f"({outliers})", "#")
     yield from _format_resource_block(first, "~")
     addresses = join_names([format_address(change) for change in others], _MAX_SIMILAR_LISTED)
-    yield Line(SIMILAR_UPDATES_PREFIX + addresses, "#")
+    yield Line(f"the same for {addresses}", "#")
 
 
 def _format_heading(change: Change, action_phrase: str) -> Iterator[Line]:
     """Yield the comment above a resource's diff, such as `# x.a will be created`, with reasons."""
-    yield Line(f"{format_address(change)} {action_phrase}", "#")
+    yield Line(f"{format_address(change)} {action_phrase}", "#", is_heading=True)
     if change.reason:
         yield Line(f"({escape_text(describe_reason(change.reason))})", "#")
     if change.is_moved:

@@ -1,8 +1,7 @@
 """Write a masked plan as JSON, as Markdown, or as rows for HTML, for `foretell tfplan show`."""
 
-import re
 from collections.abc import Iterator, Sequence
-from itertools import count
+from itertools import accumulate, count
 from typing import Any, Final
 
 from foretell.frozen import replace
@@ -28,10 +27,8 @@ from foretell.terraform.plan.ordering import (
 )
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.plan_text import (
-    SIMILAR_UPDATES_PREFIX,
     format_counts,
     format_plan_lines,
-    format_plan_text,
     is_move_only,
     list_replacements,
 )
@@ -45,8 +42,6 @@ _MAX_MARKDOWN_LENGTH: Final = 65_000
 _MAX_TABLE_LENGTH: Final = 15_000
 _NOTE_LENGTH: Final = 100
 """Characters reserved for the note about omitted changes."""
-_HEADING: Final = re.compile(r"(?m)^#   [^(]")
-"""Matches a change's heading, `#   x.a will be created`, but not a note like `#   (tainted)`."""
 
 
 def make_summary(plan: ParsedPlan, verdict: PlanVerdict) -> dict[str, Any]:
@@ -108,8 +103,8 @@ def format_markdown(
     if groups := _group_by_table_row(plan):
         head += format_change_table(map(_make_table_row, groups), len(groups), table_limit) + "\n\n"
 
-    text = format_plan_text(plan, verdict, Line.format_diff)
-    return head + _format_diff_block(text, limit - len(head)) + "\n"
+    lines = list(format_plan_lines(plan, verdict))
+    return head + _format_diff_block(lines, limit - len(head)) + "\n"
 
 
 def _format_replacement_list(plan: ParsedPlan) -> str:
@@ -125,19 +120,24 @@ def _group_by_table_row(plan: ParsedPlan) -> list[list[Change]]:
     return [*group_resources(plan), *([output] for output in list_changed_outputs(plan))]
 
 
-def _format_diff_block(text: str, limit: int) -> str:
+def _format_diff_block(lines: Sequence[Line], limit: int) -> str:
     """Return a code block of at most `limit` characters, with a note about omitted changes."""
+    texts = [f"{line.format_diff()}\n" for line in lines]
+    text = "".join(texts)
+    ends = accumulate(map(len, texts))
+    heading_ends = [end for end, line in zip(ends, lines, strict=True) if line.is_heading]
+
     available = limit - _NOTE_LENGTH
     # The code fence needs room too, and its length depends on the text.
     excess = len(format_code_block(truncate_lines(text, available), "diff")) - available
     truncated = truncate_lines(text, available - max(excess, 0))
 
     complete_changes, _, _ = truncated.rpartition("\n\n")
-    if truncated != text and _HEADING.search(complete_changes):
+    if truncated != text and heading_ends and heading_ends[0] <= len(complete_changes):
         # Cutting inside a diff could show its removed lines without the added ones.
         truncated = f"{complete_changes}\n\n…"
 
-    omitted_count = len(_HEADING.findall(text)) - len(_HEADING.findall(truncated))
+    omitted_count = sum(end > len(truncated) for end in heading_ends)
     subject = pluralize(omitted_count, "more change is", "more changes are")
     note = f"\n\n{subject} not shown." if omitted_count else ""
     return format_code_block(truncated, "diff") + note
@@ -181,6 +181,5 @@ def list_lines_with_anchors(plan: ParsedPlan, verdict: PlanVerdict) -> Iterator[
     """Yield (HTML anchor, line) for each line. Only the heading of a change has an anchor."""
     anchor_numbers = count()
     for line in format_plan_lines(plan, verdict):
-        is_heading = line.sign == "#" and not line.text.startswith(("(", SIMILAR_UPDATES_PREFIX))
-        anchor = f"change-{next(anchor_numbers)}" if is_heading else ""
+        anchor = f"change-{next(anchor_numbers)}" if line.is_heading else ""
         yield anchor, line

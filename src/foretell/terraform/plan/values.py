@@ -52,11 +52,13 @@ class Line(NamedTuple):
             is aligned with the diff but has no marker. With None, it is outside of any diff, like
             a section title, and is printed as is.
         depth: The level of indentation.
+        is_heading: Whether it starts the change of a resource.
     """
 
     text: str
     sign: str | None = None
     depth: int = 0
+    is_heading: bool = False
 
     def indent(self) -> "Line":
         return Line(self.text, self.sign, self.depth + 1)
