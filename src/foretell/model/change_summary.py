@@ -1,19 +1,14 @@
 """Summarize the change of one object in a line, such as `web: replicas 2 → 3 and 1 more`.
 
 The summary names the most dangerous field, as ranked by `impact.py`, and counts the others.
-`split_path` divides a field's path into three kinds of segments:
-
-    .replicas       a map key
-    ["app.conf"]    a map key that needs quotes
-    [web] or [0]    a list element, by name or index
 """
 
 import json
-from collections.abc import Mapping, Set
+from collections.abc import Mapping, Sequence, Set
 
 from foretell.frozen import replace
 from foretell.model.change import Action, Effect, Impact, ResourceChange
-from foretell.model.images import FINAL_INDEX, describe_image_change
+from foretell.model.images import describe_image_change
 from foretell.model.impact import (
     RANKS,
     changes_image,
@@ -23,7 +18,13 @@ from foretell.model.impact import (
     sets_zero_replicas,
 )
 from foretell.model.result import PLAN_KIND
-from foretell.text.diff.fields import FieldAction, FieldChange, split_path
+from foretell.text.diff.fields import (
+    FieldAction,
+    FieldChange,
+    PathStep,
+    find_named_element,
+    read_path,
+)
 from foretell.text.wording import join_names
 
 PAST_TENSE = {
@@ -80,10 +81,11 @@ def describe_outliers(group_paths: Set[str], paths_by_object: Mapping[str, Set[s
     }
     if not group_paths or len(outliers) > _MAX_OUTLIERS:
         return ""
-    return "; ".join(
-        f"{name} also changes {join_names(sorted(set(map(shorten_path, paths))))}"
-        for name, paths in outliers.items()
-    )
+    clauses = []
+    for name, paths in outliers.items():
+        fields = sorted({shorten_path(read_path(path)) for path in paths})
+        clauses.append(f"{name} also changes {join_names(fields)}")
+    return "; ".join(clauses)
 
 
 def _summarize_fields(change: ResourceChange) -> str:
@@ -100,8 +102,7 @@ def _summarize_fields(change: ResourceChange) -> str:
     # Scaling to zero stops the workload, so it outranks every other field.
     scale_to_zero = next(filter(sets_zero_replicas, fields), None)
     worst = scale_to_zero or min(fields, key=rank)
-    # Omit the image's name if it only repeats the object's name.
-    summary = _describe_field_change(worst).replace(f"image {change.name} ", "image ")
+    summary = _describe_field_change(worst, change.name)
 
     # Labels and annotations count only if nothing else changes.
     significant = [field for field in fields if rank(field) < RANKS[Impact.METADATA]]
@@ -110,20 +111,17 @@ def _summarize_fields(change: ResourceChange) -> str:
     return f"{summary} and {other_count} more" if other_count else summary
 
 
-def _describe_field_change(field: FieldChange) -> str:
+def _describe_field_change(field: FieldChange, object_name: str) -> str:
     """Return a phrase such as `replicas 2 → 3`, `delete added to verbs` or `rules reordered`."""
-    *parents, last = split_path(field.path) or [""]
     # Treat `users[bob].name` as the element `users[bob]`, to get `bob added to users`.
-    if last == ".name" and parents[-1].startswith("["):
-        last = parents.pop()
-    parent_path = "".join(parents)
+    steps = find_named_element(field.steps) or field.steps
     if field.action is FieldAction.MOVE:
-        return f"{shorten_path(parent_path)} reordered"
+        return f"{shorten_path(steps[:-1])} reordered"
 
-    is_list_element = last.startswith("[") and not last.startswith('["')
-    name = shorten_path(parent_path if is_list_element else field.path)
+    is_list_element = bool(steps) and steps[-1].is_element
+    name = shorten_path(steps[:-1] if is_list_element else field.steps)
     if changes_image(field) and "/" in field.new:
-        return f"{name} {describe_image_change(field.old, field.new)}"
+        return f"{name} {describe_image_change(field.old, field.new, object_name)}"
     return _describe_values(field, name, is_list_element=is_list_element)
 
 
@@ -145,38 +143,30 @@ def _describe_values(field: FieldChange, name: str, *, is_list_element: bool) ->
     return f"{name} removed (was {old})" if field.new is None else f"{name} {old} → {new}"
 
 
-def shorten_path(path: str) -> str:
+def shorten_path(steps: Sequence[PathStep]) -> str:
     """Return the last key of a field path, with its parent if that adds meaning.
 
-    >>> shorten_path("spec.containers[web].resources.limits.memory")
-    'limits.memory'
-    >>> shorten_path("spec.replicas")
-    'replicas'
-    >>> shorten_path("spec.containers[web].env[LOG_LEVEL].value")
-    'LOG_LEVEL'
-    >>> shorten_path("spec.values.backup.image.tag"), shorten_path("spec.values.image.tag")
-    ('backup.image.tag', 'image.tag')
+    >>> paths = "spec.replicas", "resources.limits.cpu", "env[LOG].value", "values.db.image.tag"
+    >>> [shorten_path(read_path(path)) for path in paths]
+    ['replicas', 'limits.cpu', 'LOG', 'db.image.tag']
     """
-    segments = split_path(FINAL_INDEX.sub("", path))
-    last = segments[-1] if segments else ""
-    parent = segments[-2].removeprefix(".") if len(segments) > 1 else ""
+    if steps and steps[-1].is_index:
+        steps = steps[:-1]
+    if len(steps) < 2:
+        return "".join(step.name for step in steps)
 
-    if "[" in parent:  # a list element or a quoted key
+    *outer, parent, last = steps
+    if not parent.is_plain:
         # In `env[LOG_LEVEL].value`, only the element's name is informative. An index isn't.
-        is_named = parent.startswith("[") and not FINAL_INDEX.fullmatch(parent)
-        return _get_name(parent if last == ".value" and is_named else last)
-    if not parent or parent in _GENERIC_KEYS or "[" in last:
-        return _get_name(last)
-    if parent == "image" and len(segments) > 2:
-        # A chart can have many images, and `image.tag` alone reads as the main one.
-        component = segments[-3].removeprefix(".")
-        if component not in (*_GENERIC_KEYS, "values", "valuesObject") and "[" not in component:
-            return f"{component}.{parent}{last}"
-    return parent + last
+        return parent.name if last.name == "value" and not parent.is_index else last.name
+    if parent.name in _GENERIC_KEYS or not last.is_plain:
+        return last.name
 
-
-def _get_name(segment: str) -> str:
-    return segment.removeprefix(".").strip('["]')
+    # A chart can have many images, and `image.tag` alone reads as the main one.
+    has_component = parent.name == "image" and outer and outer[-1].is_plain
+    if has_component and outer[-1].name not in (*_GENERIC_KEYS, "values", "valuesObject"):
+        return f"{outer[-1].name}.image.{last.name}"
+    return f"{parent.name}.{last.name}"
 
 
 def shorten_value(value: object) -> str | None:

@@ -54,8 +54,10 @@ def _find_image_options(fields: Iterable[tuple[str, object]]) -> dict[tuple[str,
     return images
 
 
-def describe_image_change(old: str, new: str) -> str:
+def describe_image_change(old: str, new: str, known_name: str | None = None) -> str:
     """Describe a new image briefly, or in full if the short form would hide the difference.
+
+    Its name is omitted if it's `known_name`.
 
     >>> describe_image_change("a.io/web:1", "a.io/web:2")
     'web 1 → 2'
@@ -79,6 +81,8 @@ def describe_image_change(old: str, new: str) -> str:
     changes_registry_path = old.rpartition("/")[0] != new.rpartition("/")[0]
     if old_version == new_version or changes_registry_path:
         return f"{old} → {new}"
+    if new_name == old_name == known_name:
+        return f"{old_version} → {new_version}"
     if new_name == old_name:
         return f"{new_name} {old_version} → {new_version}"
     return f"{old_name} {old_version} → {new_name} {new_version}"

@@ -19,7 +19,7 @@ from itertools import zip_longest
 from typing import Any, Final, TypeAlias
 
 from foretell.text.diff.align import align
-from foretell.text.diff.fields import split_path
+from foretell.text.diff.fields import read_path
 
 
 class SpecialFlag(Enum):
@@ -215,7 +215,7 @@ def parse_path_rule(path: str) -> tuple[str, SensitiveFlags]:
     >>> parse_path_rule("my_job.env[*].value")
     ('my_job', {'env': {'*': {'value': True}}})
     """
-    resource_type, *segments = split_path(path) or [""]
+    resource_type, *segments = [step.notation for step in read_path(path)] or [""]
     flags: SensitiveFlags = True
     for segment in reversed(segments):
         key = segment.strip(".[]").removeprefix('"').removesuffix('"').replace('\\"', '"')

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes, split_path
+from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.hunks import assign_fields, split_hunks
 from foretell.text.diff.unified import diff_texts
 from foretell.text.nested import get_at, is_equal
@@ -54,7 +54,7 @@ def test_finds_changed_fields(old: Any, new: Any, expected: list[tuple[Any, ...]
 @pytest.mark.parametrize("name", ["a].image", 'a"].b', "a\nb", "0", "a b"])
 def test_a_key_or_a_name_cannot_imitate_a_path(name: str) -> None:
     (field,) = compare([{"name": name, name: 1}], [{"name": name, name: 2}])
-    element, _ = split_path(field.path)
+    element, _ = (step.notation for step in field.steps)
     assert element != "[0]"
     assert "\n" not in field.path
 

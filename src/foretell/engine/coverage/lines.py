@@ -22,7 +22,7 @@ from foretell.model.changed_file import ChangedFile
 from foretell.model.finding import Finding, Severity
 from foretell.model.rollup import TargetRollup, pair_findings_with_files
 from foretell.system.tree import safe_join
-from foretell.text.diff.fields import FieldChange, split_path
+from foretell.text.diff.fields import FieldChange, read_path
 from foretell.text.yaml.lines import ManifestLines
 
 _MAX_FILE_BYTES = 1024 * 1024
@@ -227,7 +227,7 @@ def _split_field(field: str) -> list[str]:
     >>> _split_field("spec.containers[web].image")
     ['spec', 'containers', 'web', 'image']
     """
-    return [segment.removeprefix(".").strip('["]') for segment in split_path(field)]
+    return [step.name for step in read_path(field)]
 
 
 def _read(root: Path, path: str) -> str:

@@ -34,7 +34,7 @@ from foretell.report.changes.digests import (
 from foretell.report.changes.sentences import Fact, format_sentence, list_facts, name_objects
 from foretell.report.changes.target_status import describe_inputs
 from foretell.report.changes.updates import changes_own_settings, find_new_versions
-from foretell.text.diff.fields import FieldChange, split_path
+from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.wording import format_count
 
@@ -284,7 +284,7 @@ def _make_file_change(name: str, diff: str, all_fields: Iterable[FieldChange]) -
         name=name,
         action=Action.MODIFY,
         diff=diff,
-        fields=tuple(field for field in all_fields if split_path(field.path)[0] in file_keys),
+        fields=tuple(field for field in all_fields if field.steps[0].notation in file_keys),
         additions=sum(line.startswith("+") for line in lines_after_header),
         deletions=sum(line.startswith("-") for line in lines_after_header),
         notes=("changed input",),

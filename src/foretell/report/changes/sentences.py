@@ -12,6 +12,7 @@ sentence: "Deployment `web` and Service `web` are added".
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import filterfalse
 from typing import NamedTuple
 
 from foretell.model.change import INSTALL_ONLY, READ_DURING_APPLY, Action, Effect, ResourceChange
@@ -20,8 +21,14 @@ from foretell.model.impact import is_metadata, rank_by_risk
 from foretell.model.result import PLAN_KIND, UNRENDERED
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.quoting import format_code, quote_change, quote_name
-from foretell.report.changes.updates import Update, list_image_updates, list_other_fields
-from foretell.text.diff.fields import FieldAction, FieldChange, split_path
+from foretell.report.changes.updates import list_image_updates, list_other_fields
+from foretell.text.diff.fields import (
+    FieldAction,
+    FieldChange,
+    PathStep,
+    find_named_element,
+    read_path,
+)
 from foretell.text.wording import format_count, join_with_and
 
 _MAX_DESCRIBED_FIELDS = 3
@@ -153,10 +160,9 @@ def name_field(path: str) -> str:
     >>> name_field("spec.replicas"), name_field("spec.ports[0].name")
     ('replicas', 'ports.name')
     """
-    *parents, last = split_path(path) or [""]
-    if last == ".name" and len(parents) >= 2 and parents[-1].startswith("["):
-        return f"{parents[-2].removeprefix('.')}.name"
-    return shorten_path(path)
+    steps = read_path(path)
+    element = find_named_element(steps)
+    return f"{element[-2].name}.name" if element and element[:-1] else shorten_path(steps)
 
 
 def format_update(update: Update, context: str = "") -> str:
@@ -241,23 +247,22 @@ def _merge_list_elements(fields: Sequence[FieldChange]) -> list[FieldChange]:
     A new variable adds both `env[DEBUG].name` and `env[DEBUG].value`, but is one change. So is a
     new container with all its variables.
     """
-    name_paths = {
-        field.path
+    elements = {
+        find_named_element(field.steps)
         for field in fields
-        if field.path.endswith("].name") and field.action in (FieldAction.ADD, FieldAction.DELETE)
+        if field.action in (FieldAction.ADD, FieldAction.DELETE)
     }
-    element_prefixes = tuple(path.removesuffix("name") for path in name_paths)
 
-    def is_inside_element(path: str) -> bool:
-        own_element = path.removesuffix(".name") if path in name_paths else path
-        return own_element.startswith(element_prefixes)
+    def is_inside_element(field: FieldChange) -> bool:
+        steps = find_named_element(field.steps) or field.steps
+        return any(steps[:length] in elements for length in range(len(steps)))
 
-    return [field for field in fields if not is_inside_element(field.path)]
+    return list(filterfalse(is_inside_element, fields))
 
 
 def _describe_field(field: FieldChange) -> Phrase:
     if field.action is FieldAction.MOVE:
-        return Phrase(_REORDERS, _name_parent(split_path(field.path)))
+        return Phrase(_REORDERS, _name_parent(field.steps))
 
     name = format_code(name_field(field.path))
     if field.text_line:  # only some lines of a multi-line string
@@ -280,27 +285,21 @@ def _describe_added_or_deleted(field: FieldChange) -> Phrase:
     verb = _GETS if is_added else _LOSES
     value = shorten_value(field.new if is_added else field.old)
 
-    segments = split_path(field.path)
-    if len(segments) >= 2 and segments[-1] == ".name" and segments[-2].startswith("["):
-        segments.pop()  # `env[DEBUG].name` represents all of `env[DEBUG]`
-        if value and segments[-1].strip("[]").isdecimal():
-            # A named element has an index only if its name repeats, so another one may stay.
-            return Phrase(_CHANGES, f"the {format_code(value)} entries in {_name_parent(segments)}")
-    if segments and _is_list_element(segments[-1]):
+    named_element = find_named_element(field.steps)
+    steps = named_element or field.steps
+    if named_element and value and steps[-1].is_index:
+        # A named element has an index only if its name repeats, so another one may stay.
+        return Phrase(_CHANGES, f"the {format_code(value)} entries in {_name_parent(steps)}")
+    if steps and steps[-1].is_element:
         element = format_code(value) if value else "an entry"
-        return Phrase(verb, f"{element} in {_name_parent(segments)}")
+        return Phrase(verb, f"{element} in {_name_parent(steps)}")
 
     name = name_field(field.path)
     return Phrase(verb, format_code(f"{name}: {value}" if is_added and value else name))
 
 
-def _name_parent(segments: Sequence[str]) -> str:
-    return format_code(shorten_path("".join(segments[:-1])))
-
-
-def _is_list_element(segment: str) -> bool:
-    """Return True for `[0]` and `[web]`, but not for a quoted map key such as `["app.conf"]`."""
-    return segment.startswith("[") and not segment.startswith('["')
+def _name_parent(steps: Sequence[PathStep]) -> str:
+    return format_code(shorten_path(steps[:-1]))
 
 
 def _find_section(path: str) -> str:
@@ -311,8 +310,6 @@ def _find_section(path: str) -> str:
     >>> _find_section("spec.template.spec.containers[web].name")
     'containers'
     """
-    if path.endswith("].name"):  # it stands for the whole element
-        path = path.removesuffix(".name")
-    keys = [segment for segment in split_path(path) if not _is_list_element(segment)]
-    names = [key.removeprefix(".").strip('["]') for key in keys] or [shorten_path(path)]
+    steps = find_named_element(read_path(path)) or read_path(path)
+    names = [step.name for step in steps if not step.is_element] or [shorten_path(steps)]
     return next((name for name in names if name not in _GENERIC_KEYS), names[-1])

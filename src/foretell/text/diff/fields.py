@@ -13,8 +13,9 @@ import hashlib
 import json
 import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from enum import StrEnum
+from functools import lru_cache
 from itertools import accumulate, groupby
 from typing import Any, NamedTuple
 
@@ -77,14 +78,55 @@ class FieldChange(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tru
     element_digest: str = ""
 
     @property
+    def steps(self) -> tuple["PathStep", ...]:
+        return read_path(self.path)
+
+    @property
     def key(self) -> str:
         """A text that is equal for the same change, whatever else the documents contain."""
         return repr((self.path, self.action.value, self.old, self.new, self.text_line))
 
 
-def split_path(path: str) -> list[str]:
-    """Split the path of a field into segments such as `spec`, `.containers` and `[web]`."""
-    return _SEGMENT.findall(path)
+class PathStep(NamedTuple):
+    """A key of a map, or an element of a list, in the path of a field.
+
+    Attributes:
+        name: The key, or the element's name or index.
+        notation: Its part of the path, such as `.spec`, `["app.conf"]`, `[web]` or `[0]`.
+        is_plain: Whether it's a key that needs no quotes.
+    """
+
+    name: str
+    notation: str
+    is_plain: bool
+    is_element: bool
+
+    @property
+    def is_index(self) -> bool:
+        return self.is_element and self.name.isdecimal()
+
+
+@lru_cache(maxsize=4096)
+def read_path(path: str) -> tuple[PathStep, ...]:
+    """Read a path in the notation of `FieldChange`.
+
+    >>> [step.name for step in read_path('containers[web].files["app.conf"]')]
+    ['containers', 'web', 'files', 'app.conf']
+    """
+    steps = []
+    for notation in _SEGMENT.findall(path):
+        is_plain = not notation.startswith("[")
+        is_element = not (is_plain or notation.startswith('["'))
+        steps.append(
+            PathStep(notation.removeprefix(".").strip('["]'), notation, is_plain, is_element)
+        )
+    return tuple(steps)
+
+
+def find_named_element(steps: Sequence[PathStep]) -> Sequence[PathStep] | None:
+    """Return `env[DEBUG]` for `env[DEBUG].name`, which stands for its whole element."""
+    is_name = len(steps) > 1 and steps[-1].name == "name" and not steps[-2].is_plain
+    return steps[:-1] if is_name and steps[-1].is_plain else None
 
 
 def append_key(path: str, key: str) -> str:
@@ -134,7 +176,7 @@ class _Location(NamedTuple):
         """Replace the end of a very long path with its hash, because each child repeats it."""
         if len(self.path) <= _MAX_PARENT_PATH_LENGTH:
             return self
-        segment_ends = accumulate(map(len, split_path(self.path)), initial=0)
+        segment_ends = accumulate((len(step.notation) for step in read_path(self.path)), initial=0)
         prefix_end = max(end for end in segment_ends if end <= _SHORTENED_PREFIX_LENGTH)
         return self._replace(path=append_key(self.path[:prefix_end], f"…{_hash(self.path)}"))
 

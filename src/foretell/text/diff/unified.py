@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.text.diff.blocks import Block, group_blocks, make_blocks
-from foretell.text.diff.fields import FieldChange, split_path
+from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import Hunk, assign_fields
 from foretell.text.diff.matching import DiffLimits, find_equal_runs
 
@@ -100,7 +100,7 @@ def _add_heading(hunk: Hunk) -> str:
 
     field = hunk.fields[0]
     is_inside_string = bool(field.text_line)
-    path = field.path if is_inside_string else "".join(split_path(field.path)[:-1])
+    path = field.path if is_inside_string else "".join(step.notation for step in field.steps[:-1])
     if len(path) > _HEADING_PREFIX_LENGTH + _HEADING_SUFFIX_LENGTH:
         path = f"{path[:_HEADING_PREFIX_LENGTH]}…{path[-_HEADING_SUFFIX_LENGTH:]}"
     return hunk.text.replace("\n", f" {path}\n", 1) if path else hunk.text
