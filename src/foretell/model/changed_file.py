@@ -18,6 +18,7 @@ from enum import StrEnum
 
 from foretell.model.file_formats import is_renderer_code
 from foretell.model.plan import TargetId
+from foretell.model.update import Update
 
 _HIDDEN = re.compile(r"(?:^|/)\.(?!helmignore\Z)")
 """Hidden files and directories configure CI systems and other tools."""
@@ -26,6 +27,7 @@ _DEPLOYMENT_INPUT = re.compile(
     r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|env|helmignore)|/NOTES\.txt)\Z"
 )
 """File types that are only rendered. A script in a chart's directory may also run elsewhere."""
+_OLD_UPDATE = re.compile(r"(\S++) ([^→]+) → (.+)")
 
 
 class Coverage(StrEnum):
@@ -53,7 +55,8 @@ class ChangedFile:
         path: Relative to the repository's root.
         targets: The targets that read the file.
         note: Text for the report: why the file isn't planned, or an effect that no diff shows.
-        charts: The file's changed chart dependencies, such as `redis 1.9.0 → 2.0.0`.
+        updates: The file's changed chart dependencies.
+        charts: Only in old rows: the `updates` as text, such as `redis 1.9.0 → 2.0.0`.
         is_unread: Whether it may be deployment input, but no target reads it, not even a disabled
             one. `planning/fallback/` tries to render such files on their own.
         input_type: The detected type of an unread file, such as `Helm`.
@@ -83,6 +86,12 @@ class ChangedFile:
     finding_lines: tuple[tuple[str, str, int], ...] = ()
     causes: tuple[tuple[str, int], ...] = ()
     is_overridden: bool = False
+    updates: tuple[Update, ...] = ()
+
+    def __post_init__(self) -> None:
+        if self.charts:
+            matches = filter(None, map(_OLD_UPDATE.fullmatch, self.charts))
+            object.__setattr__(self, "updates", tuple(Update(*match.groups()) for match in matches))
 
     @property
     def needs_review(self) -> bool:

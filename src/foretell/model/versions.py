@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator, Set
 
 from foretell.model.change import ResourceChange
 from foretell.model.impact import changes_image
+from foretell.model.update import Update
 from foretell.text.diff.fields import FieldChange
 from foretell.text.versions import IMAGE, VERSION
 
@@ -228,22 +229,12 @@ def _extract_update(old: str, new: str) -> _Update | None:
     return (old_number.group(), new_number.group()) if same_prefix and same_suffix else None
 
 
-def list_new_dependencies(fields: Iterable[FieldChange]) -> Iterator[str]:
-    """Describe each new chart version in the fields of a Chart.yaml or a kustomization.
-
-    The texts are stored in `ChangedFile.charts`, and `parse_dependency` reads them back.
-    """
+def list_new_dependencies(fields: Iterable[FieldChange]) -> Iterator[Update]:
+    """Yield each new chart version in the fields of a Chart.yaml or a kustomization."""
     for field in fields:
         match = _DEPENDENCY_VERSION.fullmatch(field.path)
         if match and changes_chart_version(field):
-            yield f"{match['chart']} {field.old} → {field.new}"
-
-
-def parse_dependency(text: str) -> tuple[str, str, str]:
-    """Split `redis 19.6.4 → 20.0.1` into the chart's name, old version and new version."""
-    name_and_old, _, new = text.partition(" → ")
-    name, _, old = name_and_old.partition(" ")
-    return name, old, new
+            yield Update(match["chart"], str(field.old), str(field.new))
 
 
 def changes_chart_version(field: FieldChange) -> bool:

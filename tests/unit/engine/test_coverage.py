@@ -20,6 +20,7 @@ from foretell.model.evidence import Evidence
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId
 from foretell.model.state import InvocationState
+from foretell.model.update import Update
 from foretell.text.paths import list_parents
 from tests.support.report.golden_plans import (
     CHANGED,
@@ -259,15 +260,18 @@ def test_files_of_skipped_deployments_are_not_blamed(path: str, coverage: Covera
 
 
 @pytest.mark.parametrize(
-    ("version", "charts"), [("2.0.0", ("redis 1.9.0 → 2.0.0",)), ("s3cr3t", ()), ("[", ())]
+    ("version", "charts"),
+    [("2.0.0", (Update("redis", "1.9.0", "2.0.0"),)), ("s3cr3t", ()), ("[", ())],
 )
-def test_a_new_dependency_version_is_read_from_the_chart(version: str, charts: tuple[str]) -> None:
+def test_a_new_dependency_version_is_read_from_the_chart(
+    version: str, charts: tuple[Update, ...]
+) -> None:
     path, text = "charts/api/Chart.yaml", "dependencies:\n- {name: redis, version: %s}\n"
     files = Files({path: text % version}, {path: text % "1.9.0"})
     assert (
         account(
             path, HELM, replace(CHANGED, evidence=Evidence(changed_files=(path,))), files
-        ).charts
+        ).updates
         == charts
     )
 

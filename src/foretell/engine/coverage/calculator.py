@@ -35,6 +35,7 @@ from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
+from foretell.model.update import Update
 from foretell.model.versions import list_new_dependencies
 from foretell.policy.suite_files import is_example_of, is_rule_file, read_example
 from foretell.text.diff.fields import LocatedValue, find_field_changes
@@ -107,7 +108,7 @@ class CoverageCalculator:
                 Coverage.PLANNED,
                 targets=targets,
                 note=note or "",
-                charts=tuple(self._list_chart_updates(path)),
+                updates=tuple(self._list_chart_updates(path)),
                 is_only_input=self._is_only_kubernetes_input(path, input_type) and not note,
             )
         if input_type is None:
@@ -163,7 +164,7 @@ class CoverageCalculator:
             return False
         return not self._is_configuration(path) and not changes_template_logic(path, self._files)
 
-    def _list_chart_updates(self, path: str) -> Iterator[str]:
+    def _list_chart_updates(self, path: str) -> Iterator[Update]:
         """Yield the file's changed chart dependencies, such as `redis 1.9.0 → 2.0.0`."""
         if posixpath.basename(path) not in _FILES_WITH_CHARTS:
             return

@@ -14,11 +14,11 @@ from foretell.model.change import DELETES_EVERYTHING, Effect, ResourceChange
 from foretell.model.changed_file import ChangedFile
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
+from foretell.model.update import Update
 from foretell.report.changes.application_names import WORKLOAD_KINDS
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.updates import (
-    Update,
     list_chart_updates,
     list_dependency_updates,
     list_image_updates,
@@ -52,7 +52,7 @@ def list_applications(
             for name in dict.fromkeys(names):
                 targets_by_name[name].append(rollup)
 
-    chart_files = [file for file in files if file.charts]
+    chart_files = [file for file in files if file.updates]
     return [
         ApplicationChange(
             name,

@@ -3,11 +3,10 @@
 A `ChangeGroup` holds the targets that have the same changes.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
 from foretell.model.change import ResourceChange
-from foretell.model.changed_file import ChangedFile
 from foretell.model.images import list_new_images
 from foretell.model.result import UNRENDERED, VALUES
 from foretell.model.summary import TargetCategory
@@ -53,16 +52,9 @@ def list_possible_images(groups: Sequence[ChangeGroup]) -> list[str]:
     return list(dict.fromkeys(image for change in inputs for image in list_new_images(change)))
 
 
-def count_charts(groups: Sequence[ChangeGroup], files: Iterable[ChangedFile] = ()) -> Counter[str]:
+def count_charts(groups: Sequence[ChangeGroup]) -> Counter[str]:
     """Count the targets that get each new version of a chart, such as `redis 19.6.4 → 20.0.1`."""
-    # A dependency in a Chart.yaml or kustomization counts for each target that reads the file.
-    targets_by_chart = defaultdict[str, set[str]](set)
-    for file in files:
-        for chart in file.charts:
-            targets_by_chart[chart].update(file.targets)
-
-    counts = Counter({chart: len(targets_by_chart[chart]) for chart in sorted(targets_by_chart)})
-    return _count_targets(groups, list_new_charts) + counts
+    return _count_targets(groups, list_new_charts)
 
 
 def count_artifacts(groups: Sequence[ChangeGroup]) -> Counter[str]:

@@ -19,6 +19,7 @@ from foretell.model.change import INSTALL_ONLY, READ_DURING_APPLY, Action, Effec
 from foretell.model.change_summary import shorten_path, shorten_value
 from foretell.model.impact import is_metadata, rank_by_risk
 from foretell.model.result import PLAN_KIND, UNRENDERED
+from foretell.model.update import Update
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.quoting import format_code, quote_change, quote_name
 from foretell.report.changes.updates import list_image_updates, list_other_fields

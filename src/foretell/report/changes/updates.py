@@ -7,14 +7,14 @@ remaining fields.
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
 from foretell.model.changed_file import ChangedFile
 from foretell.model.images import list_image_changes, split_image
 from foretell.model.impact import changes_image, is_metadata
 from foretell.model.rollup import TargetRollup
-from foretell.model.versions import NewVersions, is_checksum, parse_dependency
+from foretell.model.update import Update
+from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.charts import list_declared_versions
 from foretell.text.diff.fields import FieldChange
 
@@ -25,41 +25,8 @@ _RENDERED_SETTING = re.compile(
     r"|(?:source|sources\[[^\]]{0,200}+\])\.(?:helm|kustomize|path))"
 )
 """Matches the fields of a deployer whose effect shows in the objects that it renders."""
-_MAJOR_VERSION = re.compile(r"v?(\d{1,3})(?:[.-]|\Z)")
-"""Matches the `7` of `v7.2`. Longer numbers, as in the date `2024.05.1`, aren't major versions."""
 _NAME_AND_VERSION = re.compile(r"(?P<name>.{1,200}?)-(?P<version>v?\d++\.\d++\.\d++.*+)")
 """Matches the value of a chart label, such as `cert-manager-v1.21.0`."""
-
-
-class Update(NamedTuple):
-    """A new version of a chart or an image, such as `Update("redis", "7.2", "7.4")`."""
-
-    name: str
-    old: str
-    new: str
-
-    @classmethod
-    def between_repositories(cls, old_image: str, new_image: str) -> "Update":
-        """Return the switch to another image, with full references and no common name."""
-        return cls(name="", old=old_image, new=new_image)
-
-    @property
-    def changes_repository(self) -> bool:
-        return not self.name
-
-    @property
-    def bare_old(self) -> str:
-        """`old` without a leading "v", so that `v1.0` equals `1.0`."""
-        return self.old.lstrip("v")
-
-    @property
-    def bare_new(self) -> str:
-        return self.new.lstrip("v")
-
-    @property
-    def is_major(self) -> bool:
-        old, new = (_MAJOR_VERSION.match(version) for version in (self.old, self.new))
-        return self.changes_repository or bool(old and new and old[1] != new[1])
 
 
 def list_image_updates(change: ResourceChange) -> Iterator[Update]:
@@ -95,7 +62,7 @@ def list_dependency_updates(rollup: TargetRollup, files: Iterable[ChangedFile]) 
     """Yield the chart updates in the Chart.yaml and kustomization files that a target reads."""
     for file in files:
         if rollup.target.id in file.targets:
-            yield from (Update(*parse_dependency(text)) for text in file.charts)
+            yield from file.updates
 
 
 def find_new_versions(changes: Iterable[ResourceChange]) -> NewVersions:

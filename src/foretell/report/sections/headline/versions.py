@@ -14,11 +14,12 @@ from collections.abc import Mapping, Sequence
 from foretell.model.change import ResourceChange
 from foretell.model.impact import MINOR_RANK, rank_by_risk
 from foretell.model.rollup import TargetRollup
+from foretell.model.update import Update
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.quoting import quote_name
 from foretell.report.changes.sentences import format_versions, is_named_by
-from foretell.report.changes.updates import Update, find_new_versions, list_other_fields
+from foretell.report.changes.updates import find_new_versions, list_other_fields
 from foretell.report.sections.headline.context import (
     HeadlineContext,
     Occurrence,
