@@ -25,6 +25,7 @@ from foretell.report.markdown.findings import format_text
 from foretell.report.markdown.next_steps import format_manual_apply, format_next_steps
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.text.diff.hunks import Patch
 from foretell.text.wording import pluralize
 
 _ERROR_LIMIT: Final = 2_000
@@ -269,7 +270,7 @@ def _describe_plan(waiting: WaitingPlan) -> str:
 
 
 def _make_diff(waiting: WaitingPlan) -> CollapsibleDiff:
-    return CollapsibleDiff(f"Plan {waiting.code}: {waiting.label}", waiting.plan.text)
+    return CollapsibleDiff(f"Plan {waiting.code}: {waiting.label}", Patch.read(waiting.plan.text))
 
 
 def _format_row(name: str, outcome: StackProgress) -> str:

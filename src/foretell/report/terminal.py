@@ -24,7 +24,6 @@ from foretell.report.sections.cells import Cell, Column
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.highlights import list_highlights
-from foretell.text.diff.hunks import sort_hunks_by_line
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import format_count
 
@@ -204,7 +203,7 @@ def _print_diff(console: Console, group: DiffGroup, untruncated_format: str) -> 
 
     # The hunks are sorted by risk. Restore the file's order, unless the end will be cut off.
     is_cut = group.diff.count("\n") > MAX_DIFF_LINES
-    diff = group.diff if is_cut else sort_hunks_by_line(group.diff)
+    diff = group.diff if is_cut else str(group.patch.sort_by_line())
     lines, omitted = format_diff_lines(diff, limit=0 if group.is_collapsed else MAX_DIFF_LINES)
     for line in lines:
         console.print(_format_line(line))

@@ -21,6 +21,7 @@ from foretell.report.markdown.check import make_plan_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.report.sections.object_table import make_change_rows
+from foretell.text.diff.hunks import Patch
 from foretell.text.diff.unified import diff_texts
 from tests.support.report.golden_plans import (
     Scenario,
@@ -101,8 +102,8 @@ def test_a_truncated_diff_never_looks_like_a_deletion(limit: int, expected: list
 
 def test_minor_diffs_are_cut_before_others() -> None:
     diffs = [
-        CollapsibleDiff("web", "+major\n" * 500),
-        CollapsibleDiff("crd", "+minor\n" * 500, ranks=(MINOR_RANK,)),
+        CollapsibleDiff("web", Patch.read("+major\n" * 500)),
+        CollapsibleDiff("crd", Patch.read("+minor\n" * 500), ranks=(MINOR_RANK,)),
     ]
     assert append_diffs_within_limit("", diffs, 4_500).count("+major") == 500
 

@@ -33,6 +33,7 @@ from foretell.report.markdown.truncation import (
 from foretell.terraform.plan.plan_text import format_plan_text
 from foretell.terraform.plan.redaction import redact
 from foretell.terraform.plan.verdict import classify_plan
+from foretell.text.diff.hunks import Patch
 from foretell.text.diff.unified import diff_texts
 from tests.support.report.markdown import (
     PARSER,
@@ -182,7 +183,7 @@ def test_hostile_text_is_escaped_everywhere(text: str) -> None:
         f"- {escape_inline(text)}",
         "| a | b | c | d |\n| --- | --- | --- | --- |\n"
         f"| {escape_inline(text)} | {format_code(text)} | 1 | 2 |",
-        format_collapsible(CollapsibleDiff(text, text, escape_inline(text))),
+        format_collapsible(CollapsibleDiff(text, Patch.read(text), escape_inline(text))),
     ]
     assert_well_formed("\n\n".join(blocks) + "\n")
     ((first, second, *others),) = parse_rows("\n\n".join(blocks))
@@ -203,7 +204,7 @@ def test_a_file_name_with_line_number_is_not_changed() -> None:
 def test_a_summary_shows_no_backslash() -> None:
     """The summary is HTML, so a Markdown escape would be visible."""
     assert "<summary>eu-west_1 &lt;b&gt;</summary>" in format_collapsible(
-        CollapsibleDiff("eu-west_1 <b>", "x")
+        CollapsibleDiff("eu-west_1 <b>", Patch.read("x"))
     )
 
 
@@ -248,7 +249,9 @@ def test_warnings_and_advisory_denials_are_marked() -> None:
 
 @pytest.mark.slow
 def test_a_cut_diff_is_never_empty() -> None:
-    diff = CollapsibleDiff("web", "".join(f"+  line-{number}\n" for number in range(500)))
+    diff = CollapsibleDiff(
+        "web", Patch.read("".join(f"+  line-{number}\n" for number in range(500)))
+    )
     for limit in range(2_000):
         text = append_diffs_within_limit("", [diff], limit)
         assert "<details>" not in text or "line-0" in text, limit

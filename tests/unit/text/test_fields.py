@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
-from foretell.text.diff.hunks import assign_fields, split_hunks
+from foretell.text.diff.hunks import Patch, assign_fields
 from foretell.text.diff.unified import diff_texts
 from foretell.text.nested import get_at, is_equal
 from foretell.text.yaml import dump, locate_fields
@@ -73,9 +73,9 @@ def test_each_hunk_gets_its_fields_and_names_their_parent(context: int) -> None:
 
     old, new = make_value(1), make_value(2)
     fields = compare(old, new)
-    _, hunks = split_hunks(diff_texts(dump(old), dump(new), context=context, fields=fields).text)
+    _, hunks = Patch.read(diff_texts(dump(old), dump(new), context=context, fields=fields).text)
     assert [hunk.fields for hunk in assign_fields(hunks, fields)] == [(item,) for item in fields]
-    headings = [hunk.partition("\n")[0].rpartition("@@")[2] for hunk in hunks]
+    headings = [hunk.text.partition("\n")[0].rpartition("@@")[2] for hunk in hunks]
     assert headings == [" containers[web]", " containers[web].script", ""]
 
 

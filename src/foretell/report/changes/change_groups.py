@@ -9,7 +9,6 @@ Each of these rows is a `ChangeGroup`. The new image is one `SharedChange` that 
 """
 
 import json
-import re
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -35,16 +34,13 @@ from foretell.report.changes.sentences import Fact, format_sentence, list_facts,
 from foretell.report.changes.target_status import describe_inputs
 from foretell.report.changes.updates import changes_own_settings, find_new_versions
 from foretell.text.diff.fields import FieldChange
-from foretell.text.diff.hunks import has_hunks
+from foretell.text.diff.hunks import Patch, has_hunks, split_files
 from foretell.text.wording import format_count
 
 MANY_TARGETS = 20
 """With more targets, reports have a row for each change group instead of each target."""
 _RANK_WITHOUT_CHANGES = len(RANKS)  # a lower rank is more dangerous
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
-
-_FILE_START = re.compile(r"^(?=--- (.*)\n\+\+\+ \1\n@@ )", re.MULTILINE)
-"""Matches the position before a file's `---` and `+++` lines, and captures the file's name."""
 
 
 def group_by_changes(targets: Sequence[TargetRollup]) -> tuple["ChangeGroup", ...]:
@@ -268,25 +264,22 @@ def _list_input_changes(result: KindChanges) -> Iterator[ResourceChange]:
     If a chart or directory can't be rendered, its result has a diff of the changed input files
     instead of objects. Splitting it lets a report show a file once, however many clusters read it.
     """
-    preamble, *names_and_diffs = _FILE_START.split(result.diff or "")
-    if preamble:
-        yield _make_file_change(UNRENDERED, preamble, result.fields)
-    for name, diff in zip(names_and_diffs[::2], names_and_diffs[1::2], strict=True):
-        yield _make_file_change(name, diff, result.fields)
+    for name, patch in split_files(result.diff or ""):
+        yield _make_file_change(name or UNRENDERED, patch, result.fields)
 
 
-def _make_file_change(name: str, diff: str, all_fields: Iterable[FieldChange]) -> ResourceChange:
+def _make_file_change(name: str, patch: Patch, all_fields: Iterable[FieldChange]) -> ResourceChange:
     # A field's path starts with its file, which may be quoted: `["values.yaml"].replicas`.
     file_keys = (name, f"[{json.dumps(name, ensure_ascii=False)}]")
-    lines_after_header = diff.split("\n")[2:]
+    signs = Counter(line[0] for line in patch.list_changed_lines())
     return ResourceChange(
         kind="",  # not an object: see `ResourceChange.is_object`
         name=name,
         action=Action.MODIFY,
-        diff=diff,
+        diff=str(patch),
         fields=tuple(field for field in all_fields if field.steps[0].notation in file_keys),
-        additions=sum(line.startswith("+") for line in lines_after_header),
-        deletions=sum(line.startswith("-") for line in lines_after_header),
+        additions=signs["+"],
+        deletions=signs["-"],
         notes=("changed input",),
         result_kind=UNRENDERED,
         impact=Impact.CONFIGURATION,

@@ -2,7 +2,6 @@
 
     diff_groups.py     `group_diffs` ranks the diffs, and merges those of similar objects
     versions.py        removes the hunks that only repeat a new version
-    hunks.py           filters and sorts hunks
     lines.py           `format_diff_lines` truncates and highlights a diff for display
     signs.py           adapts Terraform's plan output to diff highlighting
     side_by_side.py    formats two texts in columns

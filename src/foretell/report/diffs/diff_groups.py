@@ -27,13 +27,12 @@ from foretell.model.summary import TargetCategory
 from foretell.model.summary_text import format_target_name
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, list_shared_changes
 from foretell.report.changes.updates import find_new_versions
-from foretell.report.diffs.hunks import sort_hunks
 from foretell.report.diffs.versions import (
     CollapsedChange,
     collapse_version_bumps,
     describe_version_bumps,
 )
-from foretell.text.diff.hunks import has_hunks
+from foretell.text.diff.hunks import Patch
 from foretell.text.wording import format_count
 
 _MAX_UNMERGED_DIFFS = 3
@@ -64,7 +63,7 @@ class DiffGroup(Frozen):
     """
 
     title: str
-    diff: str
+    patch: Patch
     target_names: tuple[str, ...]
     note: str = ""
     ranks: tuple[float, ...] = (0,)
@@ -72,6 +71,10 @@ class DiffGroup(Frozen):
     is_helm_values: bool = False
     changes: tuple[SharedChange, ...] = ()
     needs_namespace: bool = False
+
+    @property
+    def diff(self) -> str:
+        return str(self.patch)
 
 
 @dataclass(frozen=True)
@@ -222,7 +225,7 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
     if is_brief and entry.rank < MINOR_RANK and change.fields:
         return risk, entry.field_keys
 
-    if not has_hunks(change.diff):
+    if not entry.without_bumps.patch.hunks:
         return entry.shared
 
     impact = get_impact(change)
@@ -268,19 +271,20 @@ def _make_group(
     is_helm_values = not change.is_object and impact is Impact.NONE
     is_collapsed = is_helm_values or (impact is Impact.SCHEMA and len(entries) > 1)
 
-    diff, hunk_ranks = sort_hunks(change) if change.is_object else (change.diff, [])
+    shown = first.without_bumps
+    patch, hunk_ranks = shown.sort_by_risk() if change.is_object else (shown.patch, [])
     if change.plan_text:
         # Terraform names every resource, and the note has room for only a few.
         unnamed = dict.fromkeys(
             entry.full_change.name for entry in entries[1 + _MAX_LISTED_NAMES :]
         )
-        diff = change.plan_text + "".join(f"# the same for {name}\n" for name in unnamed)
+        patch = Patch(change.plan_text + "".join(f"# the same for {name}\n" for name in unnamed))
 
     # The first hunk gets the rank of the whole change, and no later hunk may outrank it.
     ranks = (first.rank, *(max(rank, first.rank) for rank in hunk_ranks[1:]))
     return DiffGroup(
         title=title,
-        diff=diff,
+        patch=patch,
         target_names=tuple(dict.fromkeys(name for entry in entries for name in entry.target_names)),
         note=" ".join(_format_notes(entries, ungrouped)),
         ranks=ranks,

@@ -10,7 +10,7 @@ from itertools import zip_longest
 from foretell.frozen import Frozen
 from foretell.report.diffs.signs import move_signs_to_first_column
 from foretell.text.diff.blocks import compare_lines
-from foretell.text.diff.hunks import remove_header
+from foretell.text.diff.hunks import Hunk, remove_header
 from foretell.text.diff.matching import measure_common_ends
 
 MAX_LINE_LENGTH = 400
@@ -30,6 +30,11 @@ class DiffLine(Frozen):
 
     text: str
     changed: range | None = None
+
+    @property
+    def header(self) -> Hunk | None:
+        """The hunk that this line starts, if any."""
+        return Hunk.read(self.text) if self.text.startswith("@@ ") else None
 
 
 def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLine], int]:

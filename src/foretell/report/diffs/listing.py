@@ -19,7 +19,7 @@ from itertools import takewhile
 from typing import Literal
 
 from foretell.frozen import Frozen
-from foretell.text.diff.hunks import read_starts, split_hunks
+from foretell.text.diff.hunks import Hunk, Patch
 
 EXPANSION_ROWS = 50
 """How many rows a long gap reveals at a time, at each end that touches a hunk."""
@@ -100,7 +100,7 @@ class Listing(Frozen):
 class _Hunk(Frozen):
     """A hunk in a listing, with the index of its first row."""
 
-    header: str
+    source: Hunk
     rows: Sequence[str]
     start: int
 
@@ -111,7 +111,7 @@ class _Hunk(Frozen):
     @property
     def reaches_end(self) -> bool:
         """Whether one text is empty, or the end of the texts cuts the hunk's context short."""
-        if self.header.startswith("@@ -0,0 ") or " +0,0 @@" in self.header:
+        if self.source.is_whole_text:
             return True
         return _count_context(reversed(self.rows)) < _count_context(self.rows)
 
@@ -129,20 +129,17 @@ def show_hunks(diff: str, visible: str) -> list[Section]:
     hunks = _locate_hunks(diff)
     if not hunks:
         return [visible] if visible else []
-    _, visible_hunks = split_hunks(visible)
-    headers = {hunk.partition("\n")[0] for hunk in visible_hunks}
-
+    visible_hunks = set(Patch.read(visible).hunks)
     sections: list[Section] = []
     position = 0
     is_unchanged = True
     for hunk in hunks:
-        if hunk.header not in headers:
+        if hunk.source not in visible_hunks:
             is_unchanged = False
             continue
         if position < hunk.start:
-            heading = hunk.header.partition(" @@ ")[2]
-            sections.append(Gap(position, hunk.start, is_unchanged, heading))
-        sections.append(_format_hunk(*read_starts(hunk.header), hunk.rows))
+            sections.append(Gap(position, hunk.start, is_unchanged, hunk.source.heading))
+        sections.append(_format_hunk(hunk.source.old, hunk.source.new, hunk.rows))
         position = hunk.stop
         is_unchanged = True
 
@@ -176,18 +173,16 @@ def _locate_hunks(diff: str) -> list[_Hunk]:
     hunks = []
     position = 0
     next_old = next_new = 1
-    _, texts = split_hunks(diff)
-    for text in texts:
-        header, *rows = _split_lines(text)
-        old, new = read_starts(header)
-        skipped = old - next_old
-        if not rows or skipped < 0 or skipped != new - next_new:
+    for hunk in Patch.read(diff).hunks:
+        rows = hunk.rows
+        skipped = hunk.old - next_old
+        if not rows or skipped < 0 or skipped != hunk.new - next_new:
             return []
 
-        hunks.append(_Hunk(header, rows, start=position + skipped))
+        hunks.append(_Hunk(hunk, rows, start=position + skipped))
         position = hunks[-1].stop
-        next_old = old + len(_select_side(rows, _OLD_SIGNS))
-        next_new = new + len(_select_side(rows, _NEW_SIGNS))
+        next_old = hunk.old + len(_select_side(rows, _OLD_SIGNS))
+        next_new = hunk.new + len(_select_side(rows, _NEW_SIGNS))
     return hunks
 
 
@@ -195,7 +190,7 @@ def _insert_hunks(hunks: Iterable[_Hunk], old_lines: Sequence[str]) -> list[str]
     rows: list[str] = []
     position = 0
     for hunk in hunks:
-        old, _ = read_starts(hunk.header)
+        old = hunk.source.old
         rows += (f" {line}" for line in old_lines[position : old - 1])
         rows += hunk.rows
         position = old - 1 + len(_select_side(hunk.rows, _OLD_SIGNS))

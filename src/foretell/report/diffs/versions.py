@@ -10,14 +10,15 @@ replaces those hunks: "39 other lines only swap 2.30.4 for 2.31.0."
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from operator import itemgetter
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
-from foretell.model.impact import changes_image
+from foretell.model.impact import MINOR_RANK, changes_image, rank_by_risk, rank_fields
 from foretell.model.versions import NewVersions, is_checksum
-from foretell.report.diffs.hunks import keep_hunks, list_hunks
 from foretell.text.diff.fields import FieldChange
-from foretell.text.diff.hunks import Hunk
+from foretell.text.diff.hunks import Hunk, Patch
 
 _VERSION = re.compile(r"(?<![\d.])(\d{1,9}(?:\.\d{1,9}){2}(?!\.?\d)|\b[0-9a-f]{7,40}\b)")
 """Matches `1.2.3` or a short or full commit hash, but not an IP address or the quantity `1.5`."""
@@ -34,7 +35,8 @@ class CollapsedChange(NamedTuple):
     """The result of `collapse_version_bumps`.
 
     Attributes:
-        change: The change with only the remaining hunks.
+        change: The change with only the fields of the remaining hunks.
+        patch: Those hunks.
         collapsed_lines: The number of lines with each bump in the removed hunks.
         shown_lines: The same for the hunks that only bump versions, but remain.
         changes_only_versions: Whether every hunk of the original change only bumps versions.
@@ -42,6 +44,7 @@ class CollapsedChange(NamedTuple):
     """
 
     change: ResourceChange
+    patch: Patch
     collapsed_lines: Counter[VersionBump]
     shown_lines: Counter[VersionBump]
     changes_only_versions: bool
@@ -50,14 +53,27 @@ class CollapsedChange(NamedTuple):
     @classmethod
     def in_full(cls, change: ResourceChange) -> "CollapsedChange":
         """Return the change with nothing removed or counted."""
-        return cls(change, Counter(), Counter(), changes_only_versions=False)
+        patch = Patch.read(change.diff, change.fields)
+        return cls(change, patch, Counter(), Counter(), changes_only_versions=False)
+
+    def sort_by_risk(self) -> tuple[Patch, list[float]]:
+        """Return the diff with its most dangerous hunks first, and the rank of each hunk."""
+        hunks = self.patch.hunks
+        change_rank = rank_by_risk(self.change)
+        if len(hunks) < 2 or change_rank >= MINOR_RANK:
+            return self.patch, [change_rank] * len(hunks)
+
+        ranked = [(rank_fields(self.change.kind, hunk.fields), hunk) for hunk in hunks]
+        ranked.sort(key=itemgetter(0))
+        return self.patch.with_hunks(hunk for _, hunk in ranked), [rank for rank, _ in ranked]
 
 
 def collapse_version_bumps(change: ResourceChange, versions: NewVersions) -> CollapsedChange:
     """Remove and count the hunks that only repeat one of `versions`. Image changes remain."""
-    hunks = list_hunks(change)
+    whole = CollapsedChange.in_full(change)
+    hunks = whole.patch.hunks
     if not hunks:
-        return CollapsedChange.in_full(change)
+        return whole
 
     bumps_by_hunk = [_count_bumped_lines(change, hunk, versions) for hunk in hunks]
     shown_indexes = [
@@ -70,8 +86,10 @@ def collapse_version_bumps(change: ResourceChange, versions: NewVersions) -> Col
 
     shown_lines = sum((bumps_by_hunk[index] for index in shown_indexes), Counter[VersionBump]())
     removed_indexes = sorted(set(range(len(hunks))).difference(shown_indexes))
+    patch = whole.patch.with_hunks(hunks[index] for index in shown_indexes)
     return CollapsedChange(
-        change=keep_hunks(change, (hunks[index] for index in shown_indexes)),
+        change=replace(change, diff=str(patch), fields=patch.list_fields()),
+        patch=patch,
         collapsed_lines=sum(bumps_by_hunk, Counter[VersionBump]()) - shown_lines,
         shown_lines=shown_lines,
         changes_only_versions=all(bumps_by_hunk),

@@ -4,7 +4,6 @@ A Jinja template is too slow for 40,000 lines, so this module builds the markup 
 escaped automatically: all text from the diff must go through `render_code`.
 """
 
-import re
 from collections.abc import Iterable, Iterator
 from itertools import count, groupby, repeat
 from typing import TYPE_CHECKING, NamedTuple
@@ -27,8 +26,6 @@ _BLOCK_LINES = 200
 
 If you change this number, also change the height of `.full` under `.diff` in page.css.
 """
-_HUNK_HEADER = re.compile(r"@@ (?:-(?P<old>\d{1,9})\S* \+(?P<new>\d{1,9})\S* )?(?P<path>.*)")
-"""Matches `@@ -8,3 +8,4 @@ spec.ports`: the optional first line numbers, and the YAML path."""
 _EMPTY_CELL = '<div class="gap"></div>'
 # The opening tags lack their `>`, because `_render_line` adds attributes.
 _HTML_TAGS = {"+": ("<ins", "</ins>"), "-": ("<del", "</del>"), "!": ('<div class="mod"', "</div>")}
@@ -82,10 +79,10 @@ def _number_lines(lines: Iterable[DiffLine], lexer: "Lexer | None") -> Iterator[
     old_numbers: Iterator[int | None] = repeat(None)
     new_numbers: Iterator[int | None] = repeat(None)
     for line in lines:
-        header = _HUNK_HEADER.match(line.text)
-        if header and header["old"]:
-            old_numbers = count(int(header["old"]))
-            new_numbers = count(int(header["new"]))
+        header = line.header
+        if header and header.old:
+            old_numbers = count(header.old)
+            new_numbers = count(header.new)
 
         sign = line.text[:1]
         is_context = sign in (" ", "")
@@ -95,8 +92,8 @@ def _number_lines(lines: Iterable[DiffLine], lexer: "Lexer | None") -> Iterator[
 
 
 def _render_content(line: DiffLine, lexer: "Lexer | None") -> str:
-    if hunk := _HUNK_HEADER.match(line.text):
-        return render_code(hunk["path"].strip("@ "), lexer=None)
+    if hunk := line.header:
+        return render_code(hunk.heading, lexer=None)
 
     sign = line.text[:1]
     if sign not in _HTML_TAGS:
@@ -123,13 +120,13 @@ def _render_side_by_side(lines: Iterable[_NumberedLine]) -> Iterator[str]:
 
 def _render_context_row(row: _NumberedLine) -> str:
     """Render an unchanged line twice, once per column. A hunk header is rendered only once."""
-    if _HUNK_HEADER.match(row.line.text):
+    if row.line.header:
         return _render_line(row)
     return _render_line(row._replace(new=None)) + _render_line(row._replace(old=None))
 
 
 def _render_line(row: _NumberedLine) -> str:
-    if _HUNK_HEADER.match(row.line.text):
+    if row.line.header:
         return f'<div class="hunk">{row.markup}</div>'
 
     old = "" if row.old is None else row.old

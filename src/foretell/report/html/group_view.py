@@ -20,7 +20,6 @@ from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import SharedChange
 from foretell.report.changes.sentences import format_predicate, list_facts, name_object
 from foretell.report.changes.updates import find_new_versions
-from foretell.report.diffs.hunks import list_hunks, sort_hunks
 from foretell.report.diffs.versions import (
     CollapsedChange,
     VersionBump,
@@ -172,14 +171,14 @@ class ObjectView:
     @cached_property
     def hunks(self) -> Hunks:
         """The diff, with version-only hunks collapsed unless the change is dangerous."""
-        if not list_hunks(self.change) or not self.change.is_object_update:
+        if not has_hunks(self.change.diff) or not self.change.is_object_update:
             return Hunks(self.change.diff, collapsed={}, bumps_if_version_only=[])
 
         if rank_by_risk(self.change) <= DENIAL_RANK:  # at least as dangerous as a policy denial
             shortened = CollapsedChange.in_full(self.change)
         else:
             shortened = collapse_version_bumps(self.change, self.versions)
-        visible_diff, _ = sort_hunks(shortened.change)
+        patch, _ = shortened.sort_by_risk()
 
         collapsed = {}
         if shortened.removed_hunks:
@@ -189,7 +188,7 @@ class ObjectView:
         bumps = []
         if shortened.changes_only_versions:
             bumps = list(shortened.shown_lines + shortened.collapsed_lines)
-        return Hunks(visible_diff, collapsed, bumps)
+        return Hunks(str(patch), collapsed, bumps)
 
     @cached_property
     def description(self) -> str:

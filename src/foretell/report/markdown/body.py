@@ -127,7 +127,7 @@ def make_collapsible(group: DiffGroup) -> CollapsibleDiff:
         note = join_paragraphs(f"*Targets:* {join_target_names(names)}", note)
     elif joined_names := ", ".join(names):
         title += f": {joined_names}"
-    return CollapsibleDiff(title, group.diff, note, group.ranks)
+    return CollapsibleDiff(title, group.patch, note, group.ranks)
 
 
 def _format_diff_title(group: DiffGroup) -> str:

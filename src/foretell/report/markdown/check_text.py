@@ -172,7 +172,7 @@ def _format_diff(result: ResultState, budget: int) -> str:
         return format_truncated_diff(full_diff, budget)
 
     ranked_diffs = (
-        RankedDiff(group.diff, group.ranks, markup_length=len(note) + _OMISSION_NOTE_LENGTH)
+        RankedDiff(group.patch, group.ranks, markup_length=len(note) + _OMISSION_NOTE_LENGTH)
         for group, note in zip(groups, notes, strict=True)
     )
     # Leave room for the code fence and the closing count of omitted diffs.

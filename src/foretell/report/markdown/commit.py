@@ -15,7 +15,6 @@ The collapsed diffs get the space that is left. See tests/golden/commits/ for ex
 
 from collections import defaultdict
 from collections.abc import Sequence
-from itertools import groupby
 
 from foretell.model.commit import CommitReport
 from foretell.model.digest import abbreviate_plan_hashes
@@ -45,7 +44,7 @@ from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import format_rows
 from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
-from foretell.text.diff.hunks import sort_hunks_by_line
+from foretell.text.diff.hunks import remove_header
 from foretell.text.wording import abbreviate_hashes, format_count, join_names
 
 _MAX_UNGROUPED_DIFFS = 2
@@ -126,24 +125,26 @@ def _format_open_diffs(groups: Sequence[DiffGroup]) -> str:
 
 def _list_compact_lines(group: DiffGroup) -> list[str]:
     title = to_single_line(group.title)
-    diff_lines, _ = format_diff_lines(sort_hunks_by_line(group.diff))
-    texts = (line.text for line in diff_lines)
-
+    patch = group.patch.sort_by_line()
     lines: list[str] = []
-    yaml_path = ""
-    for is_header, run in groupby(texts, lambda text: text.startswith("@@ ")):
-        if is_header:
-            # "@@ -8,3 +8,3 @@ spec.template.spec.containers[web]" gives " containers[web]".
-            yaml_path = next(run).partition(" @@")[2].replace("spec.template.spec.", "")
-        elif yaml_path:
-            lines += [f"@@ {title} ·{yaml_path} @@", *_trim_context(list(run))]
+    if remove_header(patch.header):  # such as a Terraform plan
+        lines += [f"@@ {title} @@", *_list_display_lines(patch.header)]
+    for hunk in patch.hunks:
+        _, *rows = _list_display_lines(hunk.text)
+        if path := hunk.heading.replace("spec.template.spec.", ""):
+            lines += [f"@@ {title} · {path} @@", *_trim_context(rows)]
         else:
             # Without a path, only the context shows where the change is.
-            lines += [f"@@ {title} @@", *run]
+            lines += [f"@@ {title} @@", *rows]
 
     if group.note:
         lines.append(f"# {to_single_line(abbreviate_hashes(group.note))}")
     return lines
+
+
+def _list_display_lines(diff: str) -> list[str]:
+    lines, _ = format_diff_lines(diff)
+    return [line.text for line in lines]
 
 
 def _trim_context(lines: Sequence[str]) -> Sequence[str]:
@@ -235,7 +236,7 @@ def _format_page_links(report: CommitReport) -> str:
 def append_diffs(text: str, groups: Sequence[DiffGroup], limit: int, footer: str = "") -> str:
     """Return `text`, followed by as many collapsed diffs as fit in `limit` characters."""
     diffs = [
-        CollapsibleDiff(group.title, group.diff, escape_inline(group.note), group.ranks)
+        CollapsibleDiff(group.title, group.patch, escape_inline(group.note), group.ranks)
         for group in groups
     ]
     is_grouped = len(diffs) > _MAX_UNGROUPED_DIFFS

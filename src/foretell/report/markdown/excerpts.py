@@ -19,7 +19,7 @@ from typing import NamedTuple
 from foretell.model.impact import MINOR_RANK
 from foretell.report.diffs.lines import limit_line_count, limit_line_width
 from foretell.report.markdown.budget import compute_fair_share
-from foretell.text.diff.hunks import has_hunks, split_hunks
+from foretell.text.diff.hunks import Hunk, Patch
 
 _MAX_UNCUT_HUNK_LENGTH = 4_000
 """A hunk of a modified object is never cut if it has at most this many characters."""
@@ -40,7 +40,7 @@ class RankedDiff(NamedTuple):
         markup_length: The length of the title, code fence and notes that the caller will add.
     """
 
-    diff: str
+    patch: Patch
     ranks: Sequence[float]
     markup_length: int
 
@@ -58,13 +58,8 @@ class _Hunk(NamedTuple):
     diff_index: int
     rank: float
     text: str
-    markup_length: int = 0
-
-    @property
-    def is_whole_object(self) -> bool:
-        """Whether the hunk adds or deletes an entire object, as in `@@ -0,0 +1,25 @@`."""
-        header = self.text.partition("\n")[0]
-        return " -0,0 " in header or " +0,0 " in header
+    is_whole_object: bool
+    markup_length: int
 
     def estimate_min_length(self) -> int:
         """Return a low estimate of the characters that the hunk needs, including its markup."""
@@ -82,18 +77,22 @@ def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
     headers: list[str] = []
     hunks: list[_Hunk] = []
     min_total_length = 0
-    for diff_index, (diff, ranks, markup_length) in enumerate(diffs):
+    for diff_index, (patch, ranks, markup_length) in enumerate(diffs):
         if min_total_length > budget:
             break
-        header, texts = _split_diff(diff)
+        header, parts = _limit_width(patch)
         headers.append(header)
-
-        first_hunk = _Hunk(diff_index, ranks[0], texts[0], markup_length + len(header))
-        min_total_length += first_hunk.estimate_min_length()
-        hunks.append(first_hunk)
-        for index, text in enumerate(texts[1:], start=1):
-            rank = ranks[index] if index < len(ranks) else ranks[-1]
-            hunks.append(_Hunk(diff_index, rank, text))
+        for index, part in enumerate(parts):
+            hunk = _Hunk(
+                diff_index,
+                rank=ranks[min(index, len(ranks) - 1)],
+                text=part.text.removesuffix("\n") + "\n",
+                is_whole_object=part.is_whole_text,
+                markup_length=0 if index else markup_length + len(header),
+            )
+            hunks.append(hunk)
+            if index == 0:
+                min_total_length += hunk.estimate_min_length()
 
     hunks.sort(key=lambda hunk: hunk.rank)
     parts_by_diff: list[list[Excerpt]] = [[] for _ in headers]
@@ -109,13 +108,15 @@ def _join_hunks(header: str, hunks: Sequence[Excerpt]) -> Excerpt:
     return Excerpt(text, sum(hunk.omitted_lines for hunk in hunks))
 
 
-def _split_diff(diff: str) -> tuple[str, list[str]]:
-    """Return the header and the hunks. Text that isn't a unified diff counts as one hunk."""
-    if len(diff) > _MAX_VERBATIM_DIFF_LENGTH:
-        diff = limit_line_width(diff)
-    diff = diff.removesuffix("\n") + "\n"
-    is_unified = diff.startswith("--- ") and has_hunks(diff)
-    return split_hunks(diff) if is_unified else ("", [diff])
+def _limit_width(patch: Patch) -> Patch:
+    """Shorten the lines of a long diff. Text that isn't a unified diff becomes one hunk."""
+    text = str(patch)
+    if not (patch.hunks and text.startswith("--- ")):
+        patch = Patch("", (Hunk(text),))
+    if len(text) <= _MAX_VERBATIM_DIFF_LENGTH:
+        return patch
+    hunks = (hunk._replace(text=limit_line_width(hunk.text)) for hunk in patch.hunks)
+    return Patch(limit_line_width(patch.header), tuple(hunks))
 
 
 def _fit_hunks(ranked_hunks: Sequence[_Hunk], budget: int) -> Iterator[Excerpt]:

@@ -20,6 +20,7 @@ from foretell.report.markdown.escape import (
     truncate_lines,
 )
 from foretell.report.markdown.excerpts import RankedDiff, select_hunks
+from foretell.text.diff.hunks import Patch
 from foretell.text.wording import format_count
 
 _FENCE_LENGTH = len("```diff\n\n```")
@@ -39,13 +40,17 @@ class CollapsibleDiff(Frozen):
     """
 
     title: str
-    diff: str
+    patch: Patch
     note: str = ""
     ranks: tuple[float, ...] = (0,)
 
+    @property
+    def diff(self) -> str:
+        return str(self.patch)
+
     def measure_markup(self) -> int:
         """Return the length of the Markdown around the diff, including a trailing blank line."""
-        markup = format_collapsible(replace(self, diff=""))
+        markup = format_collapsible(replace(self, patch=Patch("")))
         # Backticks in the diff lengthen both fences.
         extra_backticks = 2 * (len(choose_fence(self.diff)) - len(choose_fence("")))
         return measure_paragraphs(markup) + extra_backticks
@@ -98,12 +103,12 @@ def _format_excerpts(sections: Sequence[CollapsibleDiff], budget: int) -> list[s
     """Format each section with only the hunks that fit. Omit the sections where none does."""
     diffs = (
         RankedDiff(
-            section.diff, section.ranks, section.measure_markup() + _MAX_OMISSION_NOTE_LENGTH
+            section.patch, section.ranks, section.measure_markup() + _MAX_OMISSION_NOTE_LENGTH
         )
         for section in sections
     )
     return [
-        format_collapsible(replace(section, diff=excerpt.text), excerpt.omitted_lines)
+        format_collapsible(replace(section, patch=Patch(excerpt.text)), excerpt.omitted_lines)
         for section, excerpt in zip(sections, select_hunks(diffs, budget), strict=False)
         if excerpt.text
     ]

@@ -22,7 +22,7 @@ from foretell.report.changes.destinations import Destinations, Scopes
 from foretell.report.changes.sentences import name_object
 from foretell.report.changes.updates import changes_only_versions
 from foretell.report.diffs.diff_groups import DiffGroup
-from foretell.text.diff.hunks import remove_header
+from foretell.text.diff.hunks import Patch
 
 
 def changes_only_version_labels(change: ResourceChange, versions: NewVersions) -> bool:
@@ -82,7 +82,7 @@ def _comes_from(shared: SharedChange, file: SharedChange, input_names: Container
 
 def _count_changed_lines(change: ResourceChange) -> Counter[str]:
     """Count the added and removed lines, without their indentation or any document separators."""
-    lines = (line for line in remove_header(change.diff).split("\n") if line.startswith(("+", "-")))
+    lines = Patch.read(change.diff).list_changed_lines()
     return Counter(line[0] + line[1:].lstrip(" -") for line in lines if line[1:] != "---")
 
 

@@ -106,7 +106,7 @@ def _add_heading(hunk: Hunk) -> str:
     return hunk.text.replace("\n", f" {path}\n", 1) if path else hunk.text
 
 
-def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str]) -> str:
+def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str]) -> Hunk:
     first = blocks[0]
     last = blocks[-1]
     old_range = _format_range(first.current.start, last.current.stop)
@@ -118,7 +118,7 @@ def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str]
         else:
             lines += [f"-{old[i]}\n" for i in block.current]
             lines += [f"+{new[j]}\n" for j in block.proposed]
-    return "".join(lines)
+    return Hunk("".join(lines), old=first.current.start + 1, new=first.proposed.start + 1)
 
 
 def _format_range(start: int, stop: int) -> str:

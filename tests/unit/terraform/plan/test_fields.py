@@ -8,7 +8,7 @@ import pytest
 from foretell.model.change import Impact, ResourceChange
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
-from foretell.text.diff.hunks import assign_fields, split_hunks
+from foretell.text.diff.hunks import Patch
 from tests.support.terraform.plan_samples import REAL_PLANS, SECRET, change, plan
 
 
@@ -54,7 +54,7 @@ def test_a_change_of_sensitivity_is_a_field_change() -> None:
 def test_each_update_in_a_real_plan_has_fields(path: Any) -> None:
     for resource in make_plan_result(parse(path.read_bytes())).result.resources:
         if resource.action in ("modify", "replace"):
-            hunks = assign_fields(split_hunks(resource.diff)[1], resource.fields)
+            hunks = Patch.read(resource.diff, resource.fields).hunks
             assert any(hunk.fields for hunk in hunks), resource.diff
 
 
