@@ -80,8 +80,9 @@ def _prioritize(lines: Sequence[FindingLine]) -> list[int]:
 
 def _format_bullet(line: FindingLine, files_url: str) -> str:
     # The text continues the label, as in " on prod: …" or ": …", but `format_text` strips spaces.
-    space = " " if line.text.startswith(" ") else ""
-    bullet = f"> - **{line.label}**{space}{format_text(line.text)}"
+    text = line.place + line.text
+    space = " " if text.startswith(" ") else ""
+    bullet = f"> - **{line.label}**{space}{format_text(text)}"
     if line.note:
         bullet += f" ({escape_inline(line.note)})"
     for path, line_number in line.causes:

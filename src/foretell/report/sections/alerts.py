@@ -11,7 +11,6 @@ notes, and the diagnostics. Targets with the same message share a line.
 
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from typing import NamedTuple
 
 from foretell.model.changed_file import ChangedFile
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, describe_new_errors
@@ -21,7 +20,7 @@ from foretell.model.result import join_notes
 from foretell.model.rollup import TargetRollup, list_open_diagnostics
 from foretell.model.state import InvocationState
 from foretell.model.summary_text import format_denial_note
-from foretell.model.verdict import Denial, Verdict, VerdictStatus
+from foretell.model.verdict import Denial, VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code
@@ -32,8 +31,8 @@ from foretell.report.sections.diagnostics import explain_diagnostic
 from foretell.report.sections.findings import DiffLink, FindingLine, list_finding_lines, sort_lines
 
 # An alert's severity sets its color and position. It doesn't block the pull request.
-_RED = Severity.FAILS  # planning ended in an error
-_YELLOW = Severity.BREAKS  # the plan may be incomplete or wrong
+_RED = Severity.FAILS
+_YELLOW = Severity.BREAKS
 
 
 def list_alerts(
@@ -49,97 +48,71 @@ def list_alerts(
         removed_applications: Their deleted objects are listed only if data is lost.
     """
     lines = list_finding_lines(targets, destinations, files)
-    lines += _list_verdict_lines(targets, destinations)
-    lines += _list_error_lines(targets, destinations)
+    lines += _merge_targets(_list_denials, targets, destinations, has_link=True)
+    lines += _merge_targets(_list_rule_errors, targets, destinations)
+    lines += _merge_targets(_list_rule_warnings, targets, destinations, has_link=True)
+    lines += _merge_targets(_list_errors, targets, destinations)
     lines += list_deletion_lines(targets, destinations, removed_applications)
     lines += _list_diagnostic_lines(targets, destinations)
-    lines += _list_note_lines(targets, destinations)
+    lines += _merge_targets(_list_notes, targets, destinations)
 
     # Limitations that the base branch has too are listed under "About this plan" instead.
     return sort_lines(line for line in lines if not line.is_preexisting)
 
 
-class _RuleMessage(NamedTuple):
-    rule: str
-    text: str
-    severity: Severity
-
-
-def _list_verdict_lines(
-    targets: Sequence[TargetRollup], destinations: Destinations
-) -> Iterator[FindingLine]:
-    """Yield the rules' denials, then their evaluation errors, and then their warnings."""
-    for denial, where, link in _group_rule_messages(_list_denials, targets, destinations):
-        text = f"{where} by {format_code(denial.rule)}: {denial.text}"
-        yield FindingLine(denial.severity, "Denied", text, link=link)
-
-    for error, where, _ in _group_rule_messages(_list_rule_errors, targets, destinations):
-        text = f"{where}: the rule {format_code(error.rule)} can't be evaluated: {error.text}"
-        yield FindingLine(error.severity, "Error", text)
-
-    for warning, where, link in _group_rule_messages(_list_rule_warnings, targets, destinations):
-        text = f"{where} by {format_code(warning.rule)}: {warning.text}"
-        yield FindingLine(warning.severity, "Warning", text, link=link)
-
-
-def _group_rule_messages(
-    list_messages: Callable[[Verdict], Iterable[_RuleMessage]],
+def _merge_targets(
+    list_lines: Callable[[TargetRollup], Iterable[FindingLine]],
     targets: Sequence[TargetRollup],
     destinations: Destinations,
-) -> Iterator[tuple[_RuleMessage, str, DiffLink]]:
-    """Yield each distinct message, with a phrase for its targets such as " in web on prod"."""
-    targets_by_message = defaultdict[_RuleMessage, list[TargetRollup]](list)
-    for rollup in targets:
-        for verdict in rollup.verdicts:
-            for message in list_messages(verdict):
-                targets_by_message[message].append(rollup)
-
-    for message, affected in targets_by_message.items():
-        yield message, destinations.locate_applications(affected), DiffLink(affected[0].target.id)
-
-
-def _list_denials(verdict: Verdict) -> Iterator[_RuleMessage]:
-    # The built-in checks produce verdicts too, but `findings.py` reports those.
-    if verdict.status is not VerdictStatus.DENIED or verdict.is_finding:
-        return
-
-    note = format_denial_note(verdict)
-    suffix = f" ({note})" if note else ""
-    severity = Severity.FAILS if verdict.blocks else Severity.BREAKS
-    for denial in verdict.denials or (Denial("no reason given"),):
-        yield _RuleMessage(verdict.rule, denial.message + suffix, severity)
-
-
-def _list_rule_errors(verdict: Verdict) -> Iterator[_RuleMessage]:
-    if verdict.status is VerdictStatus.ERRORED:
-        yield _RuleMessage(verdict.rule, verdict.message, Severity.FAILS)
-
-
-def _list_rule_warnings(verdict: Verdict) -> Iterator[_RuleMessage]:
-    for warning in verdict.warnings:
-        yield _RuleMessage(verdict.rule, warning, Severity.BREAKS)
-
-
-def _list_error_lines(
-    targets: Sequence[TargetRollup], destinations: Destinations
+    *,
+    has_link: bool = False,
 ) -> Iterator[FindingLine]:
-    targets_by_message = defaultdict[tuple[Status, str], list[TargetRollup]](list)
+    """Yield each distinct line once, with a phrase for its targets such as " in web on prod"."""
+    targets_by_line = defaultdict[FindingLine, list[TargetRollup]](list)
     for rollup in targets:
-        for agent in rollup.agents:
-            if agent.status in (Status.ERRORED, Status.UNSUPPORTED) and agent.invocation.message:
-                targets_by_message[agent.status, _describe_error(agent.invocation)].append(rollup)
+        for line in list_lines(rollup):
+            targets_by_line[line].append(rollup)
 
-    for (status, message), affected in targets_by_message.items():
-        text = f"{destinations.locate_applications(affected)}: {message}"
-        if status is Status.ERRORED:
+    for line, affected in targets_by_line.items():
+        located = line.at(destinations.locate_applications(affected), destinations.locate(affected))
+        yield located._replace(link=DiffLink(affected[0].target.id)) if has_link else located
+
+
+def _list_denials(rollup: TargetRollup) -> Iterator[FindingLine]:
+    for verdict in rollup.verdicts:
+        # The built-in checks produce verdicts too, but `findings.py` reports those.
+        if verdict.status is not VerdictStatus.DENIED or verdict.is_finding:
+            continue
+
+        note = format_denial_note(verdict)
+        suffix = f" ({note})" if note else ""
+        for denial in verdict.denials or (Denial("no reason given"),):
+            text = f" by {format_code(verdict.rule)}: {denial.message}{suffix}"
+            yield FindingLine(_RED if verdict.blocks else _YELLOW, "Denied", text)
+
+
+def _list_rule_errors(rollup: TargetRollup) -> Iterator[FindingLine]:
+    for verdict in rollup.verdicts:
+        if verdict.status is VerdictStatus.ERRORED:
+            text = f": the rule {format_code(verdict.rule)} can't be evaluated: {verdict.message}"
             yield FindingLine(_RED, "Error", text)
-        else:
-            yield FindingLine(Severity.NOTE, "Not supported", text)
 
 
-def _describe_error(invocation: InvocationState) -> str:
-    """Prefer the render errors to the message, which also repeats all other diagnostics."""
-    return describe_new_errors(invocation.evidence.diagnostics) or invocation.message
+def _list_rule_warnings(rollup: TargetRollup) -> Iterator[FindingLine]:
+    for verdict in rollup.verdicts:
+        for warning in verdict.warnings:
+            yield FindingLine(_YELLOW, "Warning", f" by {format_code(verdict.rule)}: {warning}")
+
+
+def _list_errors(rollup: TargetRollup) -> Iterator[FindingLine]:
+    for agent in rollup.agents:
+        message = agent.invocation.message
+        if message and agent.status is Status.ERRORED:
+            # Prefer the render errors to the message, which also repeats all other diagnostics.
+            errors = describe_new_errors(agent.invocation.evidence.diagnostics)
+            yield FindingLine(_RED, "Error", f": {errors or message}")
+        elif message and agent.status is Status.UNSUPPORTED:
+            yield FindingLine(Severity.NOTE, "Not supported", f": {message}")
 
 
 def _list_diagnostic_lines(
@@ -161,7 +134,7 @@ def _list_diagnostic_lines(
             where = f" for {join_objects(objects)}{destinations.locate(affected)}"
         else:
             where = destinations.locate_applications(affected)
-        yield _make_diagnostic_line(diagnostic, where)
+        yield _make_diagnostic_line(diagnostic).at(where, destinations.locate(affected))
 
 
 def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
@@ -180,8 +153,8 @@ def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
             yield diagnostic
 
 
-def _make_diagnostic_line(diagnostic: Diagnostic, where: str) -> FindingLine:
-    text = f"{where}: {explain_diagnostic(diagnostic)}"
+def _make_diagnostic_line(diagnostic: Diagnostic) -> FindingLine:
+    text = f": {explain_diagnostic(diagnostic)}"
     if diagnostic.reason is Reason.NEW_ERROR:
         return FindingLine(_RED, "Error", text)
     if diagnostic.reason is Reason.REPAIRED:
@@ -189,28 +162,19 @@ def _make_diagnostic_line(diagnostic: Diagnostic, where: str) -> FindingLine:
     return FindingLine(_YELLOW, "Assumed" if diagnostic.is_assumption else "Unknown", text)
 
 
-def _list_note_lines(
-    targets: Sequence[TargetRollup], destinations: Destinations
-) -> Iterator[FindingLine]:
+def _list_notes(rollup: TargetRollup) -> Iterator[FindingLine]:
     """Yield the agents' notes.
 
     If a result is unknown and has no diagnostic, its notes are the only explanation, so they are
     shown as warnings.
     """
-    targets_by_note = defaultdict[tuple[bool, str], list[TargetRollup]](list)
-    for rollup in targets:
-        for agent in rollup.agents:
-            if agent.status is Status.COMPLETED:
-                is_unexplained = agent.has_changes is None and not list_open_diagnostics(rollup)
-                for note in _list_agent_notes(agent.invocation):
-                    targets_by_note[is_unexplained, note].append(rollup)
-
-    for (is_unexplained, note), affected in targets_by_note.items():
-        text = f"{destinations.locate_applications(affected)}: {note}"
-        if is_unexplained:
-            yield FindingLine(_YELLOW, "Unknown", text)
-        else:
-            yield FindingLine(Severity.NOTE, "Note", text)
+    for agent in rollup.agents:
+        if agent.status is not Status.COMPLETED:
+            continue
+        is_unexplained = agent.has_changes is None and not list_open_diagnostics(rollup)
+        severity, label = (_YELLOW, "Unknown") if is_unexplained else (Severity.NOTE, "Note")
+        for note in _list_agent_notes(agent.invocation):
+            yield FindingLine(severity, label, f": {note}")
 
 
 def _list_agent_notes(invocation: InvocationState) -> list[str]:

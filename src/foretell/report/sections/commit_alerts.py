@@ -53,25 +53,21 @@ def name_destinations_once(
 ) -> list[FindingLine]:
     """Name the clusters only once, if every alert applies to all clusters that change.
 
-    "Breaks on dev and prod: ..." becomes "Breaks: ...". A line with any other location
-    prevents this, so a new wording can cause repetition, but can't lose a cluster's name.
+    "Breaks on dev and prod: ..." becomes "Breaks: ...".
     """
     everywhere = destinations.locate(changed_targets)
     if not everywhere or len(destinations.list_names(changed_targets)) <= 1:
         return lines
 
-    located = [line for line in lines if line.text.startswith((" on ", " in `", " with "))]
-    if not all(line.text.startswith(f"{everywhere}:") for line in located):
+    located = [line for line in lines if line.place]
+    if any(line.place != everywhere for line in located):
         return lines
 
     # The first mention stays. It's either in the headline or in the first alert.
     names = destinations.describe(changed_targets)
     is_in_headline = headline.preposition == "on" and headline.destination == names
     repeats = set(located if is_in_headline else located[1:])
-    return [
-        line._replace(text=line.text.removeprefix(everywhere)) if line in repeats else line
-        for line in lines
-    ]
+    return [line._replace(place="") if line in repeats else line for line in lines]
 
 
 def limit_items(line: FindingLine, limit: int) -> FindingLine:

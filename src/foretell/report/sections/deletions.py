@@ -53,16 +53,16 @@ def list_deletion_lines(
             targets_by_alert[alert].append(rollup)
             links.setdefault(alert, DiffLink(rollup.target.id, title))
 
-    alerts_by_line = defaultdict[tuple[FindingLine, str], list[_ObjectAlert]](list)
+    alerts_by_line = defaultdict[tuple[FindingLine, str, str], list[_ObjectAlert]](list)
     for alert, affected in targets_by_alert.items():
         where = destinations.locate_object(affected)
-        alerts_by_line[alert.template, where].append(alert)
+        alerts_by_line[alert.template, where, destinations.locate(affected)].append(alert)
 
-    for (template, where), alerts in alerts_by_line.items():
+    for (template, where, place), alerts in alerts_by_line.items():
         names = [alert.display_name for alert in alerts]
         for first, objects in _join_names_per_line(template, names).items():
-            text = f"{where}: {objects}{template.text}"
-            yield template._replace(text=text, link=links[alerts[first]])
+            line = template._replace(text=f": {objects}{template.text}", link=links[alerts[first]])
+            yield line.at(where, place)
 
 
 def is_deleted_or_kept(change: ResourceChange) -> bool:

@@ -55,7 +55,8 @@ class FindingLine(NamedTuple):
         severity: Sets the color and the order. `FAILS` is red, for failures, denials and lost
             data. `BREAKS` is yellow, for all other warnings.
         label: The first words, such as "Will fail". Each label has its own limit of lines.
-        text: Follows the label directly, so it starts with a separator: " on prod: ..." or ": ...".
+        place: Follows the label if the line needs no other location: " on prod".
+        text: Follows those directly, so it starts with a separator: ": ..." or " in web: ...".
         note: Follows the text in parentheses, such as the name of the check.
         block: Code for the reader to paste.
         items: A list to show below the line.
@@ -74,6 +75,13 @@ class FindingLine(NamedTuple):
     is_restart_note: bool = False
     is_preexisting: bool = False
     link: DiffLink | None = None
+    place: str = ""
+
+    def at(self, where: str, place: str) -> "FindingLine":
+        """Add the location. `place` names only the destinations, and `where` may say more."""
+        if where == place:
+            return self._replace(place=place)
+        return self._replace(text=where + self.text)
 
     @property
     def tone(self) -> str:
@@ -83,7 +91,7 @@ class FindingLine(NamedTuple):
     def __str__(self) -> str:
         note = f" ({self.note})" if self.note else ""
         causes = "".join(f" {path}:{line}" for path, line in self.causes)
-        return f"{self.label}{self.text}{note}{causes}"
+        return f"{self.label}{self.place}{self.text}{note}{causes}"
 
 
 class _Entry(NamedTuple):
@@ -102,12 +110,11 @@ def list_finding_lines(
     causes_by_message = find_causes(files)
     targets_by_entry = defaultdict[_Entry, list[TargetRollup]](list)
     links: dict[_Entry, DiffLink] = {}
-    restarts = defaultdict[str, list[TargetRollup]](list)
+    restarts = defaultdict[ObjectKey, list[TargetRollup]](list)
     for rollup in targets:
         for finding in _list_unrepeated_findings(rollup):
-            name = name_finding_object(finding)
-            if is_restart(finding):
-                restarts[name].append(rollup)
+            if is_restart(finding) and finding.about:
+                restarts[finding.about.short].append(rollup)
             else:
                 causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
                 line = _make_line(finding, _describe_check(finding, rollup))._replace(causes=causes)
@@ -127,8 +134,9 @@ def list_finding_lines(
 
     lines = []
     for entries in entries_by_problem.values():
-        where = destinations.locate_object(targets_by_entry[entries[0]])
-        lines.append(_merge_entries(entries, where)._replace(link=links[entries[0]]))
+        affected = targets_by_entry[entries[0]]
+        line = _merge_entries(entries)._replace(link=links[entries[0]])
+        lines.append(line.at(destinations.locate_object(affected), destinations.locate(affected)))
     if restarts:
         lines.append(_make_restart_line(restarts, destinations))
     return sort_lines(_limit_lines(lines))
@@ -155,8 +163,8 @@ def _generalize_use(text: Text) -> Text:
             return text
 
 
-def _merge_entries(entries: Sequence[_Entry], where: str) -> FindingLine:
-    """Return the first entry's line, with its destinations and the names of the other objects."""
+def _merge_entries(entries: Sequence[_Entry]) -> FindingLine:
+    """Return the first entry's line, with the names of the other objects."""
     first = entries[0]
     verbs = {entry.text.facts[1:2] for entry in entries}
     text = (_generalize_use(first.text) if len(verbs) > 1 else first.text).styled
@@ -166,7 +174,7 @@ def _merge_entries(entries: Sequence[_Entry], where: str) -> FindingLine:
     if others := [key.styled for key in objects if key and key not in named]:
         period = "" if text.endswith((".", "?")) else "."
         text += f"{period} The same applies to {join_objects(others, _MAX_OBJECTS_PER_LINE)}"
-    return first.line._replace(text=f"{where}: {text}")
+    return first.line._replace(text=f": {text}")
 
 
 def _list_unrepeated_findings(rollup: TargetRollup) -> Iterator[Finding]:
@@ -228,12 +236,12 @@ def _describe_check(finding: Finding, rollup: TargetRollup) -> str:
 
 
 def _make_restart_line(
-    targets_by_workload: Mapping[str, list[TargetRollup]], destinations: Destinations
+    targets_by_workload: Mapping[ObjectKey, list[TargetRollup]], destinations: Destinations
 ) -> FindingLine:
     """Return one line for all restarts. StatefulSets come first, as a long list is cut."""
     targets = [rollup for affected in targets_by_workload.values() for rollup in affected]
-    names = sorted(targets_by_workload, key=lambda name: not name.startswith("StatefulSet"))
-    text = f"{destinations.locate(targets)}: {join_objects(names)}"
+    keys = sorted(targets_by_workload, key=lambda key: key.kind != "StatefulSet")
+    text = f"{destinations.locate(targets)}: {join_objects([key.styled for key in keys])}"
     return FindingLine(Severity.NOTE, "Restarts", text, is_restart_note=True)
 
 

@@ -22,6 +22,7 @@ from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.change_summary import shorten_value
 from foretell.model.impact import is_destructive, rank_by_risk, scales_to_zero
 from foretell.model.rollup import TargetRollup
+from foretell.model.update import Update
 from foretell.model.versions import is_checksum
 from foretell.reasons import Reason
 from foretell.report.changes.application_names import WORKLOAD_KINDS, is_stack
@@ -57,15 +58,11 @@ _PREDICATES = {
 }
 
 
-class _Destruction(NamedTuple):
+class Destruction(NamedTuple):
+    """An object that a target deletes, replaces or stops."""
+
     rollup: TargetRollup
     change: ResourceChange
-
-
-class _FieldEdit(NamedTuple):
-    name: str
-    old: str
-    new: str
 
 
 def describe_main_change(context: HeadlineContext) -> Headline | None:
@@ -103,7 +100,7 @@ def describe_removal(context: HeadlineContext, removed: Sequence[ApplicationChan
 def _describe_destruction(context: HeadlineContext) -> Headline | None:
     """Describe the worst of the objects that are deleted, replaced or scaled to 0."""
     destructions = [
-        _Destruction(rollup, change)
+        Destruction(rollup, change)
         for rollup in context.targets
         for change in rollup.resources
         if scales_to_zero(change) or (is_destructive(change) and not is_routine_deletion(change))
@@ -119,7 +116,7 @@ def _describe_destruction(context: HeadlineContext) -> Headline | None:
     return _describe_single_field(context) or _describe_object(context, worst, destructions)
 
 
-def _rank_destruction(destruction: _Destruction) -> tuple[int, bool, float]:
+def _rank_destruction(destruction: Destruction) -> tuple[int, bool, float]:
     """Return a sort key: production first, and there, the workloads before other objects."""
     rollup, change = destruction
     stage = rank_destination(rollup) or rank_stage(change.namespace) or 0
@@ -128,7 +125,7 @@ def _rank_destruction(destruction: _Destruction) -> tuple[int, bool, float]:
 
 
 def _describe_object(
-    context: HeadlineContext, main: _Destruction, destructions: Sequence[_Destruction]
+    context: HeadlineContext, main: Destruction, destructions: Sequence[Destruction]
 ) -> Headline:
     """Return "orders deletes Deployment `worker` on prod", with each cluster where that happens."""
     same = [
@@ -204,7 +201,7 @@ def _describe_single_field(context: HeadlineContext) -> Headline | None:
     return context.add_destination(headline, list_targets(context.applications))
 
 
-def _find_only_edit(changes: Iterable[ResourceChange]) -> _FieldEdit | None:
+def _find_only_edit(changes: Iterable[ResourceChange]) -> Update | None:
     """Return the one edit that all changes consist of, apart from checksums, or None."""
     edits = set()
     for change in changes:
@@ -220,7 +217,7 @@ def _find_only_edit(changes: Iterable[ResourceChange]) -> _FieldEdit | None:
     return edits.pop() if len(edits) == 1 else None
 
 
-def _make_short_edit(field: FieldChange) -> _FieldEdit | None:
+def _make_short_edit(field: FieldChange) -> Update | None:
     """Return None unless the field changes from one short, unmasked value to another."""
     if field.action is not FieldAction.MODIFY or field.text_line:
         return None
@@ -229,7 +226,7 @@ def _make_short_edit(field: FieldChange) -> _FieldEdit | None:
     new = shorten_value(field.new)
     if old is None or new is None or old == new:
         return None
-    return _FieldEdit(name_field(field.path), old, new)
+    return Update(name_field(field.path), old, new)
 
 
 def _describe_any_change(context: HeadlineContext) -> Headline:

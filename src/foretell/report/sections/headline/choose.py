@@ -68,12 +68,12 @@ def _lacks_baseline(rollup: TargetRollup) -> bool:
 def _choose_form(context: HeadlineContext) -> Headline:
     problems = list_problems(context)
     unknown = _describe_unknown(context)
-    headline = problems[0].headline if problems else describe_main_change(context)
+    headline = problems[0] if problems else describe_main_change(context)
     if headline is None:
         return unknown or _describe_empty_result(context)
 
     qualifiers = list(_list_conditions(context))
-    problem_count = sum(problem.distinct_count for problem in problems)
+    problem_count = sum(problem.problem_count for problem in problems)
     if problem_count > 1:
         qualifiers.append(f"and {format_count(problem_count - 1, 'other problem')}")
     elif unknown:

@@ -36,6 +36,7 @@ class Headline(NamedTuple):
         preposition: The word before `destination`.
         new_value: The version or value after the arrow in "1.0 → 1.1", if there is one.
         names_removal: Whether the text reports the removed applications.
+        problem_count: If the text names a problem, how many distinct ones it stands for.
     """
 
     text: str
@@ -44,6 +45,7 @@ class Headline(NamedTuple):
     preposition: str = ""
     new_value: str = ""
     names_removal: bool = False
+    problem_count: int = 1
 
     def append(self, text: str) -> "Headline":
         """Return the headline with more text at its end."""

@@ -8,7 +8,6 @@ A `TargetRollup` has a target's findings and verdicts.
 
 import re
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Finding, Severity
@@ -23,7 +22,7 @@ from foretell.report.changes.quoting import quote_name
 from foretell.report.changes.target_status import has_render_finding, list_unexplained_refusals
 from foretell.report.sections.deletions import loses_data
 from foretell.report.sections.findings import identify_problem
-from foretell.report.sections.headline.changes import describe_removal
+from foretell.report.sections.headline.changes import Destruction, describe_removal
 from foretell.report.sections.headline.context import HeadlineContext, Occurrence, join_files
 from foretell.report.sections.headline.model import DisplayStatus, Headline
 
@@ -38,19 +37,7 @@ _DATA_NOUNS = (
 _CONTAINER_KINDS = ("Namespace", "CustomResourceDefinition")
 
 
-class HeadlineProblem(NamedTuple):
-    """A candidate for the headline, and the number of distinct problems that it stands for."""
-
-    headline: Headline
-    distinct_count: int = 1
-
-
-class _Loss(NamedTuple):
-    rollup: TargetRollup
-    change: ResourceChange
-
-
-def list_problems(context: HeadlineContext) -> list[HeadlineProblem]:
+def list_problems(context: HeadlineContext) -> list[Headline]:
     """Return the report's problems, the most urgent first.
 
     The order only selects the headline. All counts are added up, so a new entry must skip the
@@ -69,16 +56,16 @@ def list_problems(context: HeadlineContext) -> list[HeadlineProblem]:
 # Problems that block the change
 
 
-def _list_entry_errors(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+def _list_entry_errors(context: HeadlineContext) -> Iterator[Headline]:
     if context.report.has_failing_entry:
-        yield HeadlineProblem(Headline("The inventory has a wrong entry", DisplayStatus.ERRORED))
+        yield Headline("The inventory has a wrong entry", DisplayStatus.ERRORED)
 
 
-def _list_blocking_findings(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+def _list_blocking_findings(context: HeadlineContext) -> Iterator[Headline]:
     occurrences, count = _collect_findings(context, _is_blocking)
     if occurrences:
         headline = context.write_clause(occurrences, "will fail")
-        yield HeadlineProblem(headline.with_status(DisplayStatus.BLOCKED), count)
+        yield headline._replace(status=DisplayStatus.BLOCKED, problem_count=count)
 
 
 def _is_blocking(rollup: TargetRollup, finding: Finding) -> bool:
@@ -105,7 +92,7 @@ def _collect_findings(
     return occurrences, len(problems)
 
 
-def _list_rule_failures(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+def _list_rule_failures(context: HeadlineContext) -> Iterator[Headline]:
     targets_by_failure: dict[tuple[str, VerdictStatus], list[TargetRollup]] = {}
     incomplete = []
     for rollup in context.targets:
@@ -115,10 +102,10 @@ def _list_rule_failures(context: HeadlineContext) -> Iterator[HeadlineProblem]:
             elif not verdict.is_finding:
                 targets_by_failure.setdefault((verdict.rule, verdict.status), []).append(rollup)
 
-    def describe(beginning: str, targets: Sequence[TargetRollup]) -> HeadlineProblem:
+    def describe(beginning: str, targets: Sequence[TargetRollup]) -> Headline:
         applications = context.name_subject([Occurrence(rollup) for rollup in targets]).text
         headline = Headline(f"{beginning} {applications}", DisplayStatus.BLOCKED)
-        return HeadlineProblem(context.add_destination(headline, targets))
+        return context.add_destination(headline, targets)
 
     for (rule, status), targets in targets_by_failure.items():
         verb = "can't evaluate" if status is VerdictStatus.ERRORED else "denies"
@@ -127,30 +114,30 @@ def _list_rule_failures(context: HeadlineContext) -> Iterator[HeadlineProblem]:
         yield describe("Incomplete input for mandatory rules blocks", incomplete)
 
 
-def _list_planning_failures(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+def _list_planning_failures(context: HeadlineContext) -> Iterator[Headline]:
     errored = [rollup for rollup in context.targets if rollup.status is Status.ERRORED]
     if errored:
         verb = "can't be planned" if any(map(is_stack, errored)) else "can't be rendered"
         headline = context.write_clause([Occurrence(rollup) for rollup in errored], verb)
-        yield HeadlineProblem(headline.with_status(DisplayStatus.ERRORED))
+        yield headline.with_status(DisplayStatus.ERRORED)
 
     failed_deployments = [plan.deployment_name for plan in context.report.failed_plans]
     if failed_deployments:
         text = f"{join_applications(failed_deployments)} can't be planned"
-        yield HeadlineProblem(Headline(text, DisplayStatus.ERRORED))
+        yield Headline(text, DisplayStatus.ERRORED)
 
     blocking_paths = [file.path for file in context.report.blocking_files]
     if blocking_paths:
         text = f"No rule can check {join_files(blocking_paths)}"
-        yield HeadlineProblem(Headline(text, DisplayStatus.BLOCKED))
+        yield Headline(text, DisplayStatus.BLOCKED)
 
 
 # Lost data
 
 
-def _list_data_losses(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+def _list_data_losses(context: HeadlineContext) -> Iterator[Headline]:
     losses = [
-        _Loss(rollup, change)
+        Destruction(rollup, change)
         for rollup in context.targets
         for change in rollup.resources
         if loses_data(rollup, change)
@@ -175,8 +162,8 @@ def _describe_removal_with_data(
     context: HeadlineContext,
     removed: Sequence[ApplicationChange],
     main_change: ResourceChange,
-    losses: Sequence[_Loss],
-) -> HeadlineProblem:
+    losses: Sequence[Destruction],
+) -> Headline:
     """Return "wiki is removed from 3 clusters, with its data"."""
     headline = describe_removal(context, removed)
     if main_change.kind != "Namespace":
@@ -189,12 +176,15 @@ def _describe_removal_with_data(
         for rollup, change in losses
         if context.destinations.namer.name_change(rollup, change) not in removed_names
     }
-    return HeadlineProblem(headline, distinct_count=1 + len(lost_elsewhere))
+    return headline._replace(problem_count=1 + len(lost_elsewhere))
 
 
 def _describe_lost_object(
-    context: HeadlineContext, application: str, change: ResourceChange, losses: Sequence[_Loss]
-) -> HeadlineProblem:
+    context: HeadlineContext,
+    application: str,
+    change: ResourceChange,
+    losses: Sequence[Destruction],
+) -> Headline:
     """Return "shop loses the database orders on prod"."""
     kind = qualify_kind(change)
     noun = next((noun for pattern, noun in _DATA_NOUNS if pattern.search(kind)), "the data of")
@@ -205,17 +195,17 @@ def _describe_lost_object(
     same = [Occurrence(*loss) for loss in losses if loss.change.short_title == change.short_title]
     headline = context.add_location(Headline(text, DisplayStatus.DELETES), same)
     lost_objects = {loss.change.short_title for loss in losses}
-    return HeadlineProblem(headline, distinct_count=len(lost_objects))
+    return headline._replace(problem_count=len(lost_objects))
 
 
 # Other problems that don't block the change
 
 
-def _list_breakages(context: HeadlineContext) -> Iterator[HeadlineProblem]:
+def _list_breakages(context: HeadlineContext) -> Iterator[Headline]:
     occurrences, count = _collect_findings(context, _is_breaking)
     if occurrences:
         headline = context.write_clause(occurrences, "breaks", plural="break")
-        yield HeadlineProblem(headline.with_status(DisplayStatus.DELETES), count)
+        yield headline._replace(status=DisplayStatus.DELETES, problem_count=count)
 
     # These targets were only assumed to be deployed, so their render errors don't block.
     failing = [
@@ -225,7 +215,7 @@ def _list_breakages(context: HeadlineContext) -> Iterator[HeadlineProblem]:
     ]
     if failing:
         headline = context.write_clause(failing, "can't be rendered")
-        yield HeadlineProblem(headline.with_status(DisplayStatus.ERRORED))
+        yield headline.with_status(DisplayStatus.ERRORED)
 
     refused = [
         Occurrence(rollup, change)
@@ -234,7 +224,7 @@ def _list_breakages(context: HeadlineContext) -> Iterator[HeadlineProblem]:
     ]
     if refused:
         headline = context.write_clause(refused, "can't be updated in place")
-        yield HeadlineProblem(headline.with_status(DisplayStatus.IMMUTABLE))
+        yield headline.with_status(DisplayStatus.IMMUTABLE)
 
 
 def _is_breaking(rollup: TargetRollup, finding: Finding) -> bool:
