@@ -232,10 +232,10 @@ def _write_diff(result: FileDiff, display: DisplayOptions) -> None:
 
 
 def _print_comparison(console: Console, report: TargetReport, display: DisplayOptions) -> None:
-    print_findings(console, report.finding_lines)
+    print_findings(console, report.layout.finding_alerts)
 
     if display.output is DiffOutput.TABLE:
-        print_highlights(console, report.groups)
+        print_highlights(console, report.highlights)
         if rows := report.list_rows():
             print_table(console, CHANGE_COLUMNS, rows)
         print_diffs(console, report.list_diffs(), "unified")

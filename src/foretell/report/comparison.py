@@ -17,12 +17,11 @@ from foretell.model.rollup import TargetRollup, make_unnamed_target
 from foretell.model.state import ResultState
 from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import describe_changes
-from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.counts import count_images
-from foretell.report.changes.destinations import Destinations
-from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
+from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.document.encoding import make_change_document
-from foretell.report.sections.findings import FindingLine, list_finding_lines
+from foretell.report.layout import ReportLayout
+from foretell.report.sections.cells import CellPart
 from foretell.report.sections.object_table import ChangeRow, list_table_rows
 from foretell.text.wording import format_count
 
@@ -46,12 +45,12 @@ class TargetReport:
         return summarize([self.target])
 
     @cached_property
-    def groups(self) -> tuple[ChangeGroup, ...]:
-        return group_by_changes([self.target])
+    def layout(self) -> ReportLayout:
+        return ReportLayout.of_target(self.target)
 
     @property
-    def finding_lines(self) -> list[FindingLine]:
-        return list_finding_lines([self.target], Destinations([self.target]))
+    def highlights(self) -> dict[str, list[CellPart]]:
+        return self.layout.list_highlights(only_images=False)
 
     @property
     def headline(self) -> str:
@@ -66,7 +65,7 @@ class TargetReport:
 
     def list_diffs(self) -> list[DiffGroup]:
         """Return the diffs, the most dangerous first, with repeated changes collapsed."""
-        return [replace(group, target_names=()) for group in group_diffs(self.groups)]
+        return [replace(group, target_names=()) for group in self.layout.all_diffs]
 
     def list_notes(self, limit: int | None = None) -> list[str]:
         """Return the first `limit` warnings, followed by counts of what the report doesn't show.
@@ -90,7 +89,7 @@ class TargetReport:
         return {
             "hasChanges": self.target.has_changes,
             "findings": self.target.findings,
-            "images": list(count_images(self.groups)),
+            "images": list(count_images(self.layout.groups)),
             "changes": [
                 make_change_document(change, full=full) for change in self.target.resources
             ],

@@ -1,4 +1,6 @@
-"""Assemble the content of a commit's report. The terminal, Markdown and HTML only format it.
+"""Assemble the content of a report. The terminal, Markdown and HTML only format it.
+
+A commit's report has these parts:
 
     headline        web will fail on staging
     alerts          Will fail on staging: Service `web` can't change its `clusterIP`
@@ -13,14 +15,20 @@
     a deleted object         an alert, but neither a row in `changes` nor a diff
     a restart                the object's row, or else a sentence in `list_effects`
     a new version label      counted in `list_effects`, without a diff
+
+The RFCs' comment and checks, the drift issue and `foretell diff` have a table instead of sentences.
+They take the parts under "Reports with a table".
 """
 
+from collections.abc import Sequence
 from functools import cached_property
 
 from foretell.frozen import replace
 from foretell.model.commit import CommitReport
+from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, select_affected
-from foretell.report.changes.applications import list_applications
+from foretell.model.versions import NewVersions
+from foretell.report.changes.applications import ApplicationChange, list_applications
 from foretell.report.changes.change_groups import (
     SharedChange,
     group_by_changes,
@@ -30,7 +38,9 @@ from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.sections.alerts import list_alerts
+from foretell.report.sections.approvals import list_approvals
 from foretell.report.sections.baselines import describe_baselines
+from foretell.report.sections.cells import CellPart
 from foretell.report.sections.change_table import (
     ChangeAndDestination,
     list_distinct_changes,
@@ -57,9 +67,11 @@ from foretell.report.sections.effects import (
     explain_no_changes,
 )
 from foretell.report.sections.files import list_commit_notices
-from foretell.report.sections.findings import FindingLine, sort_lines
+from foretell.report.sections.findings import FindingLine, list_finding_lines, sort_lines
 from foretell.report.sections.footer import write_footer
 from foretell.report.sections.headline.choose import write_headline
+from foretell.report.sections.headline.model import Headline
+from foretell.report.sections.highlights import list_highlights
 from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.sections.undeployed import list_undeployed_diffs, list_undeployed_notes
 
@@ -70,31 +82,59 @@ MAX_ITEMS = 20
 class ReportLayout:
     """The parts of a report, as plain text with code in backticks.
 
+    Args:
+        shown: The targets to report on. By default, those that the commit itself affects.
+
     Attributes:
-        targets: The targets that the commit affects.
+        targets: The shown targets.
         groups: Those targets, grouped by identical changes.
         undeployed: The groups of targets that differ only because earlier commits aren't deployed.
     """
 
-    def __init__(self, report: CommitReport) -> None:
+    def __init__(self, report: CommitReport, shown: Sequence[TargetRollup] | None = None) -> None:
         self.report = report
         default_deployment = report.title if len(report.plans) == 1 else ""
         self.destinations = Destinations(
-            report.targets, default_deployment, has_guessed_stacks=report.has_guessed_stacks
+            report.targets or shown or (),
+            default_deployment,
+            has_guessed_stacks=report.has_guessed_stacks,
         )
 
-        affected = select_affected(report.targets)
-        self.targets = [rollup for rollup in affected if not rollup.is_undeployed]
-        self.groups = group_by_changes(self.targets)
-        self.undeployed = group_by_changes([rollup for rollup in affected if rollup.is_undeployed])
-
-        self._applications = list_applications(self.groups, self.destinations, report.files)
-        self._removed_names = {
-            application.name for application in self._applications if application.is_removed
-        }
+        undeployed = []
+        if shown is None:
+            affected = select_affected(report.targets)
+            shown = [rollup for rollup in affected if not rollup.is_undeployed]
+            undeployed = [rollup for rollup in affected if rollup.is_undeployed]
+        self.targets = shown
+        self.groups = group_by_changes(shown)
+        self.undeployed = group_by_changes(undeployed)
         self._shared_changes = list_shared_changes(self.groups)
-        self._versions = find_new_versions(shared.change for shared in self._shared_changes)
-        self.headline = write_headline(report, self.destinations, self._applications)
+
+    @classmethod
+    def of_plan(cls, plan: PlanReport) -> "ReportLayout":
+        """Return the layout of one deployment's plan, including its undeployed changes."""
+        return cls(CommitReport.from_plan(plan), select_affected(plan.targets))
+
+    @classmethod
+    def of_target(cls, rollup: TargetRollup) -> "ReportLayout":
+        """Return the layout of a target on its own, in which its destination needs no name."""
+        return cls(CommitReport(tag="", plans=()), [rollup])
+
+    @cached_property
+    def headline(self) -> Headline:
+        return write_headline(self.report, self.destinations, self._applications)
+
+    @cached_property
+    def _applications(self) -> list[ApplicationChange]:
+        return list_applications(self.groups, self.destinations, self.report.files)
+
+    @cached_property
+    def _removed_names(self) -> set[str]:
+        return {application.name for application in self._applications if application.is_removed}
+
+    @cached_property
+    def _versions(self) -> NewVersions:
+        return find_new_versions(shared.change for shared in self._shared_changes)
 
     @cached_property
     def _changed_targets(self) -> list[TargetRollup]:
@@ -111,10 +151,15 @@ class ReportLayout:
         lines += list_missing_results(self.groups, self.destinations)
         if not self.headline.names_removal:  # a more urgent problem has taken the headline
             lines += list_removals(self._applications, self.destinations)
-        lines += (limit_items(line, MAX_ITEMS) for line in list_commit_notices(self.report))
+        lines += (limit_items(line, MAX_ITEMS) for line in self.notices)
         return name_destinations_once(
             sort_lines(lines), self.headline, self._changed_targets, self.destinations
         )
+
+    @property
+    def notices(self) -> list[FindingLine]:
+        """The alerts that belong to no target."""
+        return list(list_commit_notices(self.report))
 
     def list_deleted_with_application(self) -> list[str]:
         """Return the objects of the removed applications that no alert names."""
@@ -220,7 +265,31 @@ class ReportLayout:
             shared.change.diff for group in self.groups for shared in group.significant_changes
         )
 
-    # "About this plan" and the footer
+    # Reports with a table
+
+    @property
+    def target_alerts(self) -> list[FindingLine]:
+        """The targets' alerts, including those that a commit's report has elsewhere."""
+        return list_alerts(self.targets, self.destinations)
+
+    @property
+    def finding_alerts(self) -> list[FindingLine]:
+        return list_finding_lines(self.targets, self.destinations)
+
+    def list_highlights(self, *, only_images: bool) -> dict[str, list[CellPart]]:
+        """Return the new images, and optionally the new charts and the replaced objects."""
+        return list_highlights(self.groups, only_images=only_images)
+
+    @cached_property
+    def all_diffs(self) -> list[DiffGroup]:
+        """A diff for each distinct change, including deletions and version labels."""
+        return group_diffs(self.groups)
+
+    # The end of a report
+
+    @property
+    def approvals(self) -> list[tuple[str, str]]:
+        return list_approvals(self.targets)
 
     def list_preexisting_facts(self) -> list[str]:
         """Return the plan's limitations that the base branch has too."""

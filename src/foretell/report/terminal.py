@@ -4,7 +4,7 @@
 text from a repository through `escape_invisible`, so that it can't inject terminal escape codes.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeVar
 
 from rich.console import Console
@@ -14,16 +14,13 @@ from rich.text import Text
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.model.wait import describe_waits
-from foretell.report.changes.change_groups import ChangeGroup
-from foretell.report.changes.counts import count_charts
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import DiffLine, format_diff_lines
 from foretell.report.layout import MAX_ITEMS, ReportLayout
-from foretell.report.sections.approvals import APPROVALS, list_approvals
-from foretell.report.sections.cells import Cell, Column
+from foretell.report.sections.approvals import APPROVALS
+from foretell.report.sections.cells import Cell, CellPart, Column
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
 from foretell.report.sections.findings import FindingLine
-from foretell.report.sections.highlights import list_highlights
 from foretell.text.invisible import escape_invisible
 from foretell.text.wording import format_count
 
@@ -70,7 +67,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     _print_list(console, "Deleted with the application:", layout.list_deleted_with_application())
     _print_list(console, "Where exactly:", layout.list_counted_destinations())
     _print_list(console, "About this plan:", layout.list_preexisting_facts())
-    _print_approvals(console, list_approvals(layout.targets))
+    _print_approvals(console, layout.approvals)
 
     _print_headline(console, layout)
     for line in describe_waits(wait for plan in report.plans for wait in plan.waits):
@@ -155,9 +152,9 @@ def _print_approvals(console: Console, approvals: Sequence[tuple[str, str]]) -> 
         console.print(Text(f"  {escape_invisible(name)}: {approval}"))
 
 
-def print_highlights(console: Console, groups: Sequence[ChangeGroup]) -> None:
+def print_highlights(console: Console, highlights: Mapping[str, Sequence[CellPart]]) -> None:
     """Print the lists of replaced resources, new images and new versions of charts."""
-    for title, items in list_highlights(groups, count_charts(groups)).items():
+    for title, items in highlights.items():
         console.print(Text(title, style="bold"))
         console.print(Text("".join(f"  {escape_invisible(str(item))}\n" for item in items)))
 

@@ -18,6 +18,7 @@ from foretell.model.summary import summarize
 from foretell.model.summary_text import describe_changes, format_summary_line
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.diffs.diff_groups import group_diffs
+from foretell.report.layout import ReportLayout
 from foretell.report.markdown.check import (
     CHECK_LIMIT,
     CheckContent,
@@ -167,7 +168,7 @@ def test_an_errored_row_shows_the_error_and_no_objects() -> None:
     proposed = make_result("plan", make_change(Action.ADD, "x//a", "", "v: 1\n"))
     invocation = make_invocation(proposed, status=Status.ERRORED, message="a policy stopped it")
     rows = aggregate_targets([make_target("production", "eu", invocation)])
-    text = format_target_table(rows, group_by_changes(rows), 2_000)
+    text = format_target_table(ReportLayout.of_target(*rows), 2_000)
     assert text.endswith("| production | eu | Error | a policy stopped it |")
 
 

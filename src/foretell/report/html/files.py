@@ -2,7 +2,6 @@
 
 from foretell.model.commit import CommitReport
 from foretell.report.changes.change_groups import SharedChange
-from foretell.report.changes.counts import count_charts
 from foretell.report.comparison import TargetReport
 from foretell.report.html.group_view import ObjectView, list_objects
 from foretell.report.html.plan_rows import GroupRow
@@ -11,7 +10,6 @@ from foretell.report.html.query import Query
 from foretell.report.html.render import make_environment
 from foretell.report.html.syntax import ColorBudget
 from foretell.report.sections.files import describe_files
-from foretell.report.sections.highlights import list_highlights
 from foretell.report.sections.object_table import CHANGE_COLUMNS
 
 MAX_DIFF_LINES = 2_000
@@ -34,7 +32,7 @@ def render_comparison_file(report: TargetReport, old_name: str, new_name: str) -
         "comparison.html",
         sides=(old_name, new_name),
         report=report,
-        highlights=list_highlights(report.groups, count_charts(report.groups)),
+        highlights=report.highlights,
         columns=CHANGE_COLUMNS,
         rows=report.list_rows(),
     )

@@ -15,20 +15,19 @@ from functools import cached_property
 from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
+from foretell.model.commit import CommitReport
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.result import KindChanges
 from foretell.model.rollup import TargetRollup, is_blocked
 from foretell.model.summary import LineCounts
 from foretell.report.changes.change_groups import ChangeGroup
-from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.target_status import UNDEPLOYED, changes_immutable_field, is_breaking
 from foretell.report.html.query import Query
-from foretell.report.sections.alerts import list_alerts
+from foretell.report.layout import ReportLayout
 from foretell.report.sections.cells import Cell
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline.model import DisplayStatus
 from foretell.report.sections.object_table import ChangeRow
-from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.text.invisible import escape_invisible
 
 NEW = "new"
@@ -84,14 +83,13 @@ class GroupRow:
     @cached_property
     def preexisting_facts(self) -> list[str]:
         """Notes for "About this plan" that also apply to the base branch, such as missing CRDs."""
-        return list_preexisting_facts(self.group.targets)
+        return ReportLayout(CommitReport("", ()), self.group.targets).list_preexisting_facts()
 
     @cached_property
     def search_text(self) -> str:
         """The text to search in: title, objects and rule messages, in lowercase."""
         objects = (entry.change.short_title for entry in self.group.changes)
-        first = self.group.targets[:1]
-        alerts = list_alerts(first, Destinations(first))
+        alerts = ReportLayout.of_target(self.group.targets[0]).target_alerts
         return " ".join([self.title, *objects, *map(str, alerts)]).casefold()
 
 
@@ -130,7 +128,7 @@ class TargetRow:
     @cached_property
     def alerts(self) -> list[FindingLine]:
         """The findings, errors and notes for the dialog. They can differ within a group."""
-        return list_alerts([self.rollup], Destinations([self.rollup]))
+        return ReportLayout.of_target(self.rollup).target_alerts
 
     @property
     def run_urls(self) -> list[str]:

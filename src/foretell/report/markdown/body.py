@@ -19,9 +19,9 @@ from collections.abc import Sequence
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary_text import format_target_name
-from foretell.report.changes.change_groups import MANY_TARGETS, group_by_changes
-from foretell.report.changes.destinations import Destinations
-from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
+from foretell.report.changes.change_groups import MANY_TARGETS
+from foretell.report.diffs.diff_groups import DiffGroup
+from foretell.report.layout import ReportLayout
 from foretell.report.markdown.budget import (
     PARAGRAPH_BREAK_LENGTH,
     join_paragraphs,
@@ -36,7 +36,6 @@ from foretell.report.markdown.truncation import (
     describe_omitted_diffs,
     format_diff_block,
 )
-from foretell.report.sections.alerts import list_alerts
 
 RESERVED_DIFF_COUNT = 20
 """If the table of targets doesn't fit in full, it's cut further to fit up to this many diffs."""
@@ -45,8 +44,7 @@ MAX_TITLE_TARGETS = 2
 
 
 def format_body(
-    targets: Sequence[TargetRollup],
-    destinations: Destinations,
+    layout: ReportLayout,
     *,
     introduction: Sequence[str],
     ending: Sequence[str],
@@ -56,27 +54,24 @@ def format_body(
     """Return the caller's paragraphs together with the targets' alerts, table and diffs.
 
     Args:
-        destinations: Names the clusters and environments in the alerts.
         footer: Markdown that points to the full plan. Shown only if the diffs don't fit in full.
     """
+    targets = layout.targets
     # Each object can have a diff, and so can each result as a whole.
     max_diffs = sum(len(result.resources) + 1 for rollup in targets for result in rollup.results)
     longest_footer = describe_omitted_diffs(max_diffs) + footer
     free_space = limit - len("\n\n".join([*introduction, *ending, longest_footer])) - len("\n")
 
-    groups = group_by_changes(targets)
-    alerts = format_finding_lines(list_alerts(targets, destinations), free_space // 2)
-    highlights = format_highlights(groups, free_space // 4)
+    alerts = format_finding_lines(layout.target_alerts, free_space // 2)
+    highlights = format_highlights(layout.list_highlights(only_images=True), free_space // 4)
     table_budget = free_space - measure_paragraphs(*filter(None, (alerts, highlights)))
 
-    diffs = [make_collapsible(group) for group in group_diffs(groups)]
+    diffs = [make_collapsible(group) for group in layout.all_diffs]
     table = ""
-    if groups:
+    if targets:
         first_diffs_length = sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT])
         reserved = min(first_diffs_length, table_budget // 4)
-        table = format_target_table(
-            targets, groups, table_budget - PARAGRAPH_BREAK_LENGTH, reserved
-        )
+        table = format_target_table(layout, table_budget - PARAGRAPH_BREAK_LENGTH, reserved)
     overview = join_paragraphs(*introduction, alerts, highlights, table, *ending)
 
     # Prefer a section per target, the layout of RFC 0004 (see docs/specification.md). In a large
@@ -98,7 +93,7 @@ def _format_diffs_by_target(targets: Sequence[TargetRollup], budget: int) -> str
     name_counts = Counter(rollup.target.resource_name for rollup in targets)
     text = ""
     for rollup in targets:
-        groups = group_diffs(group_by_changes([rollup]))
+        groups = ReportLayout.of_target(rollup).all_diffs
         if len(text) + sum(len(group.diff) for group in groups) > budget:
             return None  # only saves time: the exact length is checked at the end
         if not groups:

@@ -18,11 +18,9 @@ from foretell.model.conclusion import Conclusion
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.plan import PlanStatus
 from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, select_affected
+from foretell.model.rollup import TargetRollup
 from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import describe_changes, describe_unaffected, format_summary_line
-from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
-from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.target_status import is_breaking, is_failing
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import Annotation, make_annotations
@@ -32,7 +30,6 @@ from foretell.report.markdown.commit import append_diffs, format_ending, format_
 from foretell.report.markdown.escape import escape_inline, to_single_line, truncate_lines
 from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import format_highlights, format_target_table
-from foretell.report.sections.alerts import list_alerts
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.target_tables import count_violations
 from foretell.text.wording import pluralize
@@ -69,7 +66,7 @@ def make_target_check(
 
     check = CheckContent(
         title=_format_target_title(rollup, summary),
-        summary=_format_summary(report, [rollup], group_by_changes([rollup]), limit),
+        summary=_format_summary(report, [rollup], ReportLayout.of_target(rollup), limit),
         text=format_target_text(rollup, limit),
         conclusion=report.conclude_target(rollup),
         annotations=make_annotations([rollup]),
@@ -80,20 +77,19 @@ def make_target_check(
 
 def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckContent:
     """Return the check of all targets: a table, and a section for each distinct result."""
-    affected = select_affected(report.targets)
-    groups = group_by_changes(affected)
+    layout = ReportLayout.of_plan(report)
     details = []
     if report.status is PlanStatus.FAILED:
         details.append(f"**Failed:** {escape_inline(describe_failure(report))}")
     elif report.message:
         details.append(f"**Warning:** {escape_inline(report.message)}")
-    if affected:
-        details.append(format_target_table(affected, groups, limit // 3))
+    if layout.targets:
+        details.append(format_target_table(layout, limit // 3))
 
     check = CheckContent(
         title=truncate_with_hash(_format_plan_title(report, report.conclusion), NAME_LIMIT),
-        summary=_format_summary(report, report.targets, groups, limit, details=details),
-        text=format_plan_text(groups, limit),
+        summary=_format_summary(report, report.targets, layout, limit, details=details),
+        text=format_plan_text(layout.groups, limit),
         conclusion=report.conclusion,
         annotations=make_annotations(report.targets),
         url=report.url,
@@ -163,7 +159,7 @@ def _format_target_title(rollup: TargetRollup, summary: Summary) -> str:
 def _format_summary(
     report: PlanReport,
     targets: Sequence[TargetRollup],
-    groups: Sequence[ChangeGroup],
+    layout: ReportLayout,
     limit: int,
     *,
     details: Sequence[str] = (),
@@ -172,12 +168,11 @@ def _format_summary(
     name = escape_inline(report.deployment_name)
     summary = summarize(targets)
     summary_line = format_summary_line(targets, summary) if report.summary else report.status
-    alerts = list_alerts(targets, Destinations(targets, report.deployment_name))
     text = join_paragraphs(
         f"**Deployment:** {name} **Version:** {escape_inline(report.tag)}",
-        format_finding_lines(alerts, limit // 2),
+        format_finding_lines(layout.target_alerts, limit // 2),
         f"**Summary:** {summary_line}",
-        format_highlights(groups, limit // 8),
+        format_highlights(layout.list_highlights(only_images=True), limit // 8),
         *details,
         describe_unaffected(summary),
     )

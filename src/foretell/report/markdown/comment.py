@@ -13,18 +13,15 @@ from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.plan import PlanStatus
 from foretell.model.plan_report import PlanReport
 from foretell.model.push import PushChanges
-from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.summary_text import describe_unaffected, format_summary_line
-from foretell.report.changes.destinations import Destinations
+from foretell.report.layout import ReportLayout
 from foretell.report.markdown.body import format_body
 from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_about, format_text
 from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import join_target_names
-from foretell.report.sections.approvals import APPROVALS, list_approvals
-from foretell.report.sections.baselines import describe_baselines
-from foretell.report.sections.preexisting import list_preexisting_facts
+from foretell.report.sections.approvals import APPROVALS
 from foretell.text.wording import join_names
 
 COMMENT_LIMIT = 65_536
@@ -55,15 +52,14 @@ def format_comment(
             only if the diffs don't fit in full.
         next_steps: Markdown paragraphs that explain how to unblock the pull request.
     """
-    targets = select_affected(report.targets)
-    approvals = format_approvals(targets, limit // 3)
-    below_table = list(_format_below_table(report))
+    layout = ReportLayout.of_plan(report)
+    approvals = format_approvals(layout, limit // 3)
+    below_table = list(_format_below_table(report, layout))
     if steps := format_next_steps(next_steps, limit // 8):
         below_table.append(steps)
 
     body = format_body(
-        targets,
-        Destinations(report.targets, report.deployment_name),
+        layout,
         introduction=list(_format_above_table(report)),
         ending=below_table,
         limit=limit - len(approvals),
@@ -108,7 +104,7 @@ def _format_above_table(report: PlanReport) -> Iterator[str]:
         yield f"> [!WARNING]\n> {escape_inline(report.message)}"
 
 
-def _format_below_table(report: PlanReport) -> Iterator[str]:
+def _format_below_table(report: PlanReport, layout: ReportLayout) -> Iterator[str]:
     if report.summary is not None:
         if unaffected := describe_unaffected(report.summary):
             yield unaffected
@@ -116,12 +112,11 @@ def _format_below_table(report: PlanReport) -> Iterator[str]:
     elif report.status is PlanStatus.COMPUTING:
         yield "Finding the targets."
 
-    destinations = Destinations(report.targets, report.deployment_name)
-    if baselines := describe_baselines(report.targets, destinations):
-        yield f"**Compared with:** {format_text(baselines)}"
+    if layout.baselines:
+        yield f"**Compared with:** {format_text(layout.baselines)}"
     if report.push is not None:
         yield _describe_push(report.push)
-    if about := format_about(list_preexisting_facts(report.targets), _MAX_ABOUT_LENGTH):
+    if about := format_about(layout.list_preexisting_facts(), _MAX_ABOUT_LENGTH):
         yield about.rstrip()
 
 
@@ -146,7 +141,7 @@ def _format_show_command(report: PlanReport) -> str:
     return f"*Full plan:* {format_code(f'foretell show {report.id} {options}')}"
 
 
-def format_approvals(targets: Sequence[TargetRollup], budget: int) -> str:
+def format_approvals(layout: ReportLayout, budget: int) -> str:
     """Return the section with the plan hashes that `foretell apply` accepts, or "" if none exist.
 
     Append it last, after `abbreviate_plan_hashes` has run on the rest of the comment. It's then the
@@ -154,7 +149,7 @@ def format_approvals(targets: Sequence[TargetRollup], budget: int) -> str:
     """
     lines = {
         index: f"- {abbreviate_plan_hashes(escape_inline(name))}: {approval}"
-        for index, (name, approval) in enumerate(list_approvals(targets))
+        for index, (name, approval) in enumerate(layout.approvals)
     }
     if not lines:
         return ""

@@ -76,7 +76,7 @@ def format_commit_comment(
     layout = ReportLayout(report)
 
     # Format the parts below the diffs first, to reserve their space.
-    approvals = format_approvals(layout.targets, limit // 3) if has_hashes else ""
+    approvals = format_approvals(layout, limit // 3) if has_hashes else ""
     ending = f"\n{format_ending(layout, limit // 16)}\n"
     if steps := format_next_steps(next_steps, limit // 8):
         ending = f"\n{steps}\n{ending}"

@@ -1,6 +1,5 @@
 """Format the result of `foretell diff`, which compares two sets of manifests, as Markdown."""
 
-from foretell.report.changes.counts import count_charts
 from foretell.report.comparison import TargetReport
 from foretell.report.markdown.body import make_collapsible
 from foretell.report.markdown.budget import join_paragraphs
@@ -18,11 +17,9 @@ def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) 
     """Return the counts, notes, a table of objects and their diffs, in `limit` characters."""
     paragraphs = [
         f"**{escape_inline(report.headline)}**",
-        format_finding_lines(report.finding_lines, limit // 8),
+        format_finding_lines(report.layout.finding_alerts, limit // 8),
         "\n".join(f"- {escape_inline(note)}" for note in report.list_notes(MAX_NOTES)),
-        format_highlights(
-            report.groups, limit // 8, count_charts(report.groups), lists_replaced=True
-        ),
+        format_highlights(report.highlights, limit // 8),
     ]
     if rows := report.list_rows():
         budget = limit - len("\n\n".join(paragraphs))

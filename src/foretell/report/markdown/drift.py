@@ -4,13 +4,12 @@ from collections.abc import Sequence
 
 from foretell.model.drift import DriftReport
 from foretell.model.rollup import TargetRollup
-from foretell.report.changes.destinations import Destinations
+from foretell.report.layout import ReportLayout
 from foretell.report.markdown.body import format_body
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_short_sha
 from foretell.report.markdown.escape import escape_inline
 from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.next_steps import format_manual_apply, format_next_steps
-from foretell.report.sections.files import list_commit_notices
 
 _DRIFT_ADVICE = (
     "An apply would make the changes below. Either something was changed by hand, or a merged "
@@ -35,10 +34,12 @@ def format_drift_issue(drift: DriftReport, limit: int = COMMENT_LIMIT, footer: s
     # `has_changes` is None if the result is unknown. Those stacks are listed too.
     targets = [rollup for rollup in report.targets if rollup.has_changes is not False]
 
+    layout = ReportLayout(report, targets)
+
     introduction = [f"**{drift.headline}** at commit {format_short_sha(report.tag)}."]
     if report.summary.changed:
         introduction.append(_DRIFT_ADVICE)
-    introduction.append(format_finding_lines(list(list_commit_notices(report)), limit // 8))
+    introduction.append(format_finding_lines(layout.notices, limit // 8))
 
     ending = []
     if unchecked := drift.describe_unchecked():
@@ -46,10 +47,7 @@ def format_drift_issue(drift: DriftReport, limit: int = COMMENT_LIMIT, footer: s
     if report.summary.changed:
         ending.append(format_next_steps(_list_drift_steps(targets), limit // 8))
 
-    destinations = Destinations(report.targets, report.title)
-    return format_body(
-        targets, destinations, introduction=introduction, ending=ending, limit=limit, footer=footer
-    )
+    return format_body(layout, introduction=introduction, ending=ending, limit=limit, footer=footer)
 
 
 def _list_drift_steps(targets: Sequence[TargetRollup]) -> list[str]:

@@ -4,21 +4,20 @@ The columns are defined in `sections/`, which the terminal and HTML use too. A r
 object, a target or a change group.
 """
 
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 from typing import TypeVar
 
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory, classify_target
-from foretell.report.changes.change_groups import MANY_TARGETS, ChangeGroup
+from foretell.report.changes.change_groups import MANY_TARGETS
 from foretell.report.changes.counts import describe_groups
 from foretell.report.changes.target_status import is_breaking, is_failing
+from foretell.report.layout import ReportLayout
 from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code
 from foretell.report.markdown.findings import format_text
 from foretell.report.sections.cells import CellPart, Column, Style
-from foretell.report.sections.highlights import list_highlights
 from foretell.report.sections.object_table import CHANGE_COLUMNS, DESTRUCTIVE_ACTIONS, ChangeRow
 from foretell.report.sections.target_tables import (
     GROUP_COLUMNS,
@@ -46,9 +45,7 @@ _URGENCY_ORDER = (
 )
 
 
-def format_target_table(
-    targets: Sequence[TargetRollup], groups: Sequence[ChangeGroup], budget: int, reserved: int = 0
-) -> str:
+def format_target_table(layout: ReportLayout, budget: int, reserved: int = 0) -> str:
     """Return the table of targets, or "" if no row fits.
 
     With many targets, a table of change groups comes first, and the table of targets is collapsed.
@@ -56,6 +53,8 @@ def format_target_table(
     Args:
         reserved: The part of the budget to leave for diffs if the table must be truncated anyway.
     """
+    targets = layout.targets
+    groups = layout.groups
     if len(targets) <= MANY_TARGETS:
         return _format_targets(targets, budget, reserved)
 
@@ -153,21 +152,10 @@ def _format_part(part: CellPart) -> str:
     return f"{text} ({escape_inline(part.note)})" if part.note else text
 
 
-def format_highlights(
-    groups: Sequence[ChangeGroup],
-    budget: int,
-    charts: Counter[str] | None = None,
-    *,
-    lists_replaced: bool = False,
-) -> str:
-    """Return titled lists of the new images and versions, or "" if they exceed `budget`.
-
-    Args:
-        charts: Chart updates to list too, each with its number of targets.
-        lists_replaced: Also list replaced objects. In a plan's report, the alerts name them.
-    """
+def format_highlights(highlights: Mapping[str, Sequence[CellPart]], budget: int) -> str:
+    """Return the titled lists, or "" if they exceed `budget`."""
     paragraphs = []
-    for title, entries in list_highlights(groups, charts, lists_replaced=lists_replaced).items():
+    for title, entries in highlights.items():
         bullets = [f"- {_format_part(entry)}" for entry in entries]
         paragraphs.append("\n".join([f"**{title}**\n", *bullets]))
     text = "\n\n".join(paragraphs)

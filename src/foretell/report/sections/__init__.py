@@ -13,8 +13,8 @@
     preexisting.py     "About this plan"
     footer.py          the last line, with `baselines.py`
 
-The output formats use `target_tables.py`, `object_table.py`, `highlights.py` and `approvals.py`
-directly. All tables are built from the types in `cells.py`.
+Reports with a table also use `target_tables.py`, `object_table.py` and `highlights.py`.
+All tables are built from the types in `cells.py`.
 
 Start reading at `alerts.py`.
 """

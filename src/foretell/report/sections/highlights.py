@@ -6,7 +6,12 @@ from collections.abc import Sequence
 from foretell.model.change import Action
 from foretell.model.impact import rank_by_risk
 from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
-from foretell.report.changes.counts import count_artifacts, count_images, list_possible_images
+from foretell.report.changes.counts import (
+    count_artifacts,
+    count_charts,
+    count_images,
+    list_possible_images,
+)
 from foretell.report.sections.cells import CellPart, Style, limit_parts
 from foretell.text.wording import format_count
 
@@ -14,17 +19,9 @@ _MAX_HIGHLIGHTS = 10
 
 
 def list_highlights(
-    groups: Sequence[ChangeGroup],
-    charts: Counter[str] | None = None,
-    *,
-    lists_replaced: bool = True,
+    groups: Sequence[ChangeGroup], *, only_images: bool
 ) -> dict[str, list[CellPart]]:
-    """Return the lists that aren't empty, by title.
-
-    Args:
-        groups: The report's targets, grouped by identical changes.
-        charts: The result of `count_charts`. None omits both the charts and the OCI artifacts.
-    """
+    """Return the lists that aren't empty, by title."""
     has_one_target = sum(len(group.targets) for group in groups) == 1
 
     def list_versions(target_counts: Counter[str]) -> list[CellPart]:
@@ -41,13 +38,14 @@ def list_highlights(
         if image not in images
     ]
 
-    lists = {
-        "Replaced": _list_replaced_objects(groups) if lists_replaced else [],
-        "Images": [*list_versions(images), *possible_images],
-    }
-    if charts is not None:
-        lists["Charts"] = list_versions(charts)
-        lists["OCI artifacts"] = list_versions(count_artifacts(groups))
+    lists = {"Images": [*list_versions(images), *possible_images]}
+    if not only_images:
+        lists = {
+            "Replaced": _list_replaced_objects(groups),
+            **lists,
+            "Charts": list_versions(count_charts(groups)),
+            "OCI artifacts": list_versions(count_artifacts(groups)),
+        }
     return {title: limit_parts(parts, _MAX_HIGHLIGHTS) for title, parts in lists.items() if parts}
 
 
