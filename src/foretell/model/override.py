@@ -22,6 +22,10 @@ class OverrideRequirement:
     role: str = ""
     count: int = 1
 
+    def __bool__(self) -> bool:
+        """Return whether anybody can override."""
+        return bool(self.role)
+
 
 NOT_OVERRIDABLE = OverrideRequirement()
 

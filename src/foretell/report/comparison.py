@@ -19,7 +19,7 @@ from foretell.model.summary import Summary, summarize
 from foretell.model.summary_text import describe_changes
 from foretell.report.changes.counts import count_images
 from foretell.report.diffs.diff_groups import DiffGroup
-from foretell.report.document.encoding import make_change_document
+from foretell.report.document.encoding import make_change_document, make_finding_documents
 from foretell.report.layout import ReportLayout
 from foretell.report.sections.cells import CellPart
 from foretell.report.sections.object_table import ChangeRow, list_table_rows
@@ -88,7 +88,7 @@ class TargetReport:
         del counts["unapplied"]
         return {
             "hasChanges": self.target.has_changes,
-            "findings": self.target.findings,
+            "findings": make_finding_documents(self.target.findings),
             "images": list(count_images(self.layout.groups)),
             "changes": [
                 make_change_document(change, full=full) for change in self.target.resources

@@ -138,7 +138,12 @@ def test_json_is_one_object_for_any_number_of_plans(names: tuple[str, ...], caps
         "conclusion",
         "risk",
         "changedFiles",
+        "tag",
         "plans",
+        "github",
+        "filesUrl",
+        "listsFiles",
+        "hasGuessedStacks",
     ]
     assert (document["risk"], len(document["plans"])) == ("unknown", len(names))
     assert [file["path"] for file in document["changedFiles"]] == [JSONNET.path]

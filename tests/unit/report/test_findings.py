@@ -174,8 +174,6 @@ def test_json_has_the_findings_of_each_target() -> None:
     plan = make_plan()
     document = json.loads(encode_report(plan))
     assert list(document["targets"][0]["findings"][0]) == [
-        "about",
-        "text",
         "severity",
         "check",
         "object",
@@ -186,6 +184,8 @@ def test_json_has_the_findings_of_each_target() -> None:
         "snippet",
         "kind",
         "name",
+        "about",
+        "text",
     ]
     assert list_lines(read_report(document)) == list_lines(plan)
 

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from foretell.model.finding import Finding
+from foretell.report.document.encoding import make_finding_documents
 from foretell.report.sections.findings import describe_findings
 from foretell.report.terminal import make_console
 from foretell.terraform.plan.plan import ParsedPlan
@@ -48,7 +49,9 @@ def format_plan(
 
             return render_terraform_file(plan, verdict, findings) + "\n"
         case ShowOutput.JSON:
-            summary = msgspec.json.encode({**make_summary(plan, verdict), "findings": findings})
+            summary = msgspec.json.encode(
+                {**make_summary(plan, verdict), "findings": make_finding_documents(findings)}
+            )
             return msgspec.json.format(summary).decode() + "\n"
 
 

@@ -1,7 +1,7 @@
 """Plans as JSON, for the API and for `--output json`.
 
-`schema.py` defines the JSON objects. `encoding.py` converts reports to them (`encode_report`), and
-`decoding.py` converts a server's response back to a report (`read_report`).
+`schema.py` defines the JSON objects, and `derive.py` gives them the fields of the model.
+`encoding.py` converts reports to them, and `decoding.py` converts them back.
 
 Start reading at `schema.py`.
 """

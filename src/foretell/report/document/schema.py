@@ -13,35 +13,37 @@ The `resources` of a diff are its changed objects, and not the inventory's resou
 Keys are camelCase, and times are RFC 3339 in UTC. A field that is `msgspec.UNSET` is omitted. The
 class docstrings are published in the OpenAPI and JSON schemas, so they use the camelCase names.
 
-Give each new field a default, and add it to `encoding.py` and `decoding.py`. Decoders ignore
-unknown fields, so a newer command line then works with an older server, and vice versa.
+Most documents get their fields from the model: see `derive.py`. Give each new field a default.
+Decoders ignore unknown fields, so a newer command line then works with an older server, and vice
+versa.
 """
 
-from datetime import datetime
 from enum import StrEnum
-from typing import Annotated, Literal, dataclass_transform
+from typing import Literal
 
-import msgspec
+from msgspec import UNSET, field
 
-from foretell.model.baseline import Baseline
-from foretell.model.change import Action, Effect, Impact
-from foretell.model.changed_file import Coverage
-from foretell.model.commit import EntryProblem, Risk
+from foretell.model.baseline import ComparedRevisions
+from foretell.model.change import Effect, Impact, ResourceChange
+from foretell.model.changed_file import ChangedFile
+from foretell.model.commit import CommitReport, EntryProblem, Risk
 from foretell.model.conclusion import Conclusion
-from foretell.model.context import AgentRef
-from foretell.model.evidence import Phase
+from foretell.model.diagnostic import Diagnostic
+from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.invocation import Status
-from foretell.model.override import Override, OverrideRequirement
-from foretell.model.plan import PlanReason, PlanStatus
-from foretell.model.summary import LineCounts, ResourceCounts
-from foretell.model.verdict import Denial, VerdictStatus
+from foretell.model.names import TargetNames
+from foretell.model.override import OverrideRequirement
+from foretell.model.plan import CommitRef, PlanReason, PlanStatus
+from foretell.model.plan_report import PlanReport
+from foretell.model.push import PushChanges
+from foretell.model.state import InvocationState, ResultState, TargetState
+from foretell.model.summary import Summary
+from foretell.model.update import Update
+from foretell.model.verdict import Denial, Verdict
 from foretell.model.wait import Wait
-from foretell.reasons import Reason
-from foretell.text.diff.fields import FieldChange
-
-Id = Annotated[str, msgspec.Meta(extra_json_schema={"format": "uuid"})]
-Time = Annotated[datetime, msgspec.Meta(tz=True)]
+from foretell.prose import ObjectKey, Text
+from foretell.report.document.derive import Document, Id, Omittable, Time, derive
 
 
 class DiffMode(StrEnum):
@@ -52,11 +54,36 @@ class DiffMode(StrEnum):
     NONE = "none"
 
 
-@dataclass_transform(kw_only_default=True, frozen_default=True)
-class Document(msgspec.Struct, frozen=True, rename="camel"):
-    """A JSON object of the API."""
+@derive(ObjectKey)
+class ObjectDocument(Document, kw_only=True):
+    """A Kubernetes object. A Terraform resource has only a `name`, its address."""
 
 
+@derive(Text)
+class TextDocument(Document, kw_only=True):
+    """The parts of a message. Each `{}` in `wording` stands for the next of the `facts`."""
+
+
+@derive(Update)
+class UpdateDocument(Document, kw_only=True):
+    """A new version of a chart."""
+
+
+@derive(TargetNames)
+class NamesDocument(Document, kw_only=True):
+    """The names under which reports show a target that discovery has found."""
+
+
+@derive(Finding)
+class FindingDocument(Document, kw_only=True):
+    """One problem that a change introduces. See docs/reference/findings.md.
+
+    `object` is a title such as `Deployment/shop/web`, and `field` a path in that object. Both may
+    be empty. `message` can be read without them. The other fields have its parts.
+    """
+
+
+@derive(Summary)
 class SummaryDocument(Document, kw_only=True):
     """The counts of a plan.
 
@@ -66,24 +93,8 @@ class SummaryDocument(Document, kw_only=True):
     fail the check.
     """
 
-    total: int
-    changed: int
-    unchanged: int
-    unknown: int
-    errored: int
-    unsupported: int
-    computing: int
-    resource_changes: ResourceCounts
-    line_changes: LineCounts
-    violations: int
-    blocking: int
-    overridden: int = 0
-    validation_errors: int
-    suppressed: int = 0
-    suggested_target_selector: str | None = None
-    unaffected: int = 0
 
-
+@derive(ResourceChange, omit="before after")
 class ChangeDocument(Document, kw_only=True):
     """The change to one object. A `no-op` is shown but not counted.
 
@@ -92,31 +103,9 @@ class ChangeDocument(Document, kw_only=True):
     `effect` is what happens to the deployed object, and `reason` says why or when.
     """
 
-    kind: str
-    name: str
-    namespace: str = ""
-    api_version: str = ""
-    action: Action
-    additions: int = 0
-    deletions: int = 0
-    diff: str = ""
-    tags: tuple[str, ...] = ()
-    result_kind: str = ""
     file: str | None = None
-    impact: Impact | None = None
-    summary: str = ""
-    fields: tuple[FieldChange, ...] = ()
-    notes: tuple[str, ...] = ()
-    immutable_fields: tuple[str, ...] = ()
-    hook_phases: tuple[str, ...] = ()
-    is_kept: bool = False
-    is_forgotten: bool = False
-    is_regenerated: bool = False
-    is_suppressed: bool = False
-    is_applied: bool = True
+    tags: tuple[str, ...] = ()
     effect: Effect | None = None
-    reason: str = ""
-    deployer: str = ""
 
 
 class TargetChangeDocument(ChangeDocument, kw_only=True):
@@ -139,6 +128,7 @@ class DiffDocument(Document, kw_only=True):
     resources: tuple[TargetChangeDocument, ...]
 
 
+@derive(ResultState, omit="resources")
 class ResultDocument(Document, kw_only=True):
     """One kind of diff, such as `manifest` or `plan`, without the current and proposed text.
 
@@ -147,20 +137,21 @@ class ResultDocument(Document, kw_only=True):
     """
 
     id: Id
-    kind: str
-    status: Status
-    has_changes: bool | None
-    content_hash: str = ""
     plan_key_id: str | None = None
-    approval: str | msgspec.UnsetType = msgspec.UNSET
-    additions: int = 0
-    deletions: int = 0
-    suppressed: int = 0
-    diff: str | None = None
-    fields: tuple[FieldChange, ...] = ()
-    findings: tuple[Finding, ...] = ()
+    approval: Omittable[str] = UNSET
 
 
+@derive(Denial)
+class DenialDocument(Document, kw_only=True):
+    """One reason for a denial. `details` are the fields that the rule returned besides `msg`.
+
+    If Foretell wrote the message, `key` identifies its facts, whatever its wording.
+    """
+
+    key: Omittable[str] = UNSET
+
+
+@derive(Verdict, omit="rule_digest")
 class VerdictDocument(Document, kw_only=True):
     """The result of one rule.
 
@@ -169,20 +160,14 @@ class VerdictDocument(Document, kw_only=True):
     denied, which doesn't block the pull request.
     """
 
-    policy: str
-    rule: str
-    status: VerdictStatus
-    mandatory: bool
-    denials: tuple[Denial, ...] = ()
-    warnings: tuple[str, ...] = ()
     message: str | None = None
     blocks: bool
-    overridable: OverrideRequirement | None = None
+    override_requirement: OverrideRequirement | None = field(name="overridable", default=None)
     overridden_by: tuple[str, ...] = ()
-    overrides: tuple[Override, ...] = ()
-    preexisting: bool | msgspec.UnsetType = msgspec.UNSET
+    is_preexisting: Omittable[bool] = field(name="preexisting", default=UNSET)
 
 
+@derive(Diagnostic)
 class DiagnosticDocument(Document, kw_only=True):
     """Something that a plan couldn't determine, or had to assume. See docs/reference/unknown.md.
 
@@ -190,12 +175,10 @@ class DiagnosticDocument(Document, kw_only=True):
     `preexisting` if the base has it too, and the change doesn't affect its `subject`.
     """
 
-    reason: Reason
-    detail: str
-    subject: str
-    preexisting: bool
+    is_preexisting: bool = field(name="preexisting")
 
 
+@derive(ComparedRevisions)
 class ComparedDocument(Document, kw_only=True):
     """The two versions that an agent compared. A field is empty if it's unknown.
 
@@ -203,38 +186,32 @@ class ComparedDocument(Document, kw_only=True):
     the target branch for the plan, `mergedInto` is the commit of that branch.
     """
 
-    baseline: Baseline | None = None
-    version: str = ""
-    current_commit: str = ""
-    proposed_commit: str = ""
-    merged_into: str = ""
 
-
+@derive(
+    InvocationState,
+    Evidence,
+    omit="evidence seconds failure outage job_variables uses lacks_only_deployers remotes "
+    "is_fully_shown observed_version environments apply_command enforces_policies",
+)
 class AgentDocument(Document, kw_only=True):
     """The results of one agent for one target.
 
     `changedFiles` are the changed files that it reads, or null if it doesn't track them. `notes`
-    are the lines of `message` that are neither a diagnostic nor an error. `matchesTargetBranch` is
-    set if the pull request provably doesn't change the target, so that no rule was evaluated.
+    repeats the `detail` of the diagnostics that only comment on the change.
+    `matchesTargetBranch` is set if the pull request provably doesn't change the target, so that
+    no rule was evaluated.
     """
 
-    id: Id
-    agent: AgentRef
-    status: Status
     reason: str | None = None
     message: str | None = None
     has_changes: bool | None
-    affected: bool = True
-    matches_target_branch: bool | msgspec.UnsetType = msgspec.UNSET
-    changed_files: tuple[str, ...] | None = None
-    diagnostics: tuple[DiagnosticDocument, ...] = ()
-    notes: tuple[str, ...] = ()
-    compared: ComparedDocument = msgspec.field(default_factory=ComparedDocument)
-    phases: tuple[Phase, ...] = ()
+    is_affected: bool = field(name="affected", default=True)
+    matches_target_branch: Omittable[bool] = UNSET
     results: tuple[ResultDocument, ...]
-    validations: tuple[VerdictDocument, ...]
+    verdicts: tuple[VerdictDocument, ...] = field(name="validations")
 
 
+@derive(TargetState, omit="invocations")
 class TargetDocument(Document, kw_only=True):
     """One resource in one environment. If `hasChanges` is null, it's unknown, not false.
 
@@ -245,20 +222,15 @@ class TargetDocument(Document, kw_only=True):
     """
 
     id: Id
-    deployment: str | msgspec.UnsetType = msgspec.UNSET
-    assumptions: tuple[str, ...] = ()
-    environment_id: Id
-    environment_name: str
-    resource_id: Id
-    resource_name: str
-    resource_identifier: str
+    deployment: Omittable[str] = UNSET
     change: Literal["new", "removed"] | None = None
+    assumptions: tuple[str, ...] = ()
     status: Status
     reason: str | None = None
     message: str | None = None
     has_changes: bool | None
-    affected: bool = True
-    findings: tuple[Finding, ...] = ()
+    is_affected: bool = field(name="affected", default=True)
+    findings: tuple[FindingDocument, ...] = ()
     diff: DiffDocument | None
     agents: tuple[AgentDocument, ...]
 
@@ -273,23 +245,16 @@ class VersionRefDocument(Document, kw_only=True):
     tag: str
 
 
+@derive(CommitRef)
 class GithubDocument(Document, kw_only=True):
     """The commit that is planned, and the pull request that shows the result."""
 
-    owner: str
-    repo: str
-    sha: str
-    pr_number: int | None = None
 
-
+@derive(PushChanges)
 class PushChangesDocument(Document, kw_only=True):
     """The targets whose results differ from the plan of the previous push, the commit `sha`."""
 
-    sha: str
-    new: tuple[str, ...]
-    gone: tuple[str, ...]
-    altered: tuple[str, ...]
-    same: int
+    commit: str = field(name="sha")
 
 
 class GroupChangeDocument(Document, kw_only=True):
@@ -324,19 +289,17 @@ class TerraformPlanDocument(Document, kw_only=True):
     url: str
 
 
+@derive(ChangedFile, omit="charts")
 class ChangedFileDocument(Document, kw_only=True):
     """A changed file, and the ids of the plan's targets that read it.
 
     `blocks` is set if it fails the check, because no rule can see its effect.
     """
 
-    path: str
-    coverage: Coverage
-    targets: tuple[Id, ...] = ()
-    note: str = ""
-    blocks: bool | msgspec.UnsetType = msgspec.UNSET
+    blocks: Omittable[bool] = UNSET
 
 
+@derive(PlanReport, omit="deployment_id deployment_slug deployment_name tag url")
 class PlanDocument(Document, kw_only=True):
     """A plan. `summary` is null and `targets` is empty while it's computing.
 
@@ -353,36 +316,30 @@ class PlanDocument(Document, kw_only=True):
     of a local plan has these four fields only once, beside `plans`.
     """
 
-    id: Id
-    status: PlanStatus
-    reason: PlanReason | None = None
-    message: str = ""
-    workspace: str
     deployment: DeploymentRefDocument
     version: VersionRefDocument
-    github: GithubDocument | None = None
-    environment_selector: str = ""
-    resource_selector: str = ""
-    created_at: Time
-    completed_at: Time | None = None
-    expires_at: Time
-    outdated: bool | msgspec.UnsetType = msgspec.UNSET
-    waiting: tuple[Wait, ...] | msgspec.UnsetType = msgspec.UNSET
+    is_outdated: Omittable[bool] = field(name="outdated", default=UNSET)
+    waits: Omittable[tuple[Wait, ...]] = field(name="waiting", default=UNSET)
+    push: PushChangesDocument | None = field(name="lastPush", default=None)
     summary: SummaryDocument | None
-    last_push: PushChangesDocument | None = None
     images: tuple[str, ...] = ()
     change_groups: tuple[ChangeGroupDocument, ...] = ()
     targets: tuple[TargetDocument, ...]
-    terraform_plans: tuple[TerraformPlanDocument, ...] | msgspec.UnsetType | None = msgspec.UNSET
-    changed_files: tuple[ChangedFileDocument, ...] | msgspec.UnsetType = msgspec.UNSET
-    ambiguities: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    entry_problems: tuple[EntryProblem, ...] | msgspec.UnsetType = msgspec.UNSET
-    headline: str | msgspec.UnsetType = msgspec.UNSET
-    conclusion: Conclusion | msgspec.UnsetType = msgspec.UNSET
-    risk: Risk | msgspec.UnsetType = msgspec.UNSET
+    terraform_plans: Omittable[tuple[TerraformPlanDocument, ...] | None] = UNSET
+    files: Omittable[tuple[ChangedFileDocument, ...]] = field(name="changedFiles", default=UNSET)
+    ambiguities: Omittable[tuple[str, ...]] = UNSET
+    inventory_changes: Omittable[tuple[str, ...]] = UNSET
+    entry_problems: Omittable[tuple[EntryProblem, ...]] = UNSET
+    headline: Omittable[str] = UNSET
+    conclusion: Omittable[Conclusion] = UNSET
+    risk: Omittable[Risk] = UNSET
 
 
+@derive(
+    CommitReport,
+    omit="base is_whole approvers",
+    first="format_version headline conclusion risk files",
+)
 class CommitDocument(Document, kw_only=True):
     """The JSON output of a local plan, with one plan for each deployment.
 
@@ -394,10 +351,10 @@ class CommitDocument(Document, kw_only=True):
     headline: str
     conclusion: Conclusion | None
     risk: Risk | None
-    changed_files: tuple[ChangedFileDocument, ...]
-    ambiguities: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    inventory_changes: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    entry_problems: tuple[EntryProblem, ...] | msgspec.UnsetType = msgspec.UNSET
+    files: tuple[ChangedFileDocument, ...] = field(name="changedFiles")
+    ambiguities: Omittable[tuple[str, ...]] = UNSET
+    inventory_changes: Omittable[tuple[str, ...]] = UNSET
+    entry_problems: Omittable[tuple[EntryProblem, ...]] = UNSET
     plans: tuple[PlanDocument, ...]
 
 
@@ -421,7 +378,7 @@ class PlanEntryDocument(Document, kw_only=True):
     created_at: Time
     completed_at: Time | None = None
     expires_at: Time
-    outdated: bool | msgspec.UnsetType = msgspec.UNSET
+    outdated: Omittable[bool] = UNSET
 
 
 class PlanPageDocument(Document, kw_only=True):

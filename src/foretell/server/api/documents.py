@@ -12,12 +12,8 @@ from foretell.errors import (
     Problem,
 )
 from foretell.inventory.changes import ItemChange
-from foretell.report.document.schema import (
-    DeploymentRefDocument,
-    Document,
-    Id,
-    Time,
-)
+from foretell.report.document.derive import Document, Id, Time
+from foretell.report.document.schema import DeploymentRefDocument
 
 
 class ProblemDocument(Document, kw_only=True, omit_defaults=True):
