@@ -22,15 +22,11 @@ from foretell.text.diff.hunks import remove_header
 
 READ_DURING_APPLY = "read during the apply"
 """The note of a Terraform data source whose result isn't known yet."""
-DELETES_EVERYTHING = "no longer renders any objects: everything is deleted"
-"""The note about an emptied chart or directory, after its subject."""
+
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
 _CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
 DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")
 """Objects whose change mostly shows in the objects that they deploy."""
-
-CLUSTER_NOTE = "cluster "
-"""Starts the note of an object that Argo CD or Flux deploys to another cluster than its own."""
 
 INSTALL_ONLY = "the hook runs only at install"
 """The reason why an upgrade skips a Helm hook. A new release would still run it."""
@@ -113,6 +109,12 @@ class ResourceChange:
         deployer: The title of the Flux or Argo CD object, such as `Kustomization/flux-system/web`.
         reason: Why or when the change has its `effect`, in a few words, unless that's obvious.
         plan_text: The output of `foretell tfplan show`, which comments show in place of `diff`.
+        deployer_key: The parts of `deployer`.
+        cluster: Set if Flux or Argo CD deploys the object to another cluster than its own.
+        successor: For a deleted object, the added one that has its content.
+        leaves_nothing: It's deleted with its whole deployer, chart or namespace.
+        emptied_directories: The names of the directories above its former file from which no
+            object remains, innermost first.
     """
 
     kind: str
@@ -142,6 +144,11 @@ class ResourceChange:
     reason: str = ""
     plan_text: str = ""
     keeps_external_resource: bool = False
+    deployer_key: ObjectKey | None = None
+    cluster: str = ""
+    successor: ObjectKey | None = None
+    leaves_nothing: bool = False
+    emptied_directories: tuple[str, ...] = ()
 
     @property
     def effect(self) -> Effect:

@@ -1,5 +1,6 @@
 """The layout of a commit's report. Typical comments are in tests/golden/commits."""
 
+import json
 import re
 from collections.abc import Callable, Sequence
 from io import StringIO
@@ -22,7 +23,10 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import ASSUMED
 from foretell.model.state import TargetState
 from foretell.model.verdict import Denial, Verdict, VerdictStatus, evaluate_findings
+from foretell.prose import ObjectKey
 from foretell.reasons import Reason
+from foretell.report.document.decoding import read_commit_report
+from foretell.report.document.encoding import encode, make_commit_document
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.terminal import print_report
@@ -161,6 +165,9 @@ def terraform() -> CommitReport:
 )
 def test_a_comment_equals_its_golden_file(example: Callable[[], CommitReport]) -> None:
     assert_golden(GOLDEN / "commits" / f"{example.__name__}.md", format_commit_comment(example()))
+
+    loaded = read_commit_report(json.loads(encode(make_commit_document(example()))))
+    assert format_commit_comment(loaded) == format_commit_comment(example())
 
 
 def write_first_line(*targets: TargetState, name: str = "web") -> str:
@@ -351,7 +358,11 @@ def test_a_terminal_wraps_at_words_and_has_the_hunks_in_the_order_of_the_file() 
             "menu: replicas 2 → 3 in the namespace shop",
         ),
         (
-            replace(SCALE, deployer="HelmRelease/shop/cart"),
+            replace(
+                SCALE,
+                deployer="HelmRelease/shop/cart",
+                deployer_key=ObjectKey("HelmRelease", "shop", "cart"),
+            ),
             "cart: replicas 2 → 3 in the namespace shop",
         ),
         (

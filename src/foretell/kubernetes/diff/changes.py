@@ -223,6 +223,7 @@ class Differ:
             notes=tuple(map(mask, notes)),
             result_kind=_RESULT_KIND,
             hook_phases=tuple(map(mask, read_hook_phases(manifest))),
+            successor=pair.renamed_to and pair.renamed_to.key.masked(mask),
             is_regenerated=_is_regenerated(pair),
             # Either version may be live when the object is deleted.
             keeps_external_resource=all(map(keeps_external_resource, (pair.old or {}, manifest))),

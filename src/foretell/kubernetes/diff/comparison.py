@@ -17,7 +17,7 @@ from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.secret_values import list_hidden_keys
 from foretell.kubernetes.diff.sides import PreparedObjects, read_sides
 from foretell.kubernetes.diff.variants import make_variant
-from foretell.model.change import DELETES_EVERYTHING, Action, Effect, ResourceChange
+from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.digest import Key, digest_with_key
 from foretell.model.impact import raise_impact
@@ -290,7 +290,10 @@ def make_kind_result(
         notes = change.notes
         if is_new_target and change.action is Action.ADD:
             notes = (*notes, _NEW_TARGET_NOTE)
-        changes.append(replace(change, result_kind=kind, notes=notes))
+        leaves_nothing = change.leaves_nothing or comparison.deletes_everything
+        changes.append(
+            replace(change, result_kind=kind, notes=notes, leaves_nothing=leaves_nothing)
+        )
 
     return KindResult(
         kind=kind,
@@ -321,5 +324,5 @@ def collect_notes(comparison: Comparison, subject: str) -> list[Diagnostic]:
     if comparison.empty:
         warnings.append(f"{subject} renders no objects on either side")
     if comparison.deletes_everything:
-        warnings.append(f"{subject} {DELETES_EVERYTHING}")
+        warnings.append(f"{subject} no longer renders any objects: everything is deleted")
     return [*comparison.notes, *map(Diagnostic.note, warnings)]

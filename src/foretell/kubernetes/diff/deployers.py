@@ -291,6 +291,7 @@ def _apply_prediction(
         return obj.diff
 
     mask = sides.secrets.mask_title
+    deployer = obj.case.deployer.latest.deployer
     change = obj.diff.change or differ.describe_unchanged(obj.diff)
     change = replace(
         change,
@@ -299,6 +300,8 @@ def _apply_prediction(
         is_applied=effect is not Effect.NOT_APPLIED,
         reason=mask(prediction.reason),
         deployer=mask(obj.case.deployer.title),
+        deployer_key=deployer and deployer.masked(mask),
+        leaves_nothing=prediction.leaves_nothing,
     )
 
     # The impact depends on the action and the immutable fields, so assess those changes again.

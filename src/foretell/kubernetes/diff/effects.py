@@ -13,7 +13,7 @@ A deployer's `hold` is the reason why the change doesn't reach it, such as a sus
 
 from collections.abc import Sequence
 
-from foretell.frozen import Frozen, NoRepr
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.diff.deployer_changes import DeployerChange
 from foretell.kubernetes.diff.identity import KubeObject, format_title
@@ -41,12 +41,14 @@ class Prediction(Frozen):
         reason: Why or when it happens, such as "after confirmation", or "" if that is obvious.
         move: The move that causes the effect, if any.
         waits_for_prune: The object is kept only until a manual sync of Argo CD prunes it.
+        leaves_nothing: It's deleted with its whole deployer or namespace.
     """
 
     effect: Effect
     reason: str = ""
     move: DeployerMove | None = None
     waits_for_prune: bool = False
+    leaves_nothing: bool = False
 
 
 class Claim(Frozen):
@@ -108,7 +110,7 @@ def decide_effect(case: ObjectCase) -> Prediction:
     if removal.effect is Effect.DELETED:
         if _is_created_again(case):
             return Prediction(Effect.RECREATED, removal.reason, removal.move)
-        return Prediction(Effect.DELETED, removal.reason)
+        return replace(removal, move=None)
 
     exists = case.old is not None
     skip_reason = _find_skip_by_all(case, exists=exists)
@@ -145,7 +147,9 @@ def _decide_removal(case: ObjectCase, live: KubeObject) -> Prediction:
     if scope := case.scope:
         subject = "its CRD" if scope.is_crd else "its Namespace"
         verb = "recreated" if scope.is_recreated else "deleted"
-        removals.append(Prediction(Effect.DELETED, f"{subject} is {verb}"))
+        removals.append(
+            Prediction(Effect.DELETED, f"{subject} is {verb}", leaves_nothing=not scope.is_crd)
+        )
 
     # The worst effect wins, with the first reason for it.
     for effect in (Effect.DELETED, Effect.NOT_APPLIED, Effect.KEPT):
@@ -178,7 +182,7 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
 
     is_moved = new_deployers and deployer not in new_deployers
     if is_moved and removal.effect is Effect.DELETED:
-        # A finding quotes this text, so rewording it voids signed overrides.
+        # A finding has this text as a fact, so rewording it voids signed overrides.
         reason = f"its old owner {format_title(base.deployer)}".rstrip() + " can delete it first"
         return Prediction(Effect.DELETED, reason, DeployerMove(base.deployer))
     return removal
@@ -194,7 +198,9 @@ def _decide_cascade(claim: Claim, base: ReleaseObjects, live: KubeObject) -> Pre
     if base.hold:
         return Prediction(Effect.NOT_APPLIED, base.hold)
     cause = "" if base.is_direct else f"its {base.kind} is {claim.deployer.own_effect}"
-    return Prediction(Effect.DELETED, rules.cascade_delay or cause)
+    return Prediction(
+        Effect.DELETED, rules.cascade_delay or cause, leaves_nothing=not base.is_direct
+    )
 
 
 def _decide_uninstall(claim: Claim, live: KubeObject) -> Prediction:

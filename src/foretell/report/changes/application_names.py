@@ -187,8 +187,8 @@ def _find_release(change: ResourceChange) -> str | None:
     """Return the name of the release that the object is, or is deployed by."""
     if change.kind in _RELEASE_KINDS:
         return change.name
-    kind, _, namespaced_name = change.deployer.partition("/")  # `HelmRelease/shop/web`
-    return namespaced_name.rpartition("/")[2] if kind in _RELEASE_KINDS else None
+    deployer = change.deployer_key
+    return deployer.name if deployer and deployer.kind in _RELEASE_KINDS else None
 
 
 def _group_workloads_by_namespace(rollup: TargetRollup) -> dict[str, list[str]]:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Literal, NamedTuple
 
-from foretell.model.change import DELETES_EVERYTHING, Effect, ResourceChange
+from foretell.model.change import Effect, ResourceChange
 from foretell.model.changed_file import ChangedFile
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
@@ -54,13 +54,7 @@ def list_applications(
 
     chart_files = [file for file in files if file.updates]
     return [
-        ApplicationChange(
-            name,
-            targets,
-            list(entries_by_name[name].values()),
-            chart_files,
-            is_whole_target=name in map(destinations.namer.name_target, targets),
-        )
+        ApplicationChange(name, targets, list(entries_by_name[name].values()), chart_files)
         for name, targets in targets_by_name.items()
     ]
 
@@ -83,14 +77,12 @@ class ApplicationChange:
     Attributes:
         entries: Each distinct change once. The first group with a change sets its significance.
         chart_files: The commit's Chart.yaml and kustomization files that set new chart versions.
-        is_whole_target: False if it's one of several applications in a target.
     """
 
     name: str
     targets: list[TargetRollup]
     entries: Sequence[_Entry]
     chart_files: Sequence[ChangedFile]
-    is_whole_target: bool
 
     @property
     def changes(self) -> list[ResourceChange]:
@@ -155,7 +147,8 @@ class ApplicationChange:
         objects = [change for change in self.changes if change.is_object]
         # Kept objects don't count, because Helm keeps the CRDs of a release that is removed.
         effects = {change.effect for change in objects} - {Effect.KEPT, Effect.NONE}
-        if effects != {effect}:
+        keeps_running = any(change.is_kept and change.kind in WORKLOAD_KINDS for change in objects)
+        if effects != {effect} or keeps_running:
             return False
 
         if all(rollup.target.change == target_change for rollup in self.targets):
@@ -172,17 +165,15 @@ class ApplicationChange:
 
     @property
     def _leaves_nothing(self) -> bool:
-        """Whether the deletions seem to cover all workloads. Reports lack the unchanged objects."""
-        if any(change.reason.endswith(" is deleted") for change in self.changes):
-            return True  # as in "its Release is deleted"
-        has_deployer = any(change.deployer.endswith(f"/{self.name}") for change in self.changes)
-        if not (self.is_whole_target or has_deployer):
-            # A removed directory takes its Service or ConfigMap along with its workload.
-            return len(self.changes) > 1
-        if any(change.kind == "Namespace" for change in self.changes):
-            return True
-        invocations = (agent.invocation for rollup in self.targets for agent in rollup.agents)
-        return all(DELETES_EVERYTHING in invocation.message for invocation in invocations)
+        """Whether its deployer, its namespace or its directory has no objects left."""
+        namespaces = {change.name for change in self.changes if change.kind == "Namespace"}
+        return all(
+            change.leaves_nothing
+            or change.namespace in namespaces
+            or self.name in change.emptied_directories
+            for change in self.changes
+            if change.kind in WORKLOAD_KINDS
+        )
 
 
 def _make_entries(group: ChangeGroup) -> dict[SharedChange, _Entry]:

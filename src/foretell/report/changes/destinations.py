@@ -25,7 +25,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import filterfalse
 
 from foretell.frozen import Frozen
-from foretell.model.change import CLUSTER_NOTE, DEPLOYER_KINDS, ResourceChange
+from foretell.model.change import DEPLOYER_KINDS, ResourceChange
 from foretell.model.diagnostic import is_unknown
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.names import DEFAULTS_DESTINATION, is_collection
@@ -439,16 +439,8 @@ def _find_remote_cluster(rollup: TargetRollup) -> str | None:
 
     # An Application or ApplicationSet is in the hub, wherever its objects go.
     objects = (change for change in rollup.resources if not change.kind.startswith("Application"))
-    clusters = set(map(_read_cluster_note, objects))
+    clusters = {change.cluster.removeprefix("https://") for change in objects}
     return clusters.pop() if len(clusters) == 1 else None
-
-
-def _read_cluster_note(change: ResourceChange) -> str | None:
-    """Return the remote cluster of an object, or None if it's in the hub."""
-    for note in change.notes:
-        if note.startswith(CLUSTER_NOTE):
-            return note.removeprefix(CLUSTER_NOTE).removeprefix("https://")
-    return None
 
 
 def _name_unnamed_clusters(targets: Sequence[TargetRollup]) -> dict[str, str]:

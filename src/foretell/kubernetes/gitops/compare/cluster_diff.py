@@ -8,6 +8,7 @@ separately. `comparer.py` combines the results.
 import posixpath
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
+from pathlib import PurePosixPath
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import Frozen, replace
@@ -33,7 +34,7 @@ from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.managed_namespaces import changes_managed_namespace
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
-from foretell.model.change import CLUSTER_NOTE, Action
+from foretell.model.change import Action
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.result import KindResult
 from foretell.prose import ObjectKey
@@ -101,6 +102,7 @@ class ClusterComparer(Frozen):
         if target.links_files and application.head:
             result = _attach_source_files(result, application.head.objects, cluster)
             result = _attach_files_to_deletions(result, application.pairs, cluster)
+            result = _attach_emptied_directories(result, application, cluster)
 
         # The releases include those of parent applications, which report their own chart updates.
         own_deployers = {pair.source.deployed_by for pair in application.pairs}
@@ -115,7 +117,7 @@ class ClusterComparer(Frozen):
 
         if cluster != OWN_CLUSTER:
             mask = target.make_mask(secrets)
-            result = _add_note_to_changes(result, CLUSTER_NOTE + mask(cluster))
+            result = _attach_cluster(result, mask(cluster))
         return ClusterDiff(
             cluster,
             result,
@@ -293,6 +295,35 @@ def _attach_files_to_deletions(
     return replace(result, resources=tuple(changes))
 
 
-def _add_note_to_changes(result: KindResult, note: str) -> KindResult:
-    changes = (replace(change, notes=(*change.notes, note)) for change in result.resources)
+def _attach_emptied_directories(
+    result: KindResult, application: ApplicationObjects, cluster: str
+) -> KindResult:
+    """Record which directories lose all of their objects, as when an application is removed."""
+    deleted = {change.key for change in result.resources if change.action is Action.DELETE}
+    if not deleted:
+        return result
+
+    former_directories = {}
+    remaining = set[PurePosixPath]()
+    for revision in application.revisions:
+        for obj in revision.objects:
+            directories = PurePosixPath(posixpath.normpath(obj.file)).parents[:-1]
+            if obj.cluster == cluster and obj.object_key in deleted:
+                former_directories[obj.object_key] = directories
+            else:
+                remaining.update(directories)
+
+    changes = []
+    for change in result.resources:
+        paths = former_directories.get(change.key, ())
+        emptied = tuple(path.name for path in paths if path not in remaining)
+        changes.append(replace(change, emptied_directories=emptied))
+    return replace(result, resources=tuple(changes))
+
+
+def _attach_cluster(result: KindResult, cluster: str) -> KindResult:
+    note = f"cluster {cluster}"
+    changes = (
+        replace(change, cluster=cluster, notes=(*change.notes, note)) for change in result.resources
+    )
     return replace(result, resources=tuple(changes))
