@@ -120,10 +120,9 @@ class _AgentSection(Frozen):
         title = agent.name if omit_type else f"{agent.name or 'no agent'} ({agent.type})"
         paragraphs.append(f"#### {escape_inline(title) or 'No agent'}")
 
-        # The message of a completed agent has one note per line. An error stays one paragraph.
-        message = self.agent.invocation.message
-        notes = message.split("\n") if self.agent.status is Status.COMPLETED else [message]
-        paragraphs += [escape_inline(note) for note in notes if note]
+        # A completed agent's message has its notes, which the check's summary already lists.
+        if self.agent.status is not Status.COMPLETED and self.agent.invocation.message:
+            paragraphs.append(escape_inline(self.agent.invocation.message))
         return "\n\n".join(paragraphs)
 
 
