@@ -27,7 +27,7 @@ from foretell.kubernetes.diff.comparison import are_all_deleted
 from foretell.kubernetes.diff.deployers import Deployers
 from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.ignored_fields import JqFilters
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
@@ -39,7 +39,7 @@ from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 
-TARGET_REMOVED_NOTE = "this target is removed: everything is deleted"
+TARGET_REMOVED_NOTE = "this target is removed"
 TARGET_ADDED_NOTE = "the base revision doesn't have this target, so all objects show as added"
 UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
 
@@ -55,8 +55,12 @@ async def compare_target(
     """Return the result of `compare_manifests` as an outcome, with a note if a side is missing."""
     diff = await compare_manifests(tools, current, proposed, diff_config)
     diagnostics = diff.diagnostics
-    if proposed is None and are_all_deleted(diff.result.resources):
-        diagnostics = (Diagnostic.note(TARGET_REMOVED_NOTE), *diagnostics)
+    if current and proposed is None and are_all_deleted(diff.result.resources):
+        # Other applications may keep their objects, and so does a plain `kubectl apply`.
+        tools_used = {release.deployer_rules.tool for release in current.releases}
+        is_certain = not current.is_partial and DeployTool.APPLY not in tools_used
+        ending = ": everything is deleted" if is_certain else ""
+        diagnostics = (Diagnostic.note(TARGET_REMOVED_NOTE + ending), *diagnostics)
     if current is None and context.mode is ComparisonMode.REVISIONS:
         diagnostics = (*diagnostics, Diagnostic.note(TARGET_ADDED_NOTE))
     elif current is None:
