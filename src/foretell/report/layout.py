@@ -213,7 +213,9 @@ class ReportLayout:
         # A workload that restarts for its new labels is both described and counted.
         described = {shared for group in self.groups for shared, _ in group.facts}
         has_others = bool(self.changes) and described.isdisjoint(self._version_label_changes)
-        sentences += count_relabeled(self._version_label_changes, has_others=has_others)
+        sentences += count_relabeled(
+            self._version_label_changes, self.destinations, has_others=has_others
+        )
         return sentences
 
     def list_counted_destinations(self) -> list[str]:

@@ -22,6 +22,7 @@ Terraform stacks have destinations too, which are counted separately. So "8 of 9
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from itertools import filterfalse
 
 from foretell.frozen import Frozen
@@ -30,12 +31,14 @@ from foretell.model.diagnostic import is_unknown
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.names import DEFAULTS_DESTINATION, is_collection
 from foretell.model.rollup import TargetRollup
+from foretell.prose import ObjectKey
 from foretell.report.changes.application_names import (
     ApplicationNamer,
     is_application,
     is_stack,
 )
 from foretell.report.changes.quoting import format_code, quote_name
+from foretell.report.changes.sentences import name_object
 from foretell.text.stages import is_production, rank_stage
 from foretell.text.wording import format_count, join_with_and
 
@@ -116,6 +119,40 @@ class Destinations:
         self.namer = ApplicationNamer(targets, deployment, names)
         affected = {self.namer.name_target(rollup) for rollup in targets if rollup.is_affected}
         self._has_one_application = len(affected) <= 1
+
+    @cached_property
+    def _namespaces(self) -> dict[ObjectKey, dict[str, set[str]]]:
+        """For the short key of each object in the report, its namespaces by destination."""
+        namespaces: dict[ObjectKey, dict[str, set[str]]] = {}
+        for id, rollup in self._targets_by_id.items():
+            subjects = (finding.about for finding in rollup.findings if finding.about)
+            for key in (*subjects, *(change.key for change in rollup.resources)):
+                by_destination = namespaces.setdefault(key.short, {})
+                by_destination.setdefault(self._by_target_id[id], set()).add(key.namespace)
+        return namespaces
+
+    @cached_property
+    def _namesakes(self) -> set[ObjectKey]:
+        return {key for key, found in self._namespaces.items() if max(map(len, found.values())) > 1}
+
+    def identify(self, key: ObjectKey) -> ObjectKey:
+        """Drop an object's namespace, unless it tells two objects of one destination apart."""
+        return key if key.short in self._namesakes else key.short
+
+    def name_object(self, change: ResourceChange) -> str:
+        """Return "Deployment `web`", with the namespace if `identify` keeps it."""
+        return name_object(change, with_namespace=bool(self.identify(change.key).namespace))
+
+    def generalize(self, rollup: TargetRollup, key: ObjectKey) -> ObjectKey:
+        """Also drop the destination from the name: `dev-web` on dev is `prod-web` on prod."""
+        key = self.identify(key)
+        if len(self._namespaces.get(key.short, ())) != 1:
+            return key  # several destinations have this very name
+
+        name = f"-{key.name}-"
+        for own in (self._by_target_id[rollup.target.id], rollup.target.environment_name):
+            name = name.replace(f"-{own}-", "-*-")
+        return key._replace(name=name) if "*" in name and name != "-*-" else key
 
     def _name_all(self, targets: Sequence[TargetRollup], deployment: str) -> Iterator[str]:
         """Yield the destination of each target, as in the table at the top of this module."""

@@ -8,7 +8,6 @@ A row's sentence has subjects (the objects) and a *predicate* ("are added"). Obj
 they have the same predicate in the same *scopes*: the same clusters, or the same Terraform stacks.
 """
 
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -17,6 +16,7 @@ from foretell.model.impact import is_destructive
 from foretell.model.plan import TargetId
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
+from foretell.prose import ObjectKey
 from foretell.report.changes.change_groups import (
     ChangeGroup,
 )
@@ -50,40 +50,41 @@ class _RowDraft:
     predicate: Predicate
     link: DiffLink
     targets: dict[TargetId, TargetRollup] = field(default_factory=dict)
-    subjects: list[str] = field(default_factory=list)
+    subjects: dict[str, None] = field(default_factory=dict)
 
 
 def list_distinct_changes(
     groups: Sequence[ChangeGroup], destinations: Destinations
 ) -> list[ChangeAndDestination]:
     """Return the rows: the most dangerous first, and then those with the most targets."""
-    targets_by_fact = defaultdict[tuple[str, Predicate], list[TargetRollup]](list)
-    links: dict[tuple[str, Predicate], DiffLink] = {}
+    by_object: dict[tuple[ObjectKey, Predicate], _RowDraft] = {}
     ranks: dict[Predicate, float] = {}  # lower is more dangerous
     for group in groups:
         if group.category is not TargetCategory.CHANGED:
             continue
-        target_id = group.targets[0].target.id
         for shared, fact in group.facts:
             if is_deleted_or_kept(shared.change) or is_destructive(shared.change):
                 continue  # the alerts report these
-            targets_by_fact[fact.subject, fact.predicate] += group.targets
-            link = DiffLink(target_id, shared.variants[target_id].change.title)
-            links.setdefault((fact.subject, fact.predicate), link)
+            for rollup in group.targets:
+                change = shared.variants[rollup.target.id].change
+                key = destinations.generalize(rollup, change.key), fact.predicate
+                link = DiffLink(rollup.target.id, change.title)
+                draft = by_object.setdefault(key, _RowDraft(fact.predicate, link))
+                draft.targets[rollup.target.id] = rollup
+                draft.subjects[destinations.name_object(change)] = None
             ranks[fact.predicate] = min(fact.rank, ranks.get(fact.predicate, fact.rank))
 
     drafts: dict[tuple[Predicate, Scopes], _RowDraft] = {}
-    for (subject, predicate), targets in targets_by_fact.items():
-        scopes = destinations.list_scopes(targets)
-        link = links[subject, predicate]
-        draft = drafts.setdefault((predicate, scopes), _RowDraft(predicate, link))
-        draft.targets.update((rollup.target.id, rollup) for rollup in targets)
-        draft.subjects.append(subject)
+    for draft in by_object.values():
+        scopes = destinations.list_scopes(draft.targets.values())
+        merged = drafts.setdefault((draft.predicate, scopes), draft)
+        merged.targets.update(draft.targets)
+        merged.subjects.update(draft.subjects)
 
     ordered = sorted(drafts.values(), key=lambda row: (ranks[row.predicate], -len(row.targets)))
     return [
         ChangeAndDestination(
-            sentence=format_sentence(row.subjects, row.predicate),
+            sentence=format_sentence(list(row.subjects), row.predicate),
             where=destinations.describe_scopes(list(row.targets.values())),
             targets=list(row.targets.values()),
             link=row.link,

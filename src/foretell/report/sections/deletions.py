@@ -174,9 +174,9 @@ def list_expected_deletions(
 
     names = []
     for rollup in targets:
-        for change, name in zip(rollup.resources, name_objects(rollup.resources), strict=True):
+        for change in rollup.resources:
             if destinations.namer.name_change(rollup, change) not in removed_applications:
                 continue
             if is_destructive(change) and not loses_data(rollup, change):
-                names.append(name)
+                names.append(destinations.name_object(change))
     return list(dict.fromkeys(names))

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.model.rollup import TargetRollup
+from foretell.prose import ObjectKey
 from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.applications import ApplicationChange
 from foretell.report.changes.change_groups import SharedChange
@@ -15,7 +16,6 @@ from foretell.report.changes.sentences import (
 from foretell.report.sections.findings import (
     is_downtime,
     is_restart,
-    name_finding_object,
 )
 from foretell.text.wording import format_count, join_with_and
 
@@ -36,24 +36,31 @@ def describe_restarts(
         limit: The maximum number of sentences about downtime.
     """
     restarting = []
-    targets_by_downtime = defaultdict[tuple[str, str], list[TargetRollup]](list)
+    downtimes = defaultdict[tuple[ObjectKey, str], list[tuple[TargetRollup, str]]](list)
     for rollup in targets:
         skipped = {change.title for change in rollup.resources} if skip_changed_objects else set()
         for finding in rollup.findings:
+            if finding.about is None:
+                continue
+            name = destinations.identify(finding.about).styled
             if is_restart(finding) and finding.object not in skipped:
-                restarting.append(name_finding_object(finding))
+                restarting.append(name)
             elif is_downtime(finding):
-                targets_by_downtime[name_finding_object(finding), finding.reason].append(rollup)
+                workload = destinations.generalize(rollup, finding.about)
+                downtimes[workload, finding.reason].append((rollup, name))
 
     names_by_downtime = defaultdict[tuple[str, str], list[str]](list)
-    for (name, reason), affected in targets_by_downtime.items():
-        where = destinations.locate(affected) if name_destinations else ""
-        names_by_downtime[where, reason].append(name)
+    for (_, reason), copies in downtimes.items():
+        names = list(dict.fromkeys(name for _, name in copies))
+        # Several names contain their destinations, and none of them is on all of those.
+        is_located = name_destinations and len(names) == 1
+        where = destinations.locate([rollup for rollup, _ in copies]) if is_located else ""
+        names_by_downtime[where, reason] += names
 
     sentences = []
     described = set[str]()
     for (where, reason), names in list(names_by_downtime.items())[:limit]:
-        first, *alike = names
+        first, *alike = dict.fromkeys(names)
         sentences.append(f"{first} restarts{where}, and is down while it does, because {reason}.")
         if alike:
             sentences.append(f"The same applies to {join_objects(alike, limit)}.")
@@ -110,8 +117,11 @@ def describe_new_charts(
         yield f"The new {subject} {join_with_and(charts)}."
 
 
-def count_relabeled(changes: Iterable[SharedChange], *, has_others: bool) -> Iterator[str]:
+def count_relabeled(
+    changes: Iterable[SharedChange], destinations: Destinations, *, has_others: bool
+) -> Iterator[str]:
     """Yield a sentence such as "In 3 other objects, only version labels change"."""
-    if titles := {shared.change.short_title for shared in changes}:
-        objects = format_count(len(titles), "other object" if has_others else "object")
+    variants = (variant for shared in changes for variant in shared.variants.values())
+    if keys := {destinations.identify(variant.change.key) for variant in variants}:
+        objects = format_count(len(keys), "other object" if has_others else "object")
         yield f"In {objects}, only version labels change."

@@ -114,7 +114,7 @@ def list_finding_lines(
     for rollup in targets:
         for finding in _list_unrepeated_findings(rollup):
             if is_restart(finding) and finding.about:
-                restarts[finding.about.short].append(rollup)
+                restarts[destinations.identify(finding.about)].append(rollup)
             else:
                 causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
                 line = _make_line(finding, _describe_check(finding, rollup))._replace(causes=causes)
