@@ -44,7 +44,8 @@ class Finding(Message):
     The other fields repeat those parts of the message that reports lay out themselves. `reason`
     says why a workload is down, or why no plan of this repository can check something. `validator`
     is the API server that has refused the object, and `snippet` is code to paste. `kind` and
-    `name` are those of a Kubernetes `object`.
+    `name` are those of a Kubernetes `object`. `application` is set if that object belongs to
+    another application than the one whose change causes the finding.
     """
 
     severity: Severity
@@ -58,6 +59,7 @@ class Finding(Message):
     # Not compared, because older stored findings lack them.
     kind: str = dataclasses.field(default="", compare=False)
     name: str = dataclasses.field(default="", compare=False)
+    application: str = dataclasses.field(default="", compare=False)
 
     def __post_init__(self) -> None:
         ending = _format_ending(self.validator, self.snippet)
@@ -100,7 +102,7 @@ class Finding(Message):
 
     def masked(self, mask: Mask) -> "Finding":
         """Return the finding without secrets."""
-        return Finding.of(
+        masked = Finding.of(
             self.severity,
             self.check,
             self.about and self.about.masked(mask),
@@ -110,6 +112,7 @@ class Finding(Message):
             validator=mask(self.validator),
             snippet=mask(self.snippet),
         )
+        return replace(masked, application=mask(self.application))
 
 
 def _format_ending(validator: str, snippet: str) -> str:

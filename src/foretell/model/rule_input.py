@@ -8,7 +8,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from foretell.frozen import asdict
 from foretell.model.context import DispatchContext
 from foretell.model.finding import Finding
 from foretell.model.plan import JsonObject
@@ -55,9 +54,8 @@ def build_rule_input(
 
 
 def _finding_to_dict(finding: Finding) -> dict[str, Any]:
-    fields = asdict(finding)
-    for name in ("kind", "name", "about", "text"):
-        del fields[name]  # they repeat `object` and `message`
+    names = "severity", "check", "object", "field", "message", "reason", "validator", "snippet"
+    fields = {name: getattr(finding, name) for name in names}
     # `judge` is the former name of `validator`, which existing rules may still read.
     return fields | {"severity": finding.severity.value, "judge": finding.validator}
 

@@ -9,31 +9,11 @@ import yaml
 
 from foretell.cli import app
 from tests.support.everyday.lists import write_inventory
+from tests.support.everyday.manifests import config_map, workload, write
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.sources import CHART, OVERLAY, TEMPLATE
 from tests.support.git import Files
-
-
-def write(api: str, kind: str, name: str, namespace: str = "shop", **fields: object) -> str:
-    metadata = {"name": name, "namespace": namespace}
-    return yaml.safe_dump(
-        {"apiVersion": api, "kind": kind, "metadata": metadata, **fields}, explicit_start=True
-    )
-
-
-def workload(name: str, namespace: str = "shop", replicas: int = 1, **container: Any) -> str:
-    pod = {"containers": [{"name": "app", "image": "app:1.0", **container}]}
-    spec = {
-        "replicas": replicas,
-        "selector": {"matchLabels": {"app": name}},
-        "template": {"metadata": {"labels": {"app": name}}, "spec": pod},
-    }
-    return write("apps/v1", "Deployment", name, namespace, spec=spec)
-
-
-def config_map(name: str, namespace: str = "shop", color: str = "red") -> str:
-    return write("v1", "ConfigMap", name, namespace, data={"color": color})
 
 
 async def plan(shop: Shop, files: Files, edits: Files) -> Run:

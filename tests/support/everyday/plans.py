@@ -14,6 +14,8 @@ from foretell.cli.app import run
 from foretell.model.changed_file import Coverage
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
+from foretell.report.document.decoding import read_commit_report
+from foretell.report.markdown.commit import format_commit_comment
 from tests.support.everyday.routes import URL
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
@@ -25,6 +27,8 @@ from tests.support.forges.ci_jobs import (
 from tests.support.git import Files
 from tests.support.paths import ROOT
 from tests.support.services.github import serve_github
+
+_MAX_UNCUT_COMMENT = 20_000
 
 
 def validate_plan_output(document: Any) -> None:
@@ -154,6 +158,9 @@ class Shop:
                     patch.setenv(name, value)
                 result = await self._plan("--local", "--comment", *options)
         comment = "".join(comment.body for comment in github.comments.values())
+        if 0 < len(comment) < _MAX_UNCUT_COMMENT:  # a loaded report formats like the original
+            loaded = format_commit_comment(read_commit_report(result.document), has_hashes=False)
+            assert set(loaded.splitlines()) <= set(comment.splitlines())
         return Run(result.code, result.document, result.log, comment)
 
     async def _plan(self, *options: str) -> Run:

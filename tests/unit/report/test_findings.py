@@ -184,6 +184,7 @@ def test_json_has_the_findings_of_each_target() -> None:
         "snippet",
         "kind",
         "name",
+        "application",
         "about",
         "text",
     ]

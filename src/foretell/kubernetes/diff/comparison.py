@@ -133,7 +133,6 @@ def compare(
     for identity, reason in sorted(sides.uncertain.items()):
         diagnostics.append(Diagnostic.of(Reason.NOT_COMPARABLE, f"it {reason}", identity.key))
     warnings = (
-        *sides.warnings,
         *deployer_warnings,
         *_describe_missing_namespaces(pairs),
         *_describe_exposed_secrets(diffs),
@@ -141,13 +140,15 @@ def compare(
         *_describe_approximate_diffs(diffs),
     )
 
+    notes = (*sides.warnings, *map(Diagnostic.note, warnings))
+
     # Objects that leave a Helm release aren't in `sides.new`, although the chart renders them.
     renders_nothing = not sides.new and not deployers.leaving
     return Comparison(
         current=_join_documents(diff.old_yaml for diff in diffs),
         proposed=_join_documents(diff.new_yaml for diff in diffs),
         changes=changes,
-        notes=tuple(Diagnostic.note(text).masked(secrets.mask_title) for text in warnings),
+        notes=tuple(note.masked(secrets.mask_title) for note in notes),
         suppressed=sum(
             change.action is Action.NO_OP and change.is_suppressed for change in changes
         ),

@@ -27,7 +27,9 @@ from foretell.kubernetes.diff.identity import (
     read_hook_phases,
 )
 from foretell.kubernetes.diff.options import ManifestInput
+from foretell.model.diagnostic import Diagnostic
 from foretell.prose import Text, compose
+from foretell.reasons import Reason
 from foretell.text.nested import describe_type
 
 
@@ -67,7 +69,7 @@ class ParsedRender(Frozen):
     """
 
     manifests: tuple[Manifest, ...]
-    warnings: tuple[Text | str, ...] = ()
+    warnings: tuple[Diagnostic, ...] = ()
     overridden: tuple[Manifest, ...] = ()
 
     @property
@@ -120,7 +122,7 @@ def _identify_objects(
     unique: dict[Identity, Manifest] = {}
     hooks_and_generated: list[Manifest] = []
     overridden: list[Manifest] = []
-    warnings: list[Text | str] = list(render.warnings)
+    warnings = list(map(Diagnostic.note, render.warnings))
     for located in render.objects:
         identity = _read_identity(located, namespaces, default_namespace)
         manifest = Manifest(identity, located.value, located.location)
@@ -132,7 +134,9 @@ def _identify_objects(
         previous = unique.pop(identity, None)
         if previous is not None:
             overridden.append(previous)
-            warnings.append(_describe_override(previous, manifest))
+            warnings.append(
+                Diagnostic.of(Reason.NOTE, _describe_override(previous, manifest), identity.key)
+            )
         unique[identity] = manifest
 
     return ParsedRender(

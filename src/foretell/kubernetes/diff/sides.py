@@ -21,7 +21,7 @@ from foretell.kubernetes.diff.normalize import Normalizer
 from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
 from foretell.kubernetes.diff.unstable import UnstableValues, find_unstable_values
 from foretell.kubernetes.diff.variants import Definition, select_new_definitions
-from foretell.prose import Text
+from foretell.model.diagnostic import Diagnostic
 from foretell.secrets.masking import Secrets
 from foretell.text.nested import format_path, is_equal
 
@@ -44,7 +44,7 @@ class PreparedObjects(Frozen):
     new: Objects
     unstable: UnstableValues
     secrets: Secrets
-    warnings: tuple[Text | str, ...]
+    warnings: tuple[Diagnostic, ...]
     uncertain: dict[Identity, str]
     old_identities: dict[Identity, Identity]
     new_identities: dict[Identity, Identity]
@@ -88,7 +88,7 @@ def read_sides(
     new = unstable.merge_renders(head.renders, other_revision=base.renders, secrets=secrets)
 
     if options.live:
-        warnings += warn_about_untracked_fields(live=old, desired=new)
+        warnings += map(Diagnostic.note, warn_about_untracked_fields(live=old, desired=new))
         old = select_applied_objects(live=old, desired=new)
 
     uncertain = _find_uncertain_objects(base, head, unstable, old=old, new=new)

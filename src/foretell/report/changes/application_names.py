@@ -1,4 +1,4 @@
-"""Guess which application a target or a changed object belongs to.
+"""Find which application a target or a changed object belongs to.
 
 An application usually has the name of its target. But a *collection*, which has a generic name such
 as `apps` or `infra`, can hold many applications. Its objects are then named after the first of
@@ -6,16 +6,17 @@ these that exists:
 
     the Helm release             deployed by HelmRelease/shop/cart      ->  cart
     the directory                in apps/orders/prod/config.yaml        ->  orders
-    the only changed workload    in the namespace of Deployment `web`   ->  web
-    the namespace                in the namespace `shop`                ->  shop
+    a changed workload           `web-config`, beside Deployment `web`  ->  web
 
-The name is only a label. No verdict depends on it (ADR 47).
+Any other object keeps the name of the collection, because its neighbors may belong to another
+application. The name is only a label. No verdict depends on it (ADR 47).
 """
 
 import posixpath
 from collections.abc import Sequence, Set
 
 from foretell.model.change import Action, ResourceChange
+from foretell.model.finding import Finding
 from foretell.model.names import is_collection
 from foretell.model.rollup import TargetRollup
 
@@ -65,6 +66,14 @@ class ApplicationNamer:
             return target_name
         return guess
 
+    def name_finding(self, rollup: TargetRollup, finding: Finding) -> str:
+        """Return the application of a finding's object, which the target doesn't change."""
+        if is_collection(finding.application or self.name_target(rollup)):
+            is_declared = rollup.names and rollup.names.is_declared and not is_application(rollup)
+            if finding.kind in WORKLOAD_KINDS and not is_declared:
+                return finding.name
+        return finding.application or self.name_concerned(rollup)
+
     def name_concerned(self, rollup: TargetRollup) -> str:
         """Return the application to name in a statement about a whole target, such as its error.
 
@@ -108,7 +117,7 @@ class ApplicationNamer:
         """Return a better name for an object's application than `target_name`, if there is one.
 
         The evidence goes from strong to weak: the object itself, its release, its directory and
-        its namespace. Each `return None` stops where the target's name beats all that follows.
+        its name. Each `return None` stops where the target's name beats all that follows.
         """
         if change.kind in _APPLICATION_KINDS and not is_collection(change.name):
             return change.name
@@ -125,9 +134,7 @@ class ApplicationNamer:
             return None
 
         if is_collection(target_name):
-            return self._find_directory(rollup, change) or self._guess_from_namespace(
-                rollup, change
-            )
+            return self._find_directory(rollup, change) or self._find_workload(rollup, change)
         is_in_target_directory = target_name in _get_own_file(change).split("/")
         return None if is_in_target_directory else self._find_directory(rollup, change)
 
@@ -138,10 +145,12 @@ class ApplicationNamer:
             fallback = candidates[0] if candidates else None
         else:
             # A deleted object has no file, so try the directories of all changed files.
+            emptied = self._list_candidates_in_path("/".join(reversed(change.emptied_directories)))
             paths = _list_changed_directories(rollup)
-            candidates = [name for path in paths for name in self._list_candidates_in_path(path)]
-            fallback = None
-        return next((name for name in candidates if change.name.startswith(name)), fallback)
+            changed = [name for path in paths for name in self._list_candidates_in_path(path)]
+            candidates = emptied or changed
+            fallback = emptied[0] if emptied else None
+        return next((name for name in candidates if _is_named_after(change, name)), fallback)
 
     def _list_candidates_in_path(self, path: str) -> list[str]:
         """Return the directories in a path that could name an application, innermost first."""
@@ -151,14 +160,16 @@ class ApplicationNamer:
             if name not in self._destination_names and not is_collection(name)
         ]
 
-    def _guess_from_namespace(self, rollup: TargetRollup, change: ResourceChange) -> str | None:
-        """Return the only changed workload in the object's namespace, or else the namespace."""
+    def _find_workload(self, rollup: TargetRollup, change: ResourceChange) -> str | None:
+        """Return the changed workload or Namespace that an object is named after."""
         if rollup.target.id not in self._workloads_by_target:
             self._workloads_by_target[rollup.target.id] = _group_workloads_by_namespace(rollup)
 
         namespace = change.name if change.kind == "Namespace" else change.namespace
         workloads = self._workloads_by_target[rollup.target.id].get(namespace, [])
-        name = workloads[0] if len(workloads) == 1 else namespace
+        namesakes = (name for name in workloads if _is_named_after(change, name))
+        fallback = namespace if change.kind == "Namespace" else None
+        name = max(namesakes, key=len, default=fallback)
         return name if name and not is_collection(name) else None
 
 
@@ -176,6 +187,10 @@ def is_application(rollup: TargetRollup) -> bool:
 def is_helm_chart(rollup: TargetRollup) -> bool:
     """Return whether the target is a chart that helm installs directly."""
     return any(agent.invocation.agent.type == "helm" for agent in rollup.agents)
+
+
+def _is_named_after(change: ResourceChange, name: str) -> bool:
+    return f"{change.name}-".startswith(f"{name}-")
 
 
 def _get_own_file(change: ResourceChange) -> str:

@@ -87,6 +87,7 @@ def _describe_unaffected(
 
     names = set(map(destinations.namer.name_target, applications))
     names -= set(map(destinations.namer.name_target, maybe_changed))
+    names -= {finding.application for rollup in affected for finding in rollup.findings}
     noun = "stack" if all(map(is_stack, applications)) else "application"
     if not names:
         names = set(destinations.list_names(filterfalse(destinations.is_unnamed, unchanged)))

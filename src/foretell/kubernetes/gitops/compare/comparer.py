@@ -56,6 +56,7 @@ from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest
 from foretell.model.evidence import RemoteChange, list_remote_changes
+from foretell.model.finding import Finding
 from foretell.model.result import Done, KindResult, Unmasked
 from foretell.model.rollup import aggregate_has_changes
 from foretell.prose import Mask
@@ -137,6 +138,7 @@ class ApplicationComparer(Frozen):
             outcomes, all_diffs, unaffected=unaffected, target=target, pairs=pairs, tools=self.tools
         )
 
+        outcomes = _name_broken_applications(outcomes, applications)
         if any(cluster.environment for cluster in target.config.clusters):
             cluster_secrets = list(filter(may_define_cluster, list_objects(pairs.renders)))
             registered = await self.tools.isolation.run(read_clusters, cluster_secrets)
@@ -241,7 +243,7 @@ async def _combine_cluster_diffs(
 
     diagnostics = list(application.diagnostics)
     for diff in diffs:
-        diagnostics += diff.diagnostics
+        diagnostics += _drop_repeated_duplicates(diff.diagnostics, application)
     if result.has_changes:
         if comparer.pairs.skips_admission_policies:
             diagnostics.append(_ADMISSION_POLICIES)
@@ -255,6 +257,18 @@ async def _combine_cluster_diffs(
         diagnostics=tuple(diagnostics),
         is_fully_shown=shows_deployed_objects and all(diff.is_fully_shown for diff in diffs),
     )
+
+
+def _drop_repeated_duplicates(
+    of_diff: Iterable[Diagnostic], application: ApplicationObjects
+) -> Iterator[Diagnostic]:
+    """Skip the diff's messages about an object that is already Unknown for its duplicates."""
+    duplicates = {
+        diagnostic.about
+        for diagnostic in application.diagnostics
+        if diagnostic.reason is Reason.SEVERAL_DEFINITIONS and diagnostic.about
+    }
+    return (diagnostic for diagnostic in of_diff if diagnostic.about not in duplicates)
 
 
 def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:
@@ -388,3 +402,23 @@ async def _add_findings(
             results = review.add_to(main_result, name), *other_results
             outcomes[name] = replace(outcomes[name], results=results)
     return outcomes
+
+
+def _name_broken_applications(
+    outcomes: Mapping[str, Done], applications: Sequence[ApplicationObjects]
+) -> dict[str, Done]:
+    """Set `application` in each finding whose object belongs to one other application."""
+
+    def attribute(finding: Finding, cause: str) -> Finding:
+        match [other.name for other in applications if finding.object in other.titles]:
+            case [name] if name != cause:
+                return replace(finding, application=name)
+            case _:
+                return finding
+
+    named = dict(outcomes)
+    for name, outcome in outcomes.items():
+        main, *others = outcome.results
+        if findings := tuple(attribute(finding, name) for finding in main.findings):
+            named[name] = replace(outcome, results=(replace(main, findings=findings), *others))
+    return named

@@ -2,6 +2,7 @@
 
     wiki is removed from staging
     orders deletes Deployment `worker` on prod
+    orders renames Service `api` to `web` on prod
     shop and billing on prod: 2 to change, 1 to destroy
     wiki scales Deployment `wiki` to 0 on staging
     web renders again on staging
@@ -27,7 +28,7 @@ from foretell.model.versions import is_checksum
 from foretell.reasons import Reason
 from foretell.report.changes.application_names import WORKLOAD_KINDS, is_stack
 from foretell.report.changes.applications import ApplicationChange
-from foretell.report.changes.quoting import quote_change, quote_name
+from foretell.report.changes.quoting import format_code, quote_change, quote_name
 from foretell.report.changes.sentences import Verb, name_field, name_object
 from foretell.report.sections.deletions import is_routine_deletion
 from foretell.report.sections.headline.context import (
@@ -116,12 +117,12 @@ def _describe_destruction(context: HeadlineContext) -> Headline | None:
     return _describe_single_field(context) or _describe_object(context, worst, destructions)
 
 
-def _rank_destruction(destruction: Destruction) -> tuple[int, bool, float]:
-    """Return a sort key: production first, and there, the workloads before other objects."""
+def _rank_destruction(destruction: Destruction) -> tuple[bool, int, bool, float]:
+    """Return a sort key: renames last, production first, and there, the workloads first."""
     rollup, change = destruction
     stage = rank_destination(rollup) or rank_stage(change.namespace) or 0
     is_minor = not is_stack(rollup) and change.kind not in WORKLOAD_KINDS
-    return -stage, is_minor, rank_by_risk(change)
+    return change.successor is not None, -stage, is_minor, rank_by_risk(change)
 
 
 def _describe_object(
@@ -131,13 +132,24 @@ def _describe_object(
     same = [
         Occurrence(rollup, change)
         for rollup, change in destructions
-        if (change.effect, change.short_title) == (main.change.effect, main.change.short_title)
+        if _describe_fate(change) == _describe_fate(main.change)
     ]
-    singular, plural = (
-        form.format(name_object(main.change)) for form in _PREDICATES[main.change.effect]
-    )
+    singular, plural = _describe_fate(main.change)
     headline = context.write_clause(same, singular, plural=plural)
-    return _mention_other_objects(context, headline, [rollup for rollup, _ in same], len(same))
+    count = len(same) * (2 if main.change.successor else 1)
+    return _mention_other_objects(
+        context, headline, [occurrence.rollup for occurrence in same], count
+    )
+
+
+def _describe_fate(change: ResourceChange) -> Verb:
+    name = name_object(change)
+    if change.successor is None:
+        return Verb(*(form.format(name) for form in _PREDICATES[change.effect]))
+    if change.successor.name == change.name:
+        return Verb(f"moves {name} to another namespace", f"move {name} to another namespace")
+    new_name = format_code(change.successor.name)
+    return Verb(f"renames {name} to {new_name}", f"rename {name} to {new_name}")
 
 
 def _describe_stacks(context: HeadlineContext, destructive: Sequence[TargetRollup]) -> Headline:

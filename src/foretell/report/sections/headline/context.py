@@ -11,6 +11,7 @@ from typing import NamedTuple
 from foretell.frozen import Frozen
 from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
+from foretell.model.finding import Finding
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.application_names import is_stack
 from foretell.report.changes.applications import ApplicationChange
@@ -32,6 +33,7 @@ class Occurrence(NamedTuple):
 
     rollup: TargetRollup
     change: ResourceChange | None = None
+    finding: Finding | None = None
 
 
 class HeadlineSubject(NamedTuple):
@@ -68,12 +70,14 @@ class HeadlineContext(Frozen):
     def name_subject(self, occurrences: Sequence[Occurrence]) -> HeadlineSubject:
         """Return the applications that the occurrences belong to."""
         names = []
-        for rollup, change in occurrences:
+        for rollup, change, finding in occurrences:
             if change:
                 names.append(self.destinations.namer.name_change(rollup, change))
+            elif finding:
+                names.append(self.destinations.namer.name_finding(rollup, finding))
             else:
                 names.append(self.destinations.namer.name_concerned(rollup))
-        return make_subject(names, [rollup for rollup, _ in occurrences])
+        return make_subject(names, [occurrence.rollup for occurrence in occurrences])
 
     def add_destination(
         self, headline: Headline, targets: Sequence[TargetRollup], preposition: str = "on"
@@ -85,7 +89,7 @@ class HeadlineContext(Frozen):
         self, headline: Headline, occurrences: Sequence[Occurrence], preposition: str = "on"
     ) -> Headline:
         """Like `add_destination`, but for a headline that may concern only some of the objects."""
-        targets = [rollup for rollup, _ in occurrences]
+        targets = [occurrence.rollup for occurrence in occurrences]
         if phrase := self.destinations.locate(targets, preposition=preposition):
             destination = self.destinations.describe(targets)
             headline = headline.append(phrase)._replace(
@@ -95,7 +99,7 @@ class HeadlineContext(Frozen):
                 return headline
 
         changes: list[tuple[TargetRollup, ResourceChange]] = []
-        for rollup, change in occurrences:
+        for rollup, change, _ in occurrences:
             if not rollup.resources:
                 return headline  # its objects are unknown, and may be anywhere
             concerned = [change] if change else rollup.resources

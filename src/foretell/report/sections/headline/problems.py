@@ -87,7 +87,7 @@ def _collect_findings(
         for finding in rollup.findings:
             if matches(rollup, finding):
                 changes = (change for change in rollup.resources if change.title == finding.object)
-                occurrences.append(Occurrence(rollup, next(changes, None)))
+                occurrences.append(Occurrence(rollup, next(changes, None), finding))
                 problems.add(identify_problem(finding))
     return occurrences, len(problems)
 

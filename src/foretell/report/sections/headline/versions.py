@@ -59,7 +59,7 @@ def describe_new_version(context: HeadlineContext) -> Headline | None:
     updated_stage = max(map(rank_destination, updated_targets))
     if occurrences := _find_changes_after_stage(updated_stage, changed_elsewhere, versions):
         headline = context.write_clause(occurrences, "changes", plural="change")
-        named_targets = [rollup for rollup, _ in occurrences]
+        named_targets = [occurrence.rollup for occurrence in occurrences]
         return context.add_ending(headline, describe_other_changes(context, named_targets))
 
     headline = context.add_destination(_format_updates(updates, updated_targets), updated_targets)
@@ -135,4 +135,11 @@ def _changes_more_than_versions(change: ResourceChange, versions: NewVersions) -
 
 def _has_other_version(application: ApplicationChange, update: Update) -> bool:
     """Return whether there is a second new version. Images count only if no chart is updated."""
-    return any(other.new != update.new for other in application.charts or application.images)
+    if application.charts:
+        return any(other.new != update.new for other in application.charts)
+    # "shop 1.0 → 1.1" covers the images `shop-api` and `shop-web`, but not `redis`.
+    images = application.images
+    are_own = all(is_named_by(image, application.name) for image in images)
+    return any(
+        image.new != update.new or not (are_own or image.name == update.name) for image in images
+    )

@@ -1,0 +1,130 @@
+"""A comment claims only what the rendered objects prove, and says it once."""
+
+import pytest
+
+from tests.support.everyday.lists import write_inventory
+from tests.support.everyday.manifests import config_map, workload, write
+from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import URL
+from tests.support.everyday.sources import CHART, TEMPLATE
+from tests.support.git import Files
+
+ROOT = "clusters/prod/apps.yaml"
+READS_FLAGS = {"envFrom": [{"configMapRef": {"name": "flags"}}]}
+
+
+def cluster(*directories: str) -> dict[str, str]:
+    """Return a listed cluster with a Flux Kustomization for each directory."""
+    source = {"url": URL, "interval": "1m", "ref": {"branch": "main"}}
+    text = write("source.toolkit.fluxcd.io/v1", "GitRepository", "own", "flux", spec=source)
+    for name in directories:
+        reference = {"kind": "GitRepository", "name": "own"}
+        spec = {"path": name, "prune": True, "interval": "1m", "sourceRef": reference}
+        text += write("kustomize.toolkit.fluxcd.io/v1", "Kustomization", name, "flux", spec=spec)
+    return write_inventory({"clusters/prod": ["prod"]}) | {ROOT: text}
+
+
+async def plan(shop: Shop, files: Files, edits: Files) -> Run:
+    return await shop.plan(files, edits, "--no-validate")
+
+
+@pytest.mark.parametrize(
+    ("survivor", "headline"),
+    [("wiki", "wiki deletes Deployment `wiki`"), ("blog", "wiki is removed")],
+)
+async def test_only_an_emptied_application_is_removed(
+    shop: Shop, survivor: str, headline: str
+) -> None:
+    files = cluster("apps") | {
+        "apps/wiki/web.yaml": workload("wiki") + config_map("wiki"),
+        f"apps/{survivor}/worker.yaml": workload("worker"),
+    }
+    run = await plan(shop, files, {"apps/wiki/web.yaml": None})
+    assert run.document["headline"].startswith(headline)
+
+
+async def test_an_object_is_not_named_after_its_neighbor(shop: Shop) -> None:
+    files = cluster("apps") | {"apps/all.yaml": workload("web") + config_map("billing")}
+    run = await plan(shop, files, {"apps/all.yaml": workload("web", replicas=2)})
+    assert run.document["headline"].startswith("apps deletes ConfigMap `billing`")
+
+
+@pytest.mark.parametrize(
+    ("new", "clause"),
+    [
+        (config_map("toggles"), "renames ConfigMap `flags` to `toggles`"),
+        (config_map("flags", "store"), "moves ConfigMap `flags` to another namespace"),
+    ],
+)
+async def test_a_rename_is_not_headlined_as_a_deletion(shop: Shop, new: str, clause: str) -> None:
+    files = cluster("web") | {"web/flags.yaml": config_map("flags")}
+    run = await plan(shop, files, {"web/flags.yaml": new})
+    assert run.document["headline"].startswith(f"web {clause}")
+    assert "**Deletes**" in run.comment
+
+
+async def test_the_headline_names_the_application_that_breaks(shop: Shop) -> None:
+    files = cluster("settings", "web", "blog") | {
+        "settings/all.yaml": config_map("flags") + config_map("other"),
+        "web/web.yaml": workload("server", "shop", 1, **READS_FLAGS),
+        "blog/blog.yaml": workload("blog"),
+    }
+    run = await plan(shop, files, {"settings/all.yaml": config_map("other")})
+    assert run.document["headline"].startswith("web breaks")
+    assert "1 other application is unaffected" in run.comment
+
+
+async def test_copies_in_two_namespaces_are_two_objects(shop: Shop) -> None:
+    def deploy(image: str) -> dict[str, str]:
+        return {f"{name}/a.yaml": workload("web", name, image=image) for name in ("eu", "us")}
+
+    run = await plan(shop, cluster("eu", "us") | deploy("app:1.0"), deploy("app:1.1"))
+    assert "Deployment `eu/web` and Deployment `us/web` restart" in run.comment
+
+
+async def test_a_duplicate_has_one_line(shop: Shop) -> None:
+    twice = config_map("flags", color="blue") + config_map("flags")
+    run = await plan(shop, CHART | {TEMPLATE: config_map("flags")}, {TEMPLATE: twice})
+    assert run.comment.count("> - **") == 1
+    assert run.risk == "unknown"
+
+
+async def test_a_path_is_not_taken_for_an_object(shop: Shop) -> None:
+    files = {"Charts/web/a.yaml": config_map("flags"), "Charts/web/values.yaml": "\0GITCRYPT\0x"}
+    files |= write_inventory({"Charts/web": ["prod"]})
+    run = await plan(shop, files, {"Charts/web/values.yaml": "\0GITCRYPT\0y"})
+    assert "Charts/web/values.yaml is encrypted" in run.comment
+
+
+async def test_removing_the_roots_does_not_claim_that_everything_is_deleted(shop: Shop) -> None:
+    spec = {
+        "project": "default",
+        "source": {"repoURL": URL, "path": "web"},
+        "destination": {"name": "in-cluster", "namespace": "shop"},
+    }
+    root = write("argoproj.io/v1alpha1", "Application", "web", "argocd", spec=spec)
+    root += config_map("settings")
+    run = await plan(shop, {ROOT: root, "web/web.yaml": workload("web")}, {ROOT: None})
+    assert "Stays" in run.comment
+    assert "web" not in run.document["headline"]
+    assert "everything is deleted" not in run.comment
+
+
+@pytest.mark.parametrize("first", ["api", "web"])
+async def test_one_of_two_new_images_does_not_pass_for_all(shop: Shop, first: str) -> None:
+    old = workload("a", image=f"{first}:1.0") + workload("b", image="worker:1.0")
+    new = workload("a", image=f"{first}:1.1") + workload("b", image="worker:1.1")
+    run = await plan(shop, cluster("web") | {"web/a.yaml": old}, {"web/a.yaml": new})
+    assert run.document["headline"].endswith("with other changes")
+
+
+async def test_releases_that_differ_by_their_environment_share_a_sentence(shop: Shop) -> None:
+    stages = ["dev", "test", "prod"]
+    entry = {"environments": stages, "releaseName": "{{ environment.name }}-web"}
+    old = workload("NAME").replace("NAME", "{{ .Release.Name }}")
+    old = old.replace("  replicas:", "  strategy: {type: Recreate}\n  replicas:")
+    files = CHART | write_inventory({"chart": entry}) | {TEMPLATE: old}
+    run = await plan(shop, files, {TEMPLATE: old.replace("app:1.0", "app:1.1")})
+    assert run.comment.count("is down while") == 1
+    assert "| Change |" not in run.comment
+    assert all(f"`{stage}-web`" in run.comment for stage in stages)
