@@ -25,6 +25,7 @@ from foretell.report.html.syntax import render_code
 from foretell.report.sections import object_table, target_tables
 from foretell.report.sections.approvals import list_approvals
 from foretell.report.sections.cells import Cell, Column
+from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
 from foretell.report.sections.findings import split_code
 from foretell.report.sections.object_table import describe_action
 from foretell.text.invisible import escape_invisible
@@ -80,6 +81,7 @@ def make_environment(*packages: str) -> Environment:
     environment.globals.update(
         format_denial_note=format_denial_note,
         split_code=split_code,
+        CHANGE_AND_DESTINATION_COLUMNS=CHANGE_AND_DESTINATION_COLUMNS,
         describe_action=describe_action,
         describe_unaffected=describe_unaffected,
         select_page=select_page,
