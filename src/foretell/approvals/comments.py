@@ -19,11 +19,12 @@ from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, fo
 from foretell.frozen import Frozen
 from foretell.model.digest import abbreviate_plan_hashes, digest
 from foretell.model.pull_request_history import Vote
+from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code_block, truncate_lines
 from foretell.report.markdown.findings import format_text
 from foretell.report.markdown.next_steps import format_manual_apply, format_next_steps
-from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
+from foretell.report.markdown.truncation import append_diffs_within_limit, measure_diffs
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.text.diff.hunks import Patch
 from foretell.text.wording import pluralize
@@ -207,7 +208,7 @@ def group_plans(plans: Iterable[WaitingPlan], limit: int) -> list[list[WaitingPl
     standalone: list[list[WaitingPlan]] = []
     room = 0  # in the last shared comment
     for waiting in plans:
-        length = len(_describe_plan(waiting)) + _make_diff(waiting).measure()
+        length = len(_describe_plan(waiting)) + measure_diffs([_make_diff(waiting)])
         length += measure_record(PostedPlans((waiting.approval,)))
         if waiting.is_removed or length > limit - _INSTRUCTIONS_LENGTH:
             standalone.append([waiting])
@@ -269,8 +270,8 @@ def _describe_plan(waiting: WaitingPlan) -> str:
     return "\n".join(lines)
 
 
-def _make_diff(waiting: WaitingPlan) -> CollapsibleDiff:
-    return CollapsibleDiff(f"Plan {waiting.code}: {waiting.label}", Patch.read(waiting.plan.text))
+def _make_diff(waiting: WaitingPlan) -> DiffGroup:
+    return DiffGroup(f"Plan {waiting.code}: {waiting.label}", Patch.read(waiting.plan.text))
 
 
 def _format_row(name: str, outcome: StackProgress) -> str:

@@ -51,22 +51,9 @@ class ResultState(KindChanges):
 
     @classmethod
     def from_result(cls, id: ResultId, result: KindResult) -> "ResultState":
-        return cls(
-            id=id,
-            kind=result.kind,
-            status=Status.COMPLETED,
-            has_changes=result.has_changes,
-            content_hash=result.content_hash,
-            plan_key_id=result.plan_key_id,
-            approval=result.approval,
-            diff=result.diff,
-            additions=result.additions,
-            deletions=result.deletions,
-            resources=strip_before_after(result.resources),
-            suppressed=result.suppressed,
-            fields=result.fields,
-            findings=result.findings,
-        )
+        shared = {name: getattr(result, name) for name in KindChanges.__dataclass_fields__}
+        shared["resources"] = strip_before_after(result.resources)
+        return cls(id, result.kind, Status.COMPLETED, result.has_changes, **shared)
 
 
 @dataclass(frozen=True, slots=True)

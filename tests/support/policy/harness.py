@@ -37,7 +37,6 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.result import Done, Kind, KindResult, Outcome
 from foretell.model.roles import Role
 from foretell.policy.validator import Validator
-from foretell.report.document.decoding import read_report
 from foretell.server.api.app import create_app
 from foretell.server.api.services import Services
 from foretell.server.auth.tokens import Grant, create_token
@@ -49,6 +48,7 @@ from foretell.server.worker.tasks import Tasks
 from foretell.system.clock import SystemClock
 from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.testing.scripted import ScriptedAgent
+from tests.support.documents import read_report
 from tests.support.engine.fakes import FakeAgents
 
 WORKSPACE = Workspace(WorkspaceId("a1111111-0000-4000-8000-000000000000"), "shop", "Shop")

@@ -19,11 +19,11 @@ from foretell.model.plan import CommitRef, PlanStatus, ResultId
 from foretell.model.state import ResultState
 from foretell.model.summary_text import format_target_name
 from foretell.report.changes.change_groups import group_by_changes
-from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode_report
 from foretell.report.markdown.check import make_commit_check, make_plan_check
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.secrets.names import SecretNames
+from tests.support.documents import read_report
 from tests.support.everyday.plans import validate_plan_output
 from tests.support.report.commits import UNAFFECTED, invoke, make_plan, update
 from tests.support.report.golden_plans import (

@@ -18,9 +18,9 @@ from foretell.model.rollup import aggregate_targets
 from foretell.model.state import InvocationState
 from foretell.model.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
-from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode, encode_report
 from foretell.report.document.schema import DiffMode
+from tests.support.documents import read_report
 from tests.support.report.random_reports import RandomValues
 
 seeds = st.integers(0, 2**32)

@@ -25,7 +25,6 @@ from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.sentences import format_predicate, list_facts
-from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
 from foretell.report.html.plan_view import PlanView
@@ -38,6 +37,7 @@ from foretell.report.sections.findings import describe_findings, list_finding_li
 from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange, LocatedValue, find_field_changes
+from tests.support.documents import read_report
 from tests.support.report.golden_plans import Scenario, make_invocation, make_target
 
 FAILS = Finding(

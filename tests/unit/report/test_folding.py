@@ -15,11 +15,11 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.comparison import list_object_diffs
-from foretell.report.diffs.diff_groups import group_diffs
+from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.diffs.lines import limit_line_count
 from foretell.report.markdown.check import make_plan_check
 from foretell.report.markdown.comment import format_comment
-from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
+from foretell.report.markdown.truncation import append_diffs_within_limit
 from foretell.report.sections.object_table import make_change_rows
 from foretell.text.diff.hunks import Patch
 from foretell.text.diff.unified import diff_texts
@@ -102,8 +102,8 @@ def test_a_truncated_diff_never_looks_like_a_deletion(limit: int, expected: list
 
 def test_minor_diffs_are_cut_before_others() -> None:
     diffs = [
-        CollapsibleDiff("web", Patch.read("+major\n" * 500)),
-        CollapsibleDiff("crd", Patch.read("+minor\n" * 500), ranks=(MINOR_RANK,)),
+        DiffGroup("web", Patch.read("+major\n" * 500)),
+        DiffGroup("crd", Patch.read("+minor\n" * 500), ranks=(MINOR_RANK,)),
     ]
     assert append_diffs_within_limit("", diffs, 4_500).count("+major") == 500
 

@@ -15,6 +15,7 @@ from foretell.model.rollup import aggregate_targets
 from foretell.model.summary import TargetCategory, classify_target, summarize
 from foretell.model.summary_text import describe_changes
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
+from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import format_diff_lines
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_comment
@@ -25,7 +26,6 @@ from foretell.report.markdown.escape import (
     truncate_lines,
 )
 from foretell.report.markdown.truncation import (
-    CollapsibleDiff,
     append_diffs_within_limit,
     format_collapsible,
     format_truncated_diff,
@@ -183,7 +183,7 @@ def test_hostile_text_is_escaped_everywhere(text: str) -> None:
         f"- {escape_inline(text)}",
         "| a | b | c | d |\n| --- | --- | --- | --- |\n"
         f"| {escape_inline(text)} | {format_code(text)} | 1 | 2 |",
-        format_collapsible(CollapsibleDiff(text, Patch.read(text), escape_inline(text))),
+        format_collapsible(DiffGroup(text, Patch.read(text), escape_inline(text))),
     ]
     assert_well_formed("\n\n".join(blocks) + "\n")
     ((first, second, *others),) = parse_rows("\n\n".join(blocks))
@@ -204,7 +204,7 @@ def test_a_file_name_with_line_number_is_not_changed() -> None:
 def test_a_summary_shows_no_backslash() -> None:
     """The summary is HTML, so a Markdown escape would be visible."""
     assert "<summary>eu-west_1 &lt;b&gt;</summary>" in format_collapsible(
-        CollapsibleDiff("eu-west_1 <b>", Patch.read("x"))
+        DiffGroup("eu-west_1 <b>", Patch.read("x"))
     )
 
 
@@ -249,9 +249,7 @@ def test_warnings_and_advisory_denials_are_marked() -> None:
 
 @pytest.mark.slow
 def test_a_cut_diff_is_never_empty() -> None:
-    diff = CollapsibleDiff(
-        "web", Patch.read("".join(f"+  line-{number}\n" for number in range(500)))
-    )
+    diff = DiffGroup("web", Patch.read("".join(f"+  line-{number}\n" for number in range(500))))
     for limit in range(2_000):
         text = append_diffs_within_limit("", [diff], limit)
         assert "<details>" not in text or "line-0" in text, limit

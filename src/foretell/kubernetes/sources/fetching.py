@@ -17,7 +17,6 @@ from typing import TypeVar
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, NotRenderable
-from foretell.frozen import Frozen
 from foretell.kubernetes.helm.cache import unpack_artifact
 from foretell.kubernetes.helm.client import MAX_OUTPUT_BYTES
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
@@ -41,7 +40,6 @@ from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
 from foretell.model.context import Checkout
 from foretell.model.digest import digest
 from foretell.model.evidence import RemoteVersion
-from foretell.prose import Text
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.network import Network
@@ -51,10 +49,6 @@ from foretell.text.urls import parse_url_or_path
 MAX_REMOTES = 50
 """The most remote repositories and files that a renderer may fetch for one source."""
 F = TypeVar("F", Path, bytes, PulledChart)
-
-
-class _FailedFetch(Frozen):
-    message: Text | str
 
 
 @dataclass(slots=True)
@@ -208,15 +202,15 @@ class SourceFetcher:
         includes an outage that outlasts the retries, but not VersionNotFound or MachineFailure.
         """
 
-        async def try_fetch() -> F | _FailedFetch:
+        async def try_fetch() -> F | RenderProblem:
             try:
                 return await fetch()
             except AgentError as error:
-                return _FailedFetch(describe_fetch_error(error, name))
+                return RenderProblem(describe_fetch_error(error, name), Reason.NOT_FETCHED)
 
         fetched = await self.shared_state.fetches.get_or_create(
             digest("fetch", self.plan_id, key), try_fetch
         )
-        if isinstance(fetched, _FailedFetch):
-            raise NotRenderable(fetched.message, Reason.NOT_FETCHED)
+        if isinstance(fetched, RenderProblem):
+            raise NotRenderable(fetched.message, fetched.reason)
         return fetched

@@ -5,7 +5,7 @@
     applications.py     `list_applications` regroups those changes by application
     sentences.py        `list_facts` describes the change of one object
     destinations.py     `Destinations` names where it happens, using `application_names.py`
-    updates.py          finds new versions of images and charts, using `charts.py`
+    updates.py          finds new versions of images and charts
     counts.py           counts targets by status and by new version
 
 Start reading at `change_groups.py`.

@@ -12,7 +12,7 @@ from foretell.model.result import UNRENDERED, VALUES
 from foretell.model.summary import TargetCategory
 from foretell.model.summary_text import describe_unsettled
 from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
-from foretell.report.changes.charts import list_new_artifacts, list_new_charts
+from foretell.report.changes.updates import list_declared_updates
 from foretell.text.wording import pluralize
 
 
@@ -52,14 +52,17 @@ def list_possible_images(groups: Sequence[ChangeGroup]) -> list[str]:
     return list(dict.fromkeys(image for change in inputs for image in list_new_images(change)))
 
 
-def count_charts(groups: Sequence[ChangeGroup]) -> Counter[str]:
-    """Count the targets that get each new version of a chart, such as `redis 19.6.4 → 20.0.1`."""
-    return _count_targets(groups, list_new_charts)
+def count_charts(groups: Sequence[ChangeGroup], *, are_artifacts: bool = False) -> Counter[str]:
+    """Count the targets that get each new version of a chart, such as `redis 19.6.4 → 20.0.1`.
 
+    Flux's OCI artifacts are counted separately, because they may also hold plain manifests.
+    """
 
-def count_artifacts(groups: Sequence[ChangeGroup]) -> Counter[str]:
-    """Count the targets that get each new version of an OCI artifact."""
-    return _count_targets(groups, list_new_artifacts)
+    def list_updates(change: ResourceChange) -> Iterable[str]:
+        is_artifact = change.kind == "OCIRepository"
+        return map(str, list_declared_updates(change)) if is_artifact == are_artifacts else ()
+
+    return _count_targets(groups, list_updates)
 
 
 def _count_targets(

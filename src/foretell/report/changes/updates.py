@@ -8,15 +8,22 @@ remaining fields.
 import re
 from collections.abc import Iterable, Iterator
 
-from foretell.model.change import ResourceChange
+from foretell.model.change import Action, ResourceChange
 from foretell.model.changed_file import ChangedFile
 from foretell.model.images import list_image_changes, split_image
 from foretell.model.impact import changes_image, is_metadata
 from foretell.model.rollup import TargetRollup
 from foretell.model.update import Update
-from foretell.model.versions import NewVersions, is_checksum
-from foretell.report.changes.charts import list_declared_versions
+from foretell.model.versions import NewVersions, changes_chart_version, is_checksum
 from foretell.text.diff.fields import FieldChange
+
+_DECLARED_VERSIONS = {
+    "HelmRelease": re.compile(r"spec\.chart\.spec\.version"),
+    "HelmChart": re.compile(r"spec\.version"),
+    "Application": re.compile(r"spec\.(?:source|sources\[[^]]*\])\.targetRevision"),
+    "OCIRepository": re.compile(r"spec\.ref\.(?:tag|semver)"),
+}
+"""The fields that select a chart's version, by kind. Reading them needs no rendered chart."""
 
 # Manifests are untrusted. The bounds of 200 and the possessive `+` only limit the matching time.
 _CHART_LABEL = re.compile(r'labels(?:\.chart|\["helm\.sh/chart"\])\Z')
@@ -27,6 +34,21 @@ _RENDERED_SETTING = re.compile(
 """Matches the fields of a deployer whose effect shows in the objects that it renders."""
 _NAME_AND_VERSION = re.compile(r"(?P<name>.{1,200}?)-(?P<version>v?\d++\.\d++\.\d++.*+)")
 """Matches the value of a chart label, such as `cert-manager-v1.21.0`."""
+
+
+def list_declared_versions(change: ResourceChange) -> Iterator[FieldChange]:
+    """Yield the changed fields of a Flux or Argo CD object that set a chart or artifact version."""
+    pattern = _DECLARED_VERSIONS.get(change.kind)
+    if pattern and change.action is Action.MODIFY:
+        for field in change.fields:
+            if pattern.fullmatch(field.path) and changes_chart_version(field):
+                yield field
+
+
+def list_declared_updates(change: ResourceChange) -> Iterator[Update]:
+    """Yield an update for each of `list_declared_versions`."""
+    for field in list_declared_versions(change):
+        yield Update(change.name, str(field.old), str(field.new))
 
 
 def list_image_updates(change: ResourceChange) -> Iterator[Update]:
@@ -48,8 +70,7 @@ def list_image_updates(change: ResourceChange) -> Iterator[Update]:
 
 def list_chart_updates(change: ResourceChange) -> Iterator[Update]:
     """Yield the chart updates in a deployer's spec, or in any object's chart label."""
-    for field in list_declared_versions(change):
-        yield Update(change.name, str(field.old), str(field.new))
+    yield from list_declared_updates(change)
 
     for field in change.fields:
         if field.path.startswith("metadata.") and _CHART_LABEL.search(field.path):

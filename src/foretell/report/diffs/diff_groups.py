@@ -64,8 +64,8 @@ class DiffGroup(Frozen):
 
     title: str
     patch: Patch
-    target_names: tuple[str, ...]
     note: str = ""
+    target_names: tuple[str, ...] = ()
     ranks: tuple[float, ...] = (0,)
     is_collapsed: bool = False
     is_helm_values: bool = False
@@ -283,7 +283,7 @@ def _make_group(
     # The first hunk gets the rank of the whole change, and no later hunk may outrank it.
     ranks = (first.rank, *(max(rank, first.rank) for rank in hunk_ranks[1:]))
     return DiffGroup(
-        title=title,
+        title=f"Helm {title}" if is_helm_values else title,
         patch=patch,
         target_names=tuple(dict.fromkeys(name for entry in entries for name in entry.target_names)),
         note=" ".join(_format_notes(entries, ungrouped)),

@@ -28,12 +28,12 @@ from foretell.report.document.schema import (
 )
 
 
-def read_commit_report(body: Mapping[str, Any]) -> CommitReport:
+def read_commit_report(body: object) -> CommitReport:
     """Parse a server's plan, or the output of a local one.
 
     Each target's status, counts and `has_changes` are recomputed, not read from the document.
     """
-    if "plans" in body:
+    if isinstance(body, dict) and "plans" in body:
         commit = _parse_response(body, CommitDocument)
         return restore(CommitReport, commit, plans=tuple(map(_read_plan, commit.plans)))
 
@@ -41,11 +41,6 @@ def read_commit_report(body: Mapping[str, Any]) -> CommitReport:
     plan = _read_plan(document)
     lists_files = document.files is not msgspec.UNSET
     return restore(CommitReport, document, tag=plan.tag, plans=(plan,), lists_files=lists_files)
-
-
-def read_report(body: Mapping[str, Any]) -> PlanReport:
-    """Parse a server's plan, without its changed files and its risk."""
-    return _read_plan(_parse_response(body, PlanDocument))
 
 
 def read_summary(body: Mapping[str, Any]) -> Summary:

@@ -29,18 +29,16 @@ from foretell.report.markdown.budget import (
 )
 from foretell.report.markdown.escape import escape_html, escape_inline
 from foretell.report.markdown.findings import format_finding_lines
-from foretell.report.markdown.table import format_highlights, format_target_table, join_target_names
+from foretell.report.markdown.table import format_highlights, format_target_table
 from foretell.report.markdown.truncation import (
-    CollapsibleDiff,
     append_diffs_within_limit,
     describe_omitted_diffs,
     format_diff_block,
+    measure_diffs,
 )
 
 RESERVED_DIFF_COUNT = 20
 """If the table of targets doesn't fit in full, it's cut further to fit up to this many diffs."""
-MAX_TITLE_TARGETS = 2
-"""If more targets share a diff, their names move from its title to a note."""
 
 
 def format_body(
@@ -66,10 +64,10 @@ def format_body(
     highlights = format_highlights(layout.list_highlights(only_images=True), free_space // 4)
     table_budget = free_space - measure_paragraphs(*filter(None, (alerts, highlights)))
 
-    diffs = [make_collapsible(group) for group in layout.all_diffs]
+    diffs = layout.all_diffs
     table = ""
     if targets:
-        first_diffs_length = sum(diff.measure() for diff in diffs[:RESERVED_DIFF_COUNT])
+        first_diffs_length = measure_diffs(diffs[:RESERVED_DIFF_COUNT])
         reserved = min(first_diffs_length, table_budget // 4)
         table = format_target_table(layout, table_budget - PARAGRAPH_BREAK_LENGTH, reserved)
     overview = join_paragraphs(*introduction, alerts, highlights, table, *ending)
@@ -108,22 +106,5 @@ def _format_diffs_by_target(targets: Sequence[TargetRollup], budget: int) -> str
 
 
 def _format_diff(group: DiffGroup) -> str:
-    title = f"**{escape_inline(_format_diff_title(group))}**"
+    title = f"**{escape_inline(group.title)}**"
     return join_paragraphs(title, escape_inline(group.note), format_diff_block(group.diff))
-
-
-def make_collapsible(group: DiffGroup) -> CollapsibleDiff:
-    """Return a collapsible diff whose title names the object and its first targets."""
-    title = _format_diff_title(group)
-    note = escape_inline(group.note)
-    names = group.target_names
-    if len(names) > MAX_TITLE_TARGETS:
-        title += f": {names[0]} and {len(names) - 1} more"
-        note = join_paragraphs(f"*Targets:* {join_target_names(names)}", note)
-    elif joined_names := ", ".join(names):
-        title += f": {joined_names}"
-    return CollapsibleDiff(title, group.patch, note, group.ranks)
-
-
-def _format_diff_title(group: DiffGroup) -> str:
-    return f"Helm {group.title}" if group.is_helm_values else group.title

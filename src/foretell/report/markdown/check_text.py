@@ -20,13 +20,14 @@ from foretell.model.state import ResultState
 from foretell.model.summary_text import format_target_names
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.comparison import list_object_diffs
+from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.markdown.budget import (
     PARAGRAPH_BREAK_LENGTH,
     measure_paragraphs,
     render_within_budget,
 )
 from foretell.report.markdown.escape import escape_inline, to_single_line
-from foretell.report.markdown.excerpts import RankedDiff, select_hunks
+from foretell.report.markdown.excerpts import select_hunks
 from foretell.report.markdown.table import join_target_names
 from foretell.report.markdown.truncation import format_truncated_diff
 from foretell.text.wording import format_count
@@ -165,17 +166,16 @@ def _format_diff(result: ResultState, budget: int) -> str:
         return format_truncated_diff(raw_diff, budget)  # a Terraform plan has no hunks to rank
 
     groups = list_object_diffs(result.resources)
-    notes = [f"# {to_single_line(group.note)}\n" if group.note else "" for group in groups]
+    notes = list(map(_format_note, groups))
     full_diff = "".join(group.diff + note for group, note in zip(groups, notes, strict=True))
     if len(full_diff) + _FENCE_LENGTH <= budget:
         return format_truncated_diff(full_diff, budget)
 
-    ranked_diffs = (
-        RankedDiff(group.patch, group.ranks, markup_length=len(note) + _OMISSION_NOTE_LENGTH)
-        for group, note in zip(groups, notes, strict=True)
-    )
+    def measure_markup(group: DiffGroup) -> int:
+        return len(_format_note(group)) + _OMISSION_NOTE_LENGTH
+
     # Leave room for the code fence and the closing count of omitted diffs.
-    excerpts = select_hunks(ranked_diffs, budget - 2 * _OMISSION_NOTE_LENGTH)
+    excerpts = select_hunks(groups, budget - 2 * _OMISSION_NOTE_LENGTH, measure_markup)
     shown_diffs = [
         excerpt.text + _format_omission(excerpt.omitted_lines, "more line") + note
         for excerpt, note in zip(excerpts, notes, strict=False)  # there may be fewer excerpts
@@ -185,6 +185,10 @@ def _format_diff(result: ResultState, budget: int) -> str:
         return format_truncated_diff(full_diff, budget)
     omission = _format_omission(len(groups) - len(shown_diffs), "more diff")
     return format_truncated_diff("".join(shown_diffs) + omission, budget)
+
+
+def _format_note(group: DiffGroup) -> str:
+    return f"# {to_single_line(group.note)}\n" if group.note else ""
 
 
 def _format_omission(count: int, noun: str) -> str:

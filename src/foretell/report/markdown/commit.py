@@ -42,7 +42,7 @@ from foretell.report.markdown.findings import (
 )
 from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import format_rows
-from foretell.report.markdown.truncation import CollapsibleDiff, append_diffs_within_limit
+from foretell.report.markdown.truncation import append_diffs_within_limit
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
 from foretell.text.diff.hunks import remove_header
 from foretell.text.wording import abbreviate_hashes, format_count, join_names
@@ -233,12 +233,8 @@ def _format_page_links(report: CommitReport) -> str:
     )
 
 
-def append_diffs(text: str, groups: Sequence[DiffGroup], limit: int, footer: str = "") -> str:
+def append_diffs(text: str, diffs: Sequence[DiffGroup], limit: int, footer: str = "") -> str:
     """Return `text`, followed by as many collapsed diffs as fit in `limit` characters."""
-    diffs = [
-        CollapsibleDiff(group.title, group.patch, escape_inline(group.note), group.ranks)
-        for group in groups
-    ]
     is_grouped = len(diffs) > _MAX_UNGROUPED_DIFFS
     return append_diffs_within_limit(text, diffs, limit, footer, is_grouped=is_grouped)
 

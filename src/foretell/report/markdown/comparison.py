@@ -1,7 +1,6 @@
 """Format the result of `foretell diff`, which compares two sets of manifests, as Markdown."""
 
 from foretell.report.comparison import TargetReport
-from foretell.report.markdown.body import make_collapsible
 from foretell.report.markdown.budget import join_paragraphs
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.escape import escape_inline
@@ -26,5 +25,4 @@ def format_comparison_comment(report: TargetReport, limit: int = COMMENT_LIMIT) 
         reserved_for_diffs = budget // 4
         paragraphs.append(format_change_table(rows, len(rows), budget - reserved_for_diffs))
 
-    diffs = [make_collapsible(group) for group in report.list_diffs()]
-    return append_diffs_within_limit(join_paragraphs(*paragraphs), diffs, limit)
+    return append_diffs_within_limit(join_paragraphs(*paragraphs), report.list_diffs(), limit)

@@ -12,11 +12,12 @@ Only very long hunks, and added or deleted objects, can be cut. Other hunks are 
 at all. All lengths and budgets are in characters.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby, zip_longest
 from typing import NamedTuple
 
 from foretell.model.impact import MINOR_RANK
+from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import limit_line_count, limit_line_width
 from foretell.report.markdown.budget import compute_fair_share
 from foretell.text.diff.hunks import Hunk, Patch
@@ -30,19 +31,6 @@ _CUT_HUNK_ESTIMATE = _MAX_UNCUT_HUNK_LENGTH // 2
 _MIN_OBJECT_LENGTH = 200
 """The minimum number of characters shown of an added or deleted object."""
 _ELLIPSIS = "# …\n"
-
-
-class RankedDiff(NamedTuple):
-    """A diff that may need shortening.
-
-    Attributes:
-        ranks: The rank of each hunk, in ascending order. The last applies to all further hunks.
-        markup_length: The length of the title, code fence and notes that the caller will add.
-    """
-
-    patch: Patch
-    ranks: Sequence[float]
-    markup_length: int
 
 
 class Excerpt(NamedTuple):
@@ -68,27 +56,32 @@ class _Hunk(NamedTuple):
         return self.markup_length + min(len(self.text), _CUT_HUNK_ESTIMATE)
 
 
-def select_hunks(diffs: Iterable[RankedDiff], budget: int) -> list[Excerpt]:
+def select_hunks(
+    diffs: Iterable[DiffGroup], budget: int, measure_markup: Callable[[DiffGroup], int]
+) -> list[Excerpt]:
     """Shorten `diffs` so that they and their markup fit in `budget`.
 
     Pass the most dangerous diff first. The excerpts have the same order, but there may be fewer of
     them: iteration stops as soon as no further diff can fit.
+
+    Args:
+        measure_markup: Returns the length of the title, fence and notes that the caller will add.
     """
     headers: list[str] = []
     hunks: list[_Hunk] = []
     min_total_length = 0
-    for diff_index, (patch, ranks, markup_length) in enumerate(diffs):
+    for diff_index, diff in enumerate(diffs):
         if min_total_length > budget:
             break
-        header, parts = _limit_width(patch)
+        header, parts = _limit_width(diff.patch)
         headers.append(header)
         for index, part in enumerate(parts):
             hunk = _Hunk(
                 diff_index,
-                rank=ranks[min(index, len(ranks) - 1)],
+                rank=diff.ranks[min(index, len(diff.ranks) - 1)],
                 text=part.text.removesuffix("\n") + "\n",
                 is_whole_object=part.is_whole_text,
-                markup_length=0 if index else markup_length + len(header),
+                markup_length=0 if index else measure_markup(diff) + len(header),
             )
             hunks.append(hunk)
             if index == 0:

@@ -7,62 +7,49 @@ first lines. Both add a note such as "… 120 more lines" for the omitted part.
 Only the parts that fit are formatted, so the time depends on the limit and not on the plan's size.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
-from foretell.frozen import Frozen, replace
+from foretell.frozen import replace
+from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import limit_line_count, limit_line_width
 from foretell.report.diffs.signs import move_signs_to_first_column
-from foretell.report.markdown.budget import MIN_SECTION_LENGTH, measure_paragraphs
+from foretell.report.markdown.budget import MIN_SECTION_LENGTH, join_paragraphs, measure_paragraphs
 from foretell.report.markdown.escape import (
     choose_fence,
     escape_html,
+    escape_inline,
     format_code_block,
     truncate_lines,
 )
-from foretell.report.markdown.excerpts import RankedDiff, select_hunks
+from foretell.report.markdown.excerpts import select_hunks
+from foretell.report.markdown.table import join_target_names
 from foretell.text.diff.hunks import Patch
 from foretell.text.wording import format_count
 
+_MAX_TITLE_TARGETS = 2
+"""If more targets share a diff, their names move from its title to a note."""
 _FENCE_LENGTH = len("```diff\n\n```")
 _MAX_OMISSION_NOTE_LENGTH = len("\n\n*… 1,000,000,000 more lines*")
 _MIN_BUDGET_FOR_BARE_NOTE = MIN_SECTION_LENGTH // 2
 """If no line of a diff fits, its line count is still shown, given at least this budget."""
 
 
-class CollapsibleDiff(Frozen):
-    """A diff in a `<details>` element.
+def _measure_markup(section: DiffGroup) -> int:
+    """Return the length of the Markdown around a diff, including a trailing blank line."""
+    markup = format_collapsible(replace(section, patch=Patch("")))
+    # Backticks in the diff lengthen both fences.
+    extra_backticks = 2 * (len(choose_fence(section.diff)) - len(choose_fence("")))
+    return measure_paragraphs(markup) + extra_backticks
 
-    Attributes:
-        title: Plain text for the `<summary>`.
-        note: Markdown to show above the diff. The caller must escape it.
-        ranks: A number per hunk, lower for more dangerous changes. The highest are omitted first.
-            The last number applies to all further hunks, so by default they all rank equally.
-    """
 
-    title: str
-    patch: Patch
-    note: str = ""
-    ranks: tuple[float, ...] = (0,)
-
-    @property
-    def diff(self) -> str:
-        return str(self.patch)
-
-    def measure_markup(self) -> int:
-        """Return the length of the Markdown around the diff, including a trailing blank line."""
-        markup = format_collapsible(replace(self, patch=Patch("")))
-        # Backticks in the diff lengthen both fences.
-        extra_backticks = 2 * (len(choose_fence(self.diff)) - len(choose_fence("")))
-        return measure_paragraphs(markup) + extra_backticks
-
-    def measure(self) -> int:
-        """Return the length of the untruncated Markdown, including a trailing blank line."""
-        return self.measure_markup() + len(self.diff)
+def measure_diffs(sections: Iterable[DiffGroup]) -> int:
+    """Return the length of the untruncated Markdown, including a blank line after each diff."""
+    return sum(_measure_markup(section) + len(section.diff) for section in sections)
 
 
 def append_diffs_within_limit(
     header: str,
-    sections: Sequence[CollapsibleDiff],
+    sections: Sequence[DiffGroup],
     limit: int,
     footer: str = "",
     *,
@@ -81,8 +68,8 @@ def append_diffs_within_limit(
         budget -= measure_paragraphs(group_start, group_end)
 
     notes = []
-    diff_length = sum(len(section.diff) for section in sections)  # much faster than `measure`
-    if diff_length <= budget and sum(section.measure() for section in sections) <= budget:
+    diff_length = sum(len(section.diff) for section in sections)  # much faster than the markup
+    if diff_length <= budget and measure_diffs(sections) <= budget:
         blocks = [format_collapsible(section) for section in sections]
     else:
         longest_note = describe_omitted_diffs(len(sections))
@@ -99,17 +86,14 @@ def append_diffs_within_limit(
     return truncate_lines("\n\n".join([header, *blocks, *notes]) + "\n", limit)
 
 
-def _format_excerpts(sections: Sequence[CollapsibleDiff], budget: int) -> list[str]:
+def _format_excerpts(sections: Sequence[DiffGroup], budget: int) -> list[str]:
     """Format each section with only the hunks that fit. Omit the sections where none does."""
-    diffs = (
-        RankedDiff(
-            section.patch, section.ranks, section.measure_markup() + _MAX_OMISSION_NOTE_LENGTH
-        )
-        for section in sections
+    excerpts = select_hunks(
+        sections, budget, lambda section: _measure_markup(section) + _MAX_OMISSION_NOTE_LENGTH
     )
     return [
         format_collapsible(replace(section, patch=Patch(excerpt.text)), excerpt.omitted_lines)
-        for section, excerpt in zip(sections, select_hunks(diffs, budget), strict=False)
+        for section, excerpt in zip(sections, excerpts, strict=False)
         if excerpt.text
     ]
 
@@ -123,15 +107,23 @@ def _describe_omitted_lines(count: int) -> str:
     return f"*… {format_count(count, 'more line')}*"
 
 
-def format_collapsible(section: CollapsibleDiff, omitted_lines: int = 0) -> str:
+def format_collapsible(section: DiffGroup, omitted_lines: int = 0) -> str:
     """Return `section` as Markdown, with the number of lines omitted from its diff."""
     diff = format_diff_block(section.diff)
     if omitted_lines:
         diff += "\n\n" + _describe_omitted_lines(omitted_lines)
-    note_lines = [section.note, ""] if section.note else []
+    title = section.title
+    note = escape_inline(section.note)
+    names = section.target_names
+    if len(names) > _MAX_TITLE_TARGETS:
+        title += f": {names[0]} and {len(names) - 1} more"
+        note = join_paragraphs(f"*Targets:* {join_target_names(names)}", note)
+    elif names:
+        title += f": {', '.join(names)}"
+
     # The title is inside an HTML block, where Markdown's backslash escapes don't work.
-    opening = ["<details>", f"<summary>{escape_html(section.title)}</summary>", ""]
-    return "\n".join([*opening, *note_lines, diff, "", "</details>"])
+    opening = f"<details>\n<summary>{escape_html(title)}</summary>"
+    return join_paragraphs(opening, note, diff, "</details>")
 
 
 def format_truncated_diff(diff: str, budget: int) -> str:

@@ -111,7 +111,7 @@ def _format_title(group: DiffGroup) -> str:
     change = group.changes[0].change
     if not change.is_object:
         if group.is_helm_values:
-            return f"Helm {group.title}"
+            return group.title
         return f"{change.name} (changed input)" if change.result_kind == UNRENDERED else change.name
 
     name = name_object(change, with_namespace=group.needs_namespace)

@@ -7,7 +7,6 @@ from foretell.model.change import Action
 from foretell.model.impact import rank_by_risk
 from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
 from foretell.report.changes.counts import (
-    count_artifacts,
     count_charts,
     count_images,
     list_possible_images,
@@ -44,7 +43,7 @@ def list_highlights(
             "Replaced": _list_replaced_objects(groups),
             **lists,
             "Charts": list_versions(count_charts(groups)),
-            "OCI artifacts": list_versions(count_artifacts(groups)),
+            "OCI artifacts": list_versions(count_charts(groups, are_artifacts=True)),
         }
     return {title: limit_parts(parts, _MAX_HIGHLIGHTS) for title, parts in lists.items() if parts}
 

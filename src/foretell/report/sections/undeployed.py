@@ -40,6 +40,8 @@ def list_undeployed_notes(
 def list_undeployed_diffs(groups: Sequence[ChangeGroup]) -> list[DiffGroup]:
     """Return the diffs of the change groups, labeled and collapsed."""
     return [
-        replace(diff, title=f"{diff.title} ({UNDEPLOYED.lower()})", is_collapsed=True)
+        replace(
+            diff, title=f"{diff.title} ({UNDEPLOYED.lower()})", target_names=(), is_collapsed=True
+        )
         for diff in group_diffs(groups, is_brief=True)
     ]

@@ -9,7 +9,6 @@ import pytest
 from foretell.errors import Unavailable
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanReason, PlanRequest, PlanStatus
-from foretell.report.document.decoding import read_report
 from foretell.report.document.encoding import encode_report
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.steps.settle import settle
@@ -17,6 +16,7 @@ from foretell.server.store.queue import Step
 from foretell.system.clock import SystemClock
 from foretell.system.ids import new_id
 from foretell.testing.scripted import UNCHANGED, ScriptedAgent
+from tests.support.documents import read_report
 from tests.support.engine.fakes import FakeAgents, RecordingReporter
 from tests.support.engine.harness import EngineHarness, make_resources
 from tests.support.waiting import TIMEOUT
