@@ -9,7 +9,9 @@
 (ObjectKey(kind='Service', namespace='', name='web'), '8080')
 
 Overrides are bound to the facts. So if a word tells two problems apart, as "deletes" and "renames"
-do, pass it as a fact. This module isn't in `model/` because `errors.py` needs it.
+do, pass it as a fact. The same goes for a caveat that makes a problem harmless.
+
+This module isn't in `model/` because `errors.py` needs it.
 """
 
 import re

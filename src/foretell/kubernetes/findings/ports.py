@@ -105,7 +105,7 @@ def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             breaks_traffic = is_unreachable and takes_over_traffic(cluster, service)
             severity = Severity.BREAKS if breaks_traffic else Severity.NOTE
             message = compose(
-                "{} targets port `{}`, which {} doesn't declare", service, target, backends[0]
+                "{} targets port `{}`, which {} doesn't {}", service, target, backends[0], "declare"
             )
             path = ("spec", "ports", index, "targetPort")
             yield service.report(severity, Check.MISSING_KEY_OR_PORT, path, message)

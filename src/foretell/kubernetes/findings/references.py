@@ -65,27 +65,27 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
         severity = Severity.BREAKS
         if caveat := _explain_harmless_removal(cluster, referrer, link, cause):
             severity = Severity.NOTE
-            message += caveat
+            message += Text.of(caveat)
         yield referrer.report(severity, Check.MISSING_OBJECT, link.path, message, cause=cause)
 
 
 def _explain_harmless_removal(
     cluster: Transition, referrer: ClusterObject, link: Link, cause: ClusterObject
-) -> Text | None:
+) -> str | None:
     """Return a message suffix with the reason why a removal may be harmless, if there is one."""
     is_claim = referrer.identity.kind == "PersistentVolumeClaim"
     is_existing_claim = is_claim and referrer.identity in cluster.base.objects
     if link.target.kind == "StorageClass" and is_existing_claim:
-        return compose(". A bound claim keeps its volume")
+        return ". A bound claim keeps its volume"
 
     if link.verb is LinkVerb.PULLS_WITH:
         pull_secrets = (other.target for other in list_links(referrer) if other.verb is link.verb)
         if any(map(cluster.head.find, pull_secrets)):
-            return compose(". Its other pull secrets may suffice")
+            return ". Its other pull secrets may suffice"
 
     is_flux_object = cause.identity.group.endswith("toolkit.fluxcd.io")
     if cluster.input.has_render_problems and not is_flux_object:
-        return compose(", unless a source that isn't rendered has it")
+        return ", unless a source that isn't rendered has it"
     return None
 
 

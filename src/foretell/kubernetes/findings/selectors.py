@@ -25,7 +25,7 @@ from foretell.kubernetes.findings.pods import (
 from foretell.kubernetes.findings.renames import find_successor, is_typo
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
-from foretell.prose import compose, join_facts
+from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import (
     FieldPath,
     find_by_pointer,
@@ -97,10 +97,10 @@ def check_service_selectors(cluster: Transition) -> Iterator[RawFinding]:
         )
         if may_exist_elsewhere(cluster, service.identity.namespace, list(find_strings(selector))):
             severity = Severity.NOTE
-            message += compose(", or any other known pod")
+            message += Text.of(", or any other known pod")
         else:
             severity = Severity.BREAKS
-            message += compose(", so it has no endpoints")
+            message += Text.of(", so it has no endpoints")
         cause = service if cluster.is_changed(service) else old_backends[0]
         yield service.report(severity, Check.EMPTY_SELECTOR, _SELECTOR, message, cause=cause)
 

@@ -22,7 +22,7 @@ from foretell.kubernetes.findings.validation.selection import list_policy_parame
 from foretell.prose import Text, compose
 from foretell.text.nested import find_maps, get_field, get_map, get_maps
 
-_UNKNOWN_LABELS = compose("The labels of its namespace are unknown")
+_UNKNOWN_LABELS = "The labels of its namespace are unknown"
 
 
 def list_caveats(
@@ -32,7 +32,7 @@ def list_caveats(
     *,
     current_refusals: Sequence[ObjectRefusal],
     is_cluster_newer: bool,
-) -> Iterator[Text]:
+) -> Iterator[Text | str]:
     """Yield the caveats of a refusal. Their order only decides which one is shown: the first.
 
     Args:
@@ -43,7 +43,7 @@ def list_caveats(
     if mutator := find_mutating_policy(cluster.head, resource, problem):
         yield compose("{} may add what is missing", mutator)
     if resource.identity.group_kind in read_crd_scopes(cluster.input.catalog_crds):
-        yield compose("The catalog's schema may describe another version")
+        yield "The catalog's schema may describe another version"
     if problem.is_server_side_only:
         # A strict deployer couldn't have applied a current version that has such a problem.
         is_tolerant = any(
@@ -51,29 +51,29 @@ def list_caveats(
             for old in current_refusals
         )
         if is_tolerant or not _is_enforced(refusal):
-            yield compose("The tool that deploys it may still apply it")
+            yield "The tool that deploys it may still apply it"
 
     peer = next((old.resource for old in current_refusals if old.is_like(refusal)), None)
     if peer and peer != candidate.old:
         yield compose("The current {} has this problem too", peer)
     if is_cluster_newer and problem.reason in (UNKNOWN_FIELD, "unsupported value"):
-        yield compose("Your cluster is newer, and may accept it")
+        yield "Your cluster is newer, and may accept it"
     if _needs_feature_gate(refusal):
-        yield compose("A feature gate of your cluster may allow it")
+        yield "A feature gate of your cluster may allow it"
 
     yield from _list_missing_input(refusal, candidate, cluster.head)
 
 
-def list_deletion_caveats(refusal: ObjectRefusal, cluster: Transition) -> Iterator[Text]:
+def list_deletion_caveats(refusal: ObjectRefusal, cluster: Transition) -> Iterator[Text | str]:
     """Yield the caveats of a deletion that an admission policy denies."""
     old = refusal.resource
     reason = refusal.problem.reason
     if old.is_hook or get_field(old.value, "spec", "ttlSecondsAfterFinished") is not None:
-        yield compose("It may be gone already")
+        yield "It may be gone already"
     if not may_deny_deletion(cluster.base, old):
-        yield compose("It may be deleted before the policy takes effect")
+        yield "It may be deleted before the policy takes effect"
     if "oldObject" in reason and "no such key" in reason:
-        yield compose("The live object may have that field")
+        yield "The live object may have that field"
 
     states = (cluster.base, cluster.head)
     if old.address.namespace and all(_lacks_namespace_labels(old, state) for state in states):
@@ -89,15 +89,15 @@ def list_deletion_caveats(refusal: ObjectRefusal, cluster: Transition) -> Iterat
 
 def _list_missing_input(
     refusal: ObjectRefusal, candidate: Candidate, state: ClusterState
-) -> Iterator[Text]:
+) -> Iterator[Text | str]:
     """Yield the caveats about fields that the real cluster has, and the private server lacked."""
     annotations = refusal.resource.annotations
     if may_be_patch(refusal.resource):
-        yield compose("The manifest may be a patch for an existing object")
+        yield "The manifest may be a patch for an existing object"
     if candidate.change and candidate.change.is_suppressed:
-        yield compose("An ignore rule hides fields")
+        yield "An ignore rule hides fields"
     if "image.openshift.io/triggers" in annotations and refusal.field.endswith(".image"):
-        yield compose("OpenShift may set the image")
+        yield "OpenShift may set the image"
 
     is_denied_by_policy = "ValidatingAdmissionPolicy" in refusal.problem.reason
     if is_denied_by_policy and _lacks_namespace_labels(refusal.resource, state):
