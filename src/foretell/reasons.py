@@ -505,13 +505,6 @@ class Reason(StrEnum):
     `no deployed version is recorded`
 
     [Record the deployed version](../guides/record.md)."""
-    UNUSED_VALUES = "unused-values", Consequence.NONE
-    """You changed a Helm value that affects none of the chart's objects.
-
-    `the Helm values change, but no object does`
-
-    If you expected an effect, check the value's spelling, and the conditions in the templates."""
-
     NOTE = "note", Consequence.NONE
     """The change has a side effect, or Foretell's render differs from the real deployment in a way
     that usually doesn't matter.

@@ -2,7 +2,10 @@
 
 from foretell.kubernetes.agent.manifests import ManifestDiff
 from foretell.model.evidence import Evidence
+from foretell.model.result import Done
 
 
 def list_notes(outcome: Evidence | ManifestDiff) -> tuple[str, ...]:
+    if isinstance(outcome, Done):
+        outcome = outcome.evidence
     return tuple(note.detail for note in outcome.diagnostics if note.is_plain_note)

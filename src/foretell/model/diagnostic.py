@@ -94,7 +94,7 @@ class Diagnostic(Message):
     @property
     def is_plain_note(self) -> bool:
         """Whether it only comments on the change. JSON also lists these under `notes`."""
-        return self.reason in (Reason.NOTE, Reason.UNUSED_VALUES) and not self.is_preexisting
+        return self.reason is Reason.NOTE and not self.is_preexisting
 
 
 class AssumptionKind(StrEnum):

@@ -18,6 +18,7 @@ from typing import Any, NewType
 from foretell.frozen import replace
 from foretell.model.change import Effect, ResourceChange
 from foretell.model.diagnostic import (
+    Diagnostic,
     assess_completeness,
     describe_diagnostics,
     diagnose_no_changes,
@@ -43,6 +44,8 @@ UNRENDERED = Kind("unrendered")
 Without it, policy rules couldn't detect a partial render whose main result has changes.
 """
 
+
+UNUSED_VALUES = Diagnostic.note("the Helm values change, but no object does")
 
 _CASCADING_DELETES = {
     "CustomResourceDefinition": "all its custom resources",
@@ -166,6 +169,9 @@ class Done(Evidence):
     results: tuple[KindResult, ...]
     applications: Mapping[str, "Done"] = field(default_factory=dict, kw_only=True)
 
+    def __post_init__(self) -> None:
+        """Keep `notes` as they are, because the agent may still edit or mask them."""
+
     @classmethod
     def from_evidence(cls, results: tuple[KindResult, ...], evidence: Evidence) -> "Done":
         return cls(results, **_get_evidence_fields(evidence))
@@ -178,7 +184,7 @@ class Done(Evidence):
     def message(self) -> str:
         """The JSON report's `message`: new diagnostics and notes, one per line."""
         diagnostics = []
-        for diagnostic in self.diagnostics:
+        for diagnostic in self.evidence.diagnostics:
             is_in_failure = diagnostic.reason is Reason.NEW_ERROR and bool(self.failure)
             if not (diagnostic.is_preexisting or diagnostic.is_assumption or is_in_failure):
                 diagnostics.append(diagnostic)
@@ -240,9 +246,7 @@ def require_proof_of_no_changes(done: Done) -> Done:
         result if result.kind in input_kinds else replace(result, has_changes=None)
         for result in done.results
     )
-    kept = (
-        diagnostic for diagnostic in diagnostics if diagnostic.reason is not Reason.UNUSED_VALUES
-    )
+    kept = (diagnostic for diagnostic in diagnostics if diagnostic != UNUSED_VALUES)
     return replace(done, results=results, diagnostics=tuple(kept))
 
 

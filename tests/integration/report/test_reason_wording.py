@@ -406,7 +406,6 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
     Reason.DEFAULT_VALUES: {
         "chart": Discovered(HelmAgent, {"chart": "charts/web"}, CHART, NEW_VALUES)
     },
-    Reason.UNUSED_VALUES: {"value": Commit(RELEASE | chart("a"), NEW_VALUES)},
     Reason.ASKS_CLUSTER: {
         "lookup": adding(release(), LOOKUP),
         "capabilities": adding(release(), CAPABILITIES),

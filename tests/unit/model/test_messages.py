@@ -7,7 +7,7 @@ from foretell.model.changed_file import ChangedFile
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.result import KindChanges
+from foretell.model.result import Done, KindChanges
 from foretell.model.update import Update
 from foretell.model.verdict import (
     Denial,
@@ -100,3 +100,10 @@ def test_old_rows_stay_readable() -> None:
 
     file = {"path": "Chart.yaml", "coverage": "planned", "charts": ["db >= 1.0 → 2.0"]}
     assert decode(ChangedFile, dump(file)).updates == (Update("db", ">= 1.0", "2.0"),)
+
+
+def test_an_agent_can_mask_its_notes() -> None:
+    done = Done((), notes=("canary",))
+    masked = replace(done, notes=tuple("***" for _ in done.notes))
+    assert masked.message == "***"
+    assert b"canary" not in dump(masked.evidence)

@@ -154,7 +154,8 @@ def _mask_done(done: Done, mask: Mask) -> Done:
         failure=done.failure and mask(done.failure),
         outage=done.outage and mask(done.outage),
         run_url=done.run_url if mask(done.run_url) == done.run_url else "",
-        diagnostics=tuple(diagnostic.masked(mask) for diagnostic in done.diagnostics),
+        diagnostics=tuple(diagnostic.masked(mask) for diagnostic in done.evidence.diagnostics),
+        notes=(),
         applications={
             name: _mask_done(application, mask) for name, application in done.applications.items()
         },

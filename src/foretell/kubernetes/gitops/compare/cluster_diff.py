@@ -36,11 +36,8 @@ from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
 from foretell.model.change import Action
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import KindResult
+from foretell.model.result import UNUSED_VALUES, KindResult
 from foretell.prose import ObjectKey
-from foretell.reasons import Reason
-
-_UNUSED_VALUES = Diagnostic(Reason.UNUSED_VALUES, "the Helm values change, but no object does")
 
 
 class ClusterDiff(Frozen):
@@ -113,7 +110,7 @@ class ClusterComparer(Frozen):
         )
         diagnostics = (*diff.diagnostics, *updates.diagnostics)
         if updates.has_unused_values and result.has_changes is False:
-            diagnostics += (_UNUSED_VALUES,)
+            diagnostics += (UNUSED_VALUES,)
 
         if cluster != OWN_CLUSTER:
             mask = target.make_mask(secrets)
