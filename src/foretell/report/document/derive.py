@@ -58,7 +58,7 @@ _ABSENT = object()
 
 
 def derive(
-    model: type, *merged: type, omit: str = "", first: str = ""
+    model: type, *merged: type, omit: str = "", first: str = "", required: str = ""
 ) -> Callable[[type[D]], type[D]]:
     """Add the model's fields to a document. Define the documents of their types first.
 
@@ -66,12 +66,15 @@ def derive(
         merged: Further classes whose fields are in the same JSON object.
         omit: The names of the fields to leave out, separated by spaces.
         first: Likewise, those to move to the top.
+        required: Likewise, those whose default a reader must not assume.
     """
 
     def decorate(declared: type[D]) -> type[D]:
         fields = {field[0]: field for cls in (model, *merged) for field in _derive_fields(cls)}
         for name in omit.split():
             del fields[name]
+        for name in required.split():
+            fields[name] = *fields[name][:2], msgspec.NODEFAULT
 
         blanks = {}
         for field in msgspec.structs.fields(declared):

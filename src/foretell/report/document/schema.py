@@ -83,7 +83,11 @@ class FindingDocument(Document, kw_only=True):
     """
 
 
-@derive(Summary)
+@derive(
+    Summary,
+    required="total changed unchanged unknown errored unsupported computing resource_changes "
+    "line_changes violations blocking validation_errors",
+)
 class SummaryDocument(Document, kw_only=True):
     """The counts of a plan.
 
@@ -151,7 +155,7 @@ class DenialDocument(Document, kw_only=True):
     key: Omittable[str] = UNSET
 
 
-@derive(Verdict, omit="rule_digest")
+@derive(Verdict, omit="rule_digest", required="mandatory")
 class VerdictDocument(Document, kw_only=True):
     """The result of one rule.
 
@@ -167,7 +171,7 @@ class VerdictDocument(Document, kw_only=True):
     is_preexisting: Omittable[bool] = field(name="preexisting", default=UNSET)
 
 
-@derive(Diagnostic)
+@derive(Diagnostic, required="subject")
 class DiagnosticDocument(Document, kw_only=True):
     """Something that a plan couldn't determine, or had to assume. See docs/reference/unknown.md.
 
@@ -250,7 +254,7 @@ class GithubDocument(Document, kw_only=True):
     """The commit that is planned, and the pull request that shows the result."""
 
 
-@derive(PushChanges)
+@derive(PushChanges, required="new gone altered same")
 class PushChangesDocument(Document, kw_only=True):
     """The targets whose results differ from the plan of the previous push, the commit `sha`."""
 
@@ -348,6 +352,7 @@ class CommitDocument(Document, kw_only=True):
     """
 
     format_version: Literal[1]
+    tag: str = ""
     headline: str
     conclusion: Conclusion | None
     risk: Risk | None
