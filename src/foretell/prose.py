@@ -15,7 +15,7 @@ This module isn't in `model/` because `errors.py` needs it.
 """
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 from typing import LiteralString, NamedTuple
@@ -104,6 +104,11 @@ class Text:
     def advise(self, wording: LiteralString, *facts: object) -> "Text":
         """Append a sentence with the fix, which replaces the general advice of a `Reason`."""
         return self + Text(". ", has_advice=True) + compose(wording, *facts)
+
+    def substitute(self, replacements: Mapping[str | ObjectKey, str | ObjectKey]) -> "Text":
+        """Return the text with some of its facts replaced."""
+        facts = tuple(replacements.get(fact, fact) for fact in self.facts)
+        return Text(self.wording, facts, self.has_advice)
 
     def masked(self, mask: Mask) -> "Text":
         """Mask the facts. If only the whole sentence reveals a secret, it becomes one fact."""

@@ -30,7 +30,11 @@ async def plan(shop: Shop, files: Files, edits: Files) -> Run:
 
 @pytest.mark.parametrize(
     ("survivor", "headline"),
-    [("wiki", "wiki deletes Deployment `wiki`"), ("blog", "wiki is removed")],
+    [
+        ("wiki", "wiki deletes Deployment `wiki`"),
+        ("base/wiki", "wiki deletes Deployment `wiki`"),
+        ("blog", "wiki is removed"),
+    ],
 )
 async def test_only_an_emptied_application_is_removed(
     shop: Shop, survivor: str, headline: str
@@ -52,14 +56,14 @@ async def test_an_object_is_not_named_after_its_neighbor(shop: Shop) -> None:
 @pytest.mark.parametrize(
     ("new", "clause"),
     [
-        (config_map("toggles"), "renames ConfigMap `flags` to `toggles`"),
+        (config_map("toggles"), "replaces ConfigMap `flags` with `toggles`"),
         (config_map("flags", "store"), "moves ConfigMap `flags` to another namespace"),
     ],
 )
 async def test_a_rename_is_not_headlined_as_a_deletion(shop: Shop, new: str, clause: str) -> None:
     files = cluster("web") | {"web/flags.yaml": config_map("flags")}
     run = await plan(shop, files, {"web/flags.yaml": new})
-    assert run.document["headline"].startswith(f"web {clause}")
+    assert run.document["headline"] == f"web {clause}"
     assert "**Deletes**" in run.comment
 
 
@@ -128,3 +132,16 @@ async def test_releases_that_differ_by_their_environment_share_a_sentence(shop: 
     assert run.comment.count("is down while") == 1
     assert "| Change |" not in run.comment
     assert all(f"`{stage}-web`" in run.comment for stage in stages)
+
+
+async def test_releases_that_differ_by_their_environment_share_their_alerts(shop: Shop) -> None:
+    entry = {"environments": ["dev", "prod"], "releaseName": "{{ environment.name }}-web"}
+    user = workload("NAME", envFrom=[{"configMapRef": {"name": "NAME"}}])
+    old, new = (
+        text.replace("NAME", "{{ .Release.Name }}") for text in (user + config_map("NAME"), user)
+    )
+    run = await plan(
+        shop, CHART | write_inventory({"chart": entry}) | {TEMPLATE: old}, {TEMPLATE: new}
+    )
+    assert run.document["headline"] == "web breaks on dev and prod"
+    assert run.comment.count("> - **") == 2

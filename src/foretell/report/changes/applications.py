@@ -54,7 +54,13 @@ def list_applications(
 
     chart_files = [file for file in files if file.updates]
     return [
-        ApplicationChange(name, targets, list(entries_by_name[name].values()), chart_files)
+        ApplicationChange(
+            name,
+            targets,
+            list(entries_by_name[name].values()),
+            chart_files,
+            is_whole_target=name in map(destinations.namer.name_target, targets),
+        )
         for name, targets in targets_by_name.items()
     ]
 
@@ -77,12 +83,14 @@ class ApplicationChange:
     Attributes:
         entries: Each distinct change once. The first group with a change sets its significance.
         chart_files: The commit's Chart.yaml and kustomization files that set new chart versions.
+        is_whole_target: False if it's one of several applications in a target.
     """
 
     name: str
     targets: list[TargetRollup]
     entries: Sequence[_Entry]
     chart_files: Sequence[ChangedFile]
+    is_whole_target: bool
 
     @property
     def changes(self) -> list[ResourceChange]:
@@ -166,14 +174,19 @@ class ApplicationChange:
     @property
     def _leaves_nothing(self) -> bool:
         """Whether its deployer, its namespace or its directory has no objects left."""
-        namespaces = {change.name for change in self.changes if change.kind == "Namespace"}
-        return all(
-            change.leaves_nothing
-            or change.namespace in namespaces
-            or self.name in change.emptied_directories
-            for change in self.changes
-            if change.kind in WORKLOAD_KINDS
-        )
+        workloads = {change.key.short for change in self.changes if change.kind in WORKLOAD_KINDS}
+        for rollup in self.targets:  # equal deletions can leave different objects behind
+            deleted = [change for change in rollup.resources if change.effect is Effect.DELETED]
+            namespaces = {change.name for change in deleted if change.kind == "Namespace"}
+            for change in deleted:
+                is_last = (
+                    change.leaves_nothing
+                    or change.namespace in namespaces
+                    or (self.name in change.emptied_directories and not self.is_whole_target)
+                )
+                if change.key.short in workloads and (change.successor or not is_last):
+                    return False
+        return True
 
 
 def _make_entries(group: ChangeGroup) -> dict[SharedChange, _Entry]:

@@ -146,13 +146,17 @@ class Destinations:
     def generalize(self, rollup: TargetRollup, key: ObjectKey) -> ObjectKey:
         """Also drop the destination from the name: `dev-web` on dev is `prod-web` on prod."""
         key = self.identify(key)
-        if len(self._namespaces.get(key.short, ())) != 1:
+        by_destination = self._namespaces.get(key.short, {}).values()
+        if sum(not key.namespace or key.namespace in found for found in by_destination) > 1:
             return key  # several destinations have this very name
 
-        name = f"-{key.name}-"
-        for own in (self._by_target_id[rollup.target.id], rollup.target.environment_name):
-            name = name.replace(f"-{own}-", "-*-")
-        return key._replace(name=name) if "*" in name and name != "-*-" else key
+        def drop_destination(name: str) -> str:
+            words = f"-{name}-"
+            for own in (self._by_target_id[rollup.target.id], rollup.target.environment_name):
+                words = words.replace(f"-{own}-", "-*-")
+            return name if words == "-*-" else words[1:-1]
+
+        return ObjectKey(key.kind, drop_destination(key.namespace), drop_destination(key.name))
 
     def _name_all(self, targets: Sequence[TargetRollup], deployment: str) -> Iterator[str]:
         """Yield the destination of each target, as in the table at the top of this module."""

@@ -17,9 +17,10 @@ from foretell.model.change import Action, Effect, Impact, ResourceChange
 from foretell.model.finding import Check, Severity
 from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
 from foretell.model.rollup import TargetRollup
+from foretell.prose import ObjectKey
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code
-from foretell.report.changes.sentences import join_objects, name_objects
+from foretell.report.changes.sentences import join_objects, name_object
 from foretell.report.changes.target_status import list_unexplained_refusals
 from foretell.report.sections.findings import LOSES_DATA, DiffLink, FindingLine
 from foretell.text.wording import join_with_and
@@ -37,7 +38,7 @@ _KINDS_THAT_MAY_KEEP_DATA = ("StatefulSet", "PersistentVolumeClaim")
 class _ObjectAlert(NamedTuple):
     template: FindingLine
     display_name: str
-    full_name: str  # distinguishes objects whose display names are shortened to the same text
+    key: ObjectKey  # distinguishes objects whose display names are shortened to the same text
 
 
 def list_deletion_lines(
@@ -46,17 +47,23 @@ def list_deletion_lines(
     removed_applications: Container[str],
 ) -> Iterator[FindingLine]:
     """Yield the alerts. Plain deletions in `removed_applications` are expected, and get none."""
-    targets_by_alert = defaultdict[_ObjectAlert, list[TargetRollup]](list)
+    copies = defaultdict[tuple[FindingLine, ObjectKey], list[tuple[TargetRollup, _ObjectAlert]]](
+        list
+    )
     links: dict[_ObjectAlert, DiffLink] = {}
     for rollup in targets:
         for alert, title in _list_object_alerts(rollup, destinations, removed_applications):
-            targets_by_alert[alert].append(rollup)
+            # Each loss of data has its own line, which must have its own destinations.
+            is_loss = alert.template.severity is Severity.FAILS
+            key = alert.key if is_loss else destinations.generalize(rollup, alert.key)
+            copies[alert.template, key].append((rollup, alert))
             links.setdefault(alert, DiffLink(rollup.target.id, title))
 
     alerts_by_line = defaultdict[tuple[FindingLine, str, str], list[_ObjectAlert]](list)
-    for alert, affected in targets_by_alert.items():
-        where = destinations.locate_object(affected)
-        alerts_by_line[alert.template, where, destinations.locate(affected)].append(alert)
+    for (template, _), pairs in copies.items():
+        affected = [rollup for rollup, _ in pairs]
+        location = destinations.locate_object(affected), destinations.locate(affected)
+        alerts_by_line[template, *location] += dict.fromkeys(alert for _, alert in pairs)
 
     for (template, where, place), alerts in alerts_by_line.items():
         names = [alert.display_name for alert in alerts]
@@ -103,7 +110,9 @@ def _list_object_alerts(
     )
     refused = list_unexplained_refusals(rollup)
 
-    for change, name in zip(changes, name_objects(changes), strict=True):
+    # The line names the applications, so only namesakes within one target need their namespace.
+    counts = Counter(key.short for key in {change.key for change in changes})
+    for change in changes:
         is_expected = is_destructive(change) and (
             destinations.namer.name_change(rollup, change) in removed_applications
         )
@@ -111,7 +120,9 @@ def _list_object_alerts(
             rollup, change, is_refused=change in refused, is_expected=is_expected
         )
         if template is not None:
-            yield _ObjectAlert(template, display_name=name, full_name=change.name), change.title
+            key = change.key if counts[change.key.short] > 1 else change.key.short
+            name = name_object(change, with_namespace=bool(key.namespace))
+            yield _ObjectAlert(template, name, key), change.title
 
 
 def _choose_template(

@@ -36,8 +36,6 @@ _DEFAULT_MAX_LINES = 20
 _MAX_LINES = {LABELS[Severity.NOTE]: 8, MORE_PRIVILEGES: 1_000}  # no new privilege should be hidden
 _MAX_CAUSES = 2
 _MAX_OBJECTS_PER_LINE = 6
-_WAYS_OF_USE = ("reads", "mounts")
-"""One deleted ConfigMap or Secret breaks its users alike, whichever way they use it."""
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
 
 
@@ -95,12 +93,11 @@ class FindingLine(NamedTuple):
 
 
 class _Entry(NamedTuple):
-    """The line for one object's finding, before it's merged with others of the same `problem`."""
+    """One target's finding, before it's merged with others of the same problem."""
 
+    rollup: TargetRollup
+    finding: Finding
     line: FindingLine
-    text: Text
-    problem: Text
-    object: ObjectKey | None
 
 
 def list_finding_lines(
@@ -108,8 +105,7 @@ def list_finding_lines(
 ) -> list[FindingLine]:
     """Return a line for each distinct finding, the most urgent first. Restarts share one line."""
     causes_by_message = find_causes(files)
-    targets_by_entry = defaultdict[_Entry, list[TargetRollup]](list)
-    links: dict[_Entry, DiffLink] = {}
+    by_object = defaultdict[tuple[FindingLine, ObjectKey | None], list[_Entry]](list)
     restarts = defaultdict[ObjectKey, list[TargetRollup]](list)
     for rollup in targets:
         for finding in _list_unrepeated_findings(rollup):
@@ -118,63 +114,57 @@ def list_finding_lines(
             else:
                 causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
                 line = _make_line(finding, _describe_check(finding, rollup))._replace(causes=causes)
-                entry = _Entry(
-                    line,
-                    finding.text,
-                    identify_problem(finding),
-                    finding.about and finding.about.short,
-                )
-                targets_by_entry[entry].append(rollup)
-                links.setdefault(entry, DiffLink(rollup.target.id, finding.object))
+                problem = line._replace(text=str(identify_problem(rollup, finding, destinations)))
+                subject = finding.about and destinations.generalize(rollup, finding.about)
+                by_object[problem, subject].append(_Entry(rollup, finding, line))
 
-    entries_by_problem = defaultdict[tuple[Scopes, FindingLine], list[_Entry]](list)
-    for entry, affected in targets_by_entry.items():
-        scopes = destinations.list_scopes(affected)
-        entries_by_problem[scopes, entry.line._replace(text=str(entry.problem))].append(entry)
+    by_problem = defaultdict[tuple[Scopes, FindingLine], list[_Entry]](list)
+    for (problem, _), entries in by_object.items():
+        scopes = destinations.list_scopes(entry.rollup for entry in entries)
+        by_problem[scopes, problem] += entries
 
     lines = []
-    for entries in entries_by_problem.values():
-        affected = targets_by_entry[entries[0]]
-        line = _merge_entries(entries)._replace(link=links[entries[0]])
+    for entries in by_problem.values():
+        affected = [entry.rollup for entry in entries]
+        line = _merge_entries(entries, destinations)
         lines.append(line.at(destinations.locate_object(affected), destinations.locate(affected)))
     if restarts:
         lines.append(_make_restart_line(restarts, destinations))
     return sort_lines(_limit_lines(lines))
 
 
-def identify_problem(finding: Finding) -> Text:
-    """Return a key that is equal for findings that differ only in their object."""
+def identify_problem(rollup: TargetRollup, finding: Finding, destinations: Destinations) -> Text:
+    """Return a key that is equal for findings that differ only in their object or destination."""
     if not finding.about or finding.check in (Check.LOST_DATA, *PRIVILEGE_CHECKS):
         return finding.text  # a reviewer has to weigh each of these on its own
 
-    facts = list(_generalize_use(finding.text).facts)
     subject = finding.about.short if finding.about.kind else finding.about.name
-    if subject in facts:
-        facts[facts.index(subject)] = ""
-    return Text(finding.text.wording, tuple(facts))
+    text = _generalize_use(finding).substitute({subject: ""})
+    keys = (fact for fact in text.facts if isinstance(fact, ObjectKey) and not fact.namespace)
+    return text.substitute({key: destinations.generalize(rollup, key) for key in keys})
 
 
-def _generalize_use(text: Text) -> Text:
-    """Turn the verb in "Job `a` still mounts Secret `db`" into "uses"."""
-    match text.facts:
-        case (subject, verb, *others) if verb in _WAYS_OF_USE and others:
-            return Text(text.wording, (subject, "uses", *others))
-        case _:
-            return text
+def _generalize_use(finding: Finding) -> Text:
+    """Return the text with "uses" as its verb. A missing object breaks all of its users alike."""
+    if finding.check not in (Check.MISSING_OBJECT, Check.MISSING_KEY_OR_PORT):
+        return finding.text
+    return finding.text.substitute({"reads": "uses", "mounts": "uses"})
 
 
-def _merge_entries(entries: Sequence[_Entry]) -> FindingLine:
+def _merge_entries(entries: Sequence[_Entry], destinations: Destinations) -> FindingLine:
     """Return the first entry's line, with the names of the other objects."""
-    first = entries[0]
-    verbs = {entry.text.facts[1:2] for entry in entries}
-    text = (_generalize_use(first.text) if len(verbs) > 1 else first.text).styled
+    rollup, first, line = entries[0]
+    findings = [entry.finding for entry in entries]
+    words = {fact for other in findings for fact in other.text.facts if isinstance(fact, str)}
+    text = first.text if words <= set(first.text.facts) else _generalize_use(first)
 
-    objects = dict.fromkeys(entry.object for entry in entries)
-    named = (first.object, *first.text.facts)
-    if others := [key.styled for key in objects if key and key not in named]:
-        period = "" if text.endswith((".", "?")) else "."
-        text += f"{period} The same applies to {join_objects(others, _MAX_OBJECTS_PER_LINE)}"
-    return first.line._replace(text=f": {text}")
+    subjects = [destinations.identify(other.about) for other in findings if other.about]
+    text = text.substitute({key.short: key for key in subjects[:1]})
+    sentence = text.styled
+    if others := [key.styled for key in list(dict.fromkeys(subjects))[1:] if key not in text.facts]:
+        period = "" if sentence.endswith((".", "?")) else "."
+        sentence += f"{period} The same applies to {join_objects(others, _MAX_OBJECTS_PER_LINE)}"
+    return line._replace(text=f": {sentence}", link=DiffLink(rollup.target.id, first.object))
 
 
 def _list_unrepeated_findings(rollup: TargetRollup) -> Iterator[Finding]:
@@ -272,11 +262,6 @@ def split_code(text: str) -> list[tuple[str, bool]]:
     """
     parts = text.split("`") if text.count("`") % 2 == 0 else [text]
     return [(part, index % 2 == 1) for index, part in enumerate(parts)]
-
-
-def name_finding_object(finding: Finding) -> str:
-    """Return "Deployment `web`". The namespace is omitted, as it often differs by environment."""
-    return finding.about.short.styled if finding.about else ""
 
 
 def is_restart(finding: Finding) -> bool:

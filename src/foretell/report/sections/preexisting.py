@@ -13,7 +13,6 @@ from foretell.model.rollup import TargetRollup
 from foretell.report.changes.sentences import join_objects
 from foretell.report.sections.findings import (
     NOT_CHECKED,
-    name_finding_object,
 )
 
 _ORDINARY_FIRST_WORDS = ("the", "a", "it", "no", "too")
@@ -42,8 +41,8 @@ def _describe_unchecked_objects(targets: Sequence[TargetRollup]) -> Iterator[str
             is_about_object = finding.message != finding.reason
             reason = finding.reason if is_about_object else finding.text.styled
             names = names_by_reason.setdefault(reason + suffix, [])
-            if is_about_object:
-                names.append(name_finding_object(finding))
+            if is_about_object and finding.about:
+                names.append(finding.about.short.styled)
 
     for reason, names in names_by_reason.items():
         objects = join_objects(list(dict.fromkeys(names)))

@@ -8,7 +8,6 @@ separately. `comparer.py` combines the results.
 import posixpath
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
-from pathlib import PurePosixPath
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import Frozen, replace
@@ -301,10 +300,10 @@ def _attach_emptied_directories(
         return result
 
     former_directories = {}
-    remaining = set[PurePosixPath]()
+    remaining = set[str]()  # by name, because an application can have a base and an overlay
     for revision in application.revisions:
         for obj in revision.objects:
-            directories = PurePosixPath(posixpath.normpath(obj.file)).parents[:-1]
+            directories = posixpath.normpath(obj.file).split("/")[:-1]
             if obj.cluster == cluster and obj.object_key in deleted:
                 former_directories[obj.object_key] = directories
             else:
@@ -312,8 +311,8 @@ def _attach_emptied_directories(
 
     changes = []
     for change in result.resources:
-        paths = former_directories.get(change.key, ())
-        emptied = tuple(path.name for path in paths if path not in remaining)
+        names = reversed(former_directories.get(change.key, []))
+        emptied = tuple(name for name in names if name not in remaining)
         changes.append(replace(change, emptied_directories=emptied))
     return replace(result, resources=tuple(changes))
 

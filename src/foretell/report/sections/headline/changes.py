@@ -2,7 +2,7 @@
 
     wiki is removed from staging
     orders deletes Deployment `worker` on prod
-    orders renames Service `api` to `web` on prod
+    orders replaces Service `api` with `web` on prod
     shop and billing on prod: 2 to change, 1 to destroy
     wiki scales Deployment `wiki` to 0 on staging
     web renders again on staging
@@ -19,6 +19,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.change_summary import shorten_value
 from foretell.model.impact import is_destructive, rank_by_risk, scales_to_zero
@@ -117,12 +118,12 @@ def _describe_destruction(context: HeadlineContext) -> Headline | None:
     return _describe_single_field(context) or _describe_object(context, worst, destructions)
 
 
-def _rank_destruction(destruction: Destruction) -> tuple[bool, int, bool, float]:
-    """Return a sort key: renames last, production first, and there, the workloads first."""
+def _rank_destruction(destruction: Destruction) -> tuple[int, bool, bool, float]:
+    """Return a sort key: production first, and there, workloads first and renames last."""
     rollup, change = destruction
     stage = rank_destination(rollup) or rank_stage(change.namespace) or 0
     is_minor = not is_stack(rollup) and change.kind not in WORKLOAD_KINDS
-    return change.successor is not None, -stage, is_minor, rank_by_risk(change)
+    return -stage, is_minor, change.successor is not None, rank_by_risk(change)
 
 
 def _describe_object(
@@ -135,10 +136,28 @@ def _describe_object(
         if _describe_fate(change) == _describe_fate(main.change)
     ]
     singular, plural = _describe_fate(main.change)
-    headline = context.write_clause(same, singular, plural=plural)
-    count = len(same) * (2 if main.change.successor else 1)
+    headline = Headline(context.name_subject(same).with_verb(singular, plural))
+    count = len(same)
+    if main.change.successor:
+        count += sum(map(_is_only_renamed, same))
+        # The old namespace would read as the new one.
+        same = [
+            occurrence._replace(change=replace(main.change, namespace="")) for occurrence in same
+        ]
+    headline = context.add_location(headline, same)
     return _mention_other_objects(
         context, headline, [occurrence.rollup for occurrence in same], count
+    )
+
+
+def _is_only_renamed(occurrence: Occurrence) -> bool:
+    """Return whether an object's successor has the same content."""
+    successor = occurrence.change and occurrence.change.successor
+    return all(
+        field.path in ("metadata.name", "metadata.namespace")
+        for change in occurrence.rollup.resources
+        if change.key == successor
+        for field in change.fields
     )
 
 
@@ -149,7 +168,8 @@ def _describe_fate(change: ResourceChange) -> Verb:
     if change.successor.name == change.name:
         return Verb(f"moves {name} to another namespace", f"move {name} to another namespace")
     new_name = format_code(change.successor.name)
-    return Verb(f"renames {name} to {new_name}", f"rename {name} to {new_name}")
+    # "Renames" would be a guess, as the two objects may only be similar.
+    return Verb(f"replaces {name} with {new_name}", f"replace {name} with {new_name}")
 
 
 def _describe_stacks(context: HeadlineContext, destructive: Sequence[TargetRollup]) -> Headline:

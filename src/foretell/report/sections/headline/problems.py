@@ -88,7 +88,7 @@ def _collect_findings(
             if matches(rollup, finding):
                 changes = (change for change in rollup.resources if change.title == finding.object)
                 occurrences.append(Occurrence(rollup, next(changes, None), finding))
-                problems.add(identify_problem(finding))
+                problems.add(identify_problem(rollup, finding, context.destinations))
     return occurrences, len(problems)
 
 
