@@ -4,7 +4,7 @@ The phrases are plain text, which callers must escape.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.model.invocation import Status
 from foretell.model.override import list_overriders
@@ -137,26 +137,35 @@ def describe_overrides(verdict: Verdict) -> str:
     return f"still denied, {count} of {required} required overrides: {reasons}"
 
 
+def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
+    """Return a unique name for each target."""
+    return [" / ".join(parts) for parts in list_unique_name_parts(targets)]
+
+
+def list_unique_name_parts(targets: Sequence[TargetRollup]) -> Iterator[tuple[str, ...]]:
+    """Yield the parts of each target's name. Duplicates get the resource's identifier appended."""
+    counts = Counter(map(format_target_name, targets))
+    for rollup in targets:
+        *first, last = _list_name_parts(rollup)
+        if counts[format_target_name(rollup)] > 1:
+            last += f" ({rollup.target.resource_identifier})"
+        yield *first, last
+
+
 def format_target_name(rollup: TargetRollup) -> str:
     """Return `[DEPLOYMENT / ]ENVIRONMENT / RESOURCE`, without placeholders or repetition."""
+    return " / ".join(_list_name_parts(rollup))
+
+
+def _list_name_parts(rollup: TargetRollup) -> tuple[str, ...]:
     deployment = rollup.deployment
     environment = rollup.target.environment_name
     resource = rollup.target.resource_name
 
-    if rollup.assumptions and ASSUMED in (deployment, environment):
-        return resource
+    if ASSUMED in (deployment, environment) and rollup.assumptions:
+        return (resource,)
     if not deployment:
-        return f"{environment} / {resource}"
+        return environment, resource
     if deployment == resource:
-        return f"{deployment} / {environment}"
-    return f"{deployment} / {environment} / {resource}"
-
-
-def format_target_names(targets: Sequence[TargetRollup]) -> list[str]:
-    """Return a unique name for each target. Duplicates get the resource's identifier appended."""
-    names = [format_target_name(rollup) for rollup in targets]
-    name_counts = Counter(names)
-    return [
-        f"{name} ({rollup.target.resource_identifier})" if name_counts[name] > 1 else name
-        for name, rollup in zip(names, targets, strict=True)
-    ]
+        return deployment, environment
+    return deployment, environment, resource

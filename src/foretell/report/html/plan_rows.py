@@ -106,7 +106,7 @@ class TargetRow:
     """
 
     def __init__(
-        self, rollup: TargetRollup, name: str, group_row: GroupRow, *, is_new: bool
+        self, rollup: TargetRollup, name_parts: Sequence[str], group_row: GroupRow, *, is_new: bool
     ) -> None:
         self.rollup = rollup
         self.group_row = group_row
@@ -115,7 +115,7 @@ class TargetRow:
         self.environment = rollup.target.environment_name
 
         # Auto-detection often gives a deployment, its environment and its resource the same name.
-        parts = list(dict.fromkeys(name.split(" / ")))
+        parts = list(dict.fromkeys(name_parts))
         self.name = " / ".join(parts)
         self.resource = " / ".join(part for part in parts if part != self.environment) or self.name
 

@@ -24,7 +24,7 @@ from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
 from foretell.model.selector import build_selector
 from foretell.model.summary import TargetCategory
-from foretell.model.summary_text import format_target_names
+from foretell.model.summary_text import format_target_names, list_unique_name_parts
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import (
     MANY_TARGETS,
@@ -214,9 +214,9 @@ def _make_target_rows(
     """Return a row for each target of the groups, by target id. Also add it to its `GroupRow`."""
     group_rows = {rollup.target.id: row for row in groups for rollup in row.group.targets}
     rows: dict[str, TargetRow] = {}
-    for rollup, name in zip(targets, format_target_names(targets), strict=True):
+    for rollup, name_parts in zip(targets, list_unique_name_parts(targets), strict=True):
         if group_row := group_rows.get(rollup.target.id):
-            row = TargetRow(rollup, name, group_row, is_new=rollup.target.id in new_ids)
+            row = TargetRow(rollup, name_parts, group_row, is_new=rollup.target.id in new_ids)
             rows[row.id] = row
             group_row.targets.append(row)
     return rows
