@@ -14,11 +14,13 @@ from foretell.model.change import Action, ResourceChange
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion
+from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding, Severity
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Kind
+from foretell.model.rollup import aggregate_targets
 from foretell.model.state import ResultState, TargetState
 from foretell.model.verdict import evaluate_findings
 from foretell.model.versions import NewVersions
@@ -38,7 +40,12 @@ from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange, LocatedValue, find_field_changes
 from tests.support.documents import read_report
-from tests.support.report.golden_plans import Scenario, make_invocation, make_target
+from tests.support.report.golden_plans import (
+    Scenario,
+    make_invocation,
+    make_result,
+    make_target,
+)
 
 FAILS = Finding(
     Severity.FAILS,
@@ -318,3 +325,12 @@ def test_a_variable_is_not_lost_while_its_duplicate_stays(other: str, text: str)
     change = ResourceChange("Job", "feed", Action.MODIFY, fields=fields)
     (fact,) = list_facts(change, "feed", NewVersions([], []))
     assert format_predicate(fact.predicate) == text
+
+
+def test_a_check_has_each_note_once() -> None:
+    invocation = make_invocation(make_result("manifest"), message="it is slow")
+    invocation = replace(invocation, evidence=Evidence(notes=("it is slow",)))
+    (rollup,) = aggregate_targets([make_target("prod", "eu", invocation)])
+
+    check = make_target_check(make_plan(), rollup)
+    assert (check.summary + check.text).count("it is slow") == 1
