@@ -34,6 +34,8 @@ class Diagnostic(Message):
         is_certain: For `Reason.NEW_ERROR`, whether the render would fail however it's deployed, as
             with a kustomization that lists a missing file.
         brief: For "About this plan", the detail without the rest of a long list, if it has one.
+        is_plain_note: Whether it comments on the change itself, and not on the plan. JSON lists
+            these under `notes`.
     """
 
     reason: Reason
@@ -42,6 +44,7 @@ class Diagnostic(Message):
     is_preexisting: bool = False
     is_certain: bool = field(default=False, compare=False)
     brief: str = field(default="", compare=False)
+    is_plain_note: bool = field(default=False, compare=False)
 
     def __post_init__(self) -> None:
         self._match_strings(self.subject, self.detail)
@@ -61,8 +64,8 @@ class Diagnostic(Message):
 
     @classmethod
     def note(cls, text: Text | str) -> "Diagnostic":
-        """Return a note, which has no consequences."""
-        return cls.of(Reason.NOTE, text)
+        """Return a note about the change, which has no consequences."""
+        return cls(Reason.NOTE, str(text), is_plain_note=True, text=Text.of(text))
 
     def with_subject(self, about: ObjectKey | None) -> "Diagnostic":
         return replace(self, about=about, subject=about.title if about else "")
@@ -90,11 +93,6 @@ class Diagnostic(Message):
     @property
     def is_note(self) -> bool:
         return not (self.is_assumption or self.hides_objects)
-
-    @property
-    def is_plain_note(self) -> bool:
-        """Whether it only comments on the change. JSON also lists these under `notes`."""
-        return self.reason is Reason.NOTE and not self.is_preexisting
 
 
 class AssumptionKind(StrEnum):

@@ -29,7 +29,6 @@ from foretell.kubernetes.diff.identity import (
 from foretell.kubernetes.diff.options import ManifestInput
 from foretell.model.diagnostic import Diagnostic
 from foretell.prose import Text, compose
-from foretell.reasons import Reason
 from foretell.text.nested import describe_type
 
 
@@ -135,7 +134,7 @@ def _identify_objects(
         if previous is not None:
             overridden.append(previous)
             warnings.append(
-                Diagnostic.of(Reason.NOTE, _describe_override(previous, manifest), identity.key)
+                Diagnostic.note(_describe_override(previous, manifest)).with_subject(identity.key)
             )
         unique[identity] = manifest
 

@@ -33,6 +33,7 @@ from foretell.kubernetes.sources.specs import (
 )
 from foretell.model.diagnostic import Diagnostic
 from foretell.prose import compose
+from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import Isolation
 
 _BATCH_SIZE = 8
@@ -57,7 +58,7 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
     render = Render(
         source,
         problems=spec.problems,
-        notes=(*source.notes, *(Diagnostic.note(text) for text in spec.notes)),
+        notes=(*source.notes, *(Diagnostic.of(Reason.NOTE, text) for text in spec.notes)),
         values=(spec.variables.values,) if spec.variables else (),
     )
     try:
@@ -93,7 +94,9 @@ def _get_cluster_apis(
 def _note_placeholders(render: Render, spec: DeploySpec) -> Render:
     sources = {placeholder.source for placeholder in spec.placeholders if placeholder.text}
     notes = [
-        Diagnostic.note(compose("a chart gets a placeholder for a value from {}", source))
+        Diagnostic.of(
+            Reason.NOTE, compose("a chart gets a placeholder for a value from {}", source)
+        )
         for source in sorted(sources, key=str)
     ]
     return replace(render, notes=(*render.notes, *notes))

@@ -13,6 +13,7 @@ import msgspec
 from foretell.errors import InvalidRequest
 from foretell.model.change import ResourceChange
 from foretell.model.commit import CommitReport
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Evidence
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import aggregate_target
@@ -88,6 +89,10 @@ def _read_target(document: TargetDocument) -> TargetState:
             restore(ResultState, result, resources=tuple(changes[result.id]))
             for result in agent.results
         )
-        evidence = restore(Evidence, agent)
+        diagnostics = [restore(Diagnostic, diagnostic) for diagnostic in agent.diagnostics]
+        diagnostics += (
+            restore(Diagnostic, note, is_plain_note=True) for note in agent.note_details
+        )
+        evidence = restore(Evidence, agent, diagnostics=tuple(diagnostics))
         invocations.append(restore(InvocationState, agent, evidence=evidence, results=results))
     return restore(TargetState, document, invocations=tuple(invocations))

@@ -224,8 +224,17 @@ def _make_agent_document(rollup: AgentRollup, mode: DiffMode) -> AgentDocument:
     results = invocation.results
     if mode is not DiffMode.FULL:
         results = tuple(replace(result, diff=None, fields=()) for result in results)
-    notes = tuple(note.detail for note in evidence.diagnostics if note.is_plain_note)
-    return publish(AgentDocument, rollup, invocation, evidence, results=results, notes=notes)
+    notes = tuple(note for note in evidence.diagnostics if note.is_plain_note)
+    return publish(
+        AgentDocument,
+        rollup,
+        invocation,
+        evidence,
+        results=results,
+        diagnostics=tuple(other for other in evidence.diagnostics if not other.is_plain_note),
+        notes=tuple(note.detail for note in notes),
+        note_details=notes,
+    )
 
 
 def make_full_result_document(

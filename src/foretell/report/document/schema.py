@@ -171,7 +171,7 @@ class VerdictDocument(Document, kw_only=True):
     is_preexisting: Omittable[bool] = field(name="preexisting", default=UNSET)
 
 
-@derive(Diagnostic, required="subject")
+@derive(Diagnostic, omit="is_plain_note", required="subject")
 class DiagnosticDocument(Document, kw_only=True):
     """Something that a plan couldn't determine, or had to assume. See docs/reference/unknown.md.
 
@@ -201,7 +201,7 @@ class AgentDocument(Document, kw_only=True):
     """The results of one agent for one target.
 
     `changedFiles` are the changed files that it reads, or null if it doesn't track them. `notes`
-    repeats the `detail` of the diagnostics that only comment on the change.
+    are the lines of `message` that comment on the change, and `noteDetails` has their parts.
     `matchesTargetBranch` is set if the pull request provably doesn't change the target, so that
     no rule was evaluated.
     """
@@ -211,6 +211,8 @@ class AgentDocument(Document, kw_only=True):
     has_changes: bool | None
     is_affected: bool = field(name="affected", default=True)
     matches_target_branch: Omittable[bool] = UNSET
+    diagnostics: tuple[DiagnosticDocument, ...] = ()
+    note_details: tuple[DiagnosticDocument, ...] = ()
     results: tuple[ResultDocument, ...]
     verdicts: tuple[VerdictDocument, ...] = field(name="validations")
 
