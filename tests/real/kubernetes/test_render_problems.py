@@ -19,7 +19,6 @@ from tests.support.kubernetes.gitops import (
     list_reasons,
     manifest,
 )
-from tests.support.notes import list_notes
 
 KUSTOMIZATION = "overlays/production/kustomization.yaml"
 REMOTE = "https://git.example.test/base"
@@ -247,14 +246,14 @@ async def test_ksops_is_read_if_it_only_decrypts_secrets(
 async def test_a_duplicate_is_located_by_its_files(planner: Planner) -> None:
     copy = {"base/copy.yaml": SCALED["base/web.yaml"]}
     done = await planner.commit({"base/web.yaml": DEPLOYMENT}, copy, path="base")
-    assert "defined twice, in base/copy.yaml and base/web.yaml;" in "".join(list_notes(done))
+    assert "defined twice, in base/copy.yaml and base/web.yaml;" in done.message
 
 
 async def test_a_duplicate_in_two_templates_is_located_in_the_output(planner: Planner) -> None:
     files = CHART | {"charts/web/templates/web.yaml": DEPLOYMENT}
     copy = {"charts/web/templates/copy.yaml": SCALED["base/web.yaml"]}
     done = await planner.commit(files, copy, path="charts/web", helm={"releaseName": "web"})
-    (note,) = (note for note in list_notes(done) if "defined twice" in note)
+    (note,) = (note for note in done.message.splitlines() if "defined twice" in note)
     assert "in the output of charts/web" in note
     assert "line" not in note
 

@@ -21,6 +21,9 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.prose import ObjectKey, Text, compose, join_facts
 from foretell.reasons import Reason
 
+_SEPARATE_CLUSTERS = (
+    "If the definitions are for different clusters, plan each cluster's directory separately"
+)
 _MAX_NAMED_OBJECTS = 10
 
 
@@ -80,14 +83,30 @@ def _diagnose_definitions(
         )
     else:
         hides_change = texts != other_texts
-        detail = compose("this object is defined several times").advise(
-            "If the definitions are for different clusters, plan each cluster's directory "
-            "separately"
-        )
+        detail = compose("this object is defined several times").advise(_SEPARATE_CLUSTERS)
 
     if not hides_change:
         return None
     return Diagnostic.of(Reason.SEVERAL_DEFINITIONS, detail, definitions[0].object_key)
+
+
+def merge_duplicate_messages(diagnostics: Sequence[Diagnostic]) -> Iterator[Diagnostic]:
+    """Leave one message for each object that is Unknown for its duplicates.
+
+    It gets the text of the diff's note, which has the locations of the definitions.
+    """
+    notes = {note.about: note.text for note in diagnostics if note.is_plain_note and note.about}
+    duplicates = notes.keys() & {
+        other.about for other in diagnostics if other.reason is Reason.SEVERAL_DEFINITIONS
+    }
+    for diagnostic in diagnostics:
+        key = diagnostic.about
+        if key is None or key not in duplicates:
+            yield diagnostic
+        elif diagnostic.reason is Reason.SEVERAL_DEFINITIONS:
+            yield Diagnostic.of(diagnostic.reason, notes[key].advise(_SEPARATE_CLUSTERS), key)
+        elif not (diagnostic.is_plain_note or diagnostic.reason is Reason.NOT_COMPARABLE):
+            yield diagnostic
 
 
 def diagnose_shared_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[Diagnostic]:

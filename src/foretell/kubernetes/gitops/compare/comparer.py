@@ -48,6 +48,7 @@ from foretell.kubernetes.gitops.compare.uses import (
     list_idle_uses,
     list_uses,
 )
+from foretell.kubernetes.gitops.duplicates import merge_duplicate_messages
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.managed_namespaces import find_managed_namespaces
 from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
@@ -243,7 +244,7 @@ async def _combine_cluster_diffs(
 
     diagnostics = list(application.diagnostics)
     for diff in diffs:
-        diagnostics += _drop_repeated_duplicates(diff.diagnostics, application)
+        diagnostics += diff.diagnostics
     if result.has_changes:
         if comparer.pairs.skips_admission_policies:
             diagnostics.append(_ADMISSION_POLICIES)
@@ -254,21 +255,9 @@ async def _combine_cluster_diffs(
     shows_deployed_objects = comparer.target.config.follow or not changes_a_deployer(result)
     return Done(
         tuple(results),
-        diagnostics=tuple(diagnostics),
+        diagnostics=tuple(merge_duplicate_messages(diagnostics)),
         is_fully_shown=shows_deployed_objects and all(diff.is_fully_shown for diff in diffs),
     )
-
-
-def _drop_repeated_duplicates(
-    of_diff: Iterable[Diagnostic], application: ApplicationObjects
-) -> Iterator[Diagnostic]:
-    """Skip the diff's messages about an object that is already Unknown for its duplicates."""
-    duplicates = {
-        diagnostic.about
-        for diagnostic in application.diagnostics
-        if diagnostic.reason is Reason.SEVERAL_DEFINITIONS and diagnostic.about
-    }
-    return (diagnostic for diagnostic in of_diff if diagnostic.about not in duplicates)
 
 
 def _merge_cluster_results(results: Sequence[KindResult]) -> KindResult:
