@@ -19,7 +19,7 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import GitPath
-from foretell.prose import compose
+from foretell.prose import Text
 from foretell.reasons import Reason
 from foretell.text.yaml import load_plain_documents
 
@@ -102,7 +102,7 @@ def _check_for_manifests(content: bytes, file: str) -> bool:
         # Argo CD's parser may accept YAML that ours rejects, so skip it only if it has no `kind`.
         if _MAY_SPELL_KIND.search(content):
             raise NotRenderable(
-                compose("{}", error.message).advise(
+                Text.of(error.message).advise(
                     "Argo CD may still find objects in it: correct the file, or add it to "
                     "directory.exclude"
                 ),

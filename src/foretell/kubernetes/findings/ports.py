@@ -104,6 +104,7 @@ def check_new_target_ports(cluster: Transition) -> Iterator[RawFinding]:
             is_unreachable = not has_working_port and not target.isdigit()
             breaks_traffic = is_unreachable and takes_over_traffic(cluster, service)
             severity = Severity.BREAKS if breaks_traffic else Severity.NOTE
+            # The verb is a fact, so that an override tells this finding from a removed port.
             message = compose(
                 "{} targets port `{}`, which {} doesn't {}", service, target, backends[0], "declare"
             )

@@ -196,6 +196,7 @@ class _OutcomeReader:
         request, rule, caveat = violation
         manifest = request.manifest
         is_tightened = severity is Severity.BREAKS
+        # Words that tell these cases apart are facts, so that an override covers only one case.
         if is_tightened:
             statement = compose("{} {} {}", manifest, "now violates", rule.policy)
         elif request.operation is AdmissionOperation.DELETE:

@@ -58,7 +58,7 @@ class ObjectRefusal(Frozen):
         text = ": ".join(filter(None, (summary, problem.detail)))
         text = quote_safely(text, secrets, versions)
 
-        if self.is_deletion:
+        if self.is_deletion:  # a fact, so that the override of an update doesn't cover this
             return compose("{} can't be {}: {}", self.resource, "deleted", text)
         subject = compose("{} can't create pods" if problem.is_in_pod else "{}", self.resource)
         if self.field:
