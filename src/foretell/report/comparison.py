@@ -46,7 +46,7 @@ class TargetReport:
 
     @cached_property
     def layout(self) -> ReportLayout:
-        return ReportLayout.of_target(self.target)
+        return ReportLayout.of_targets(self.target)
 
     @property
     def highlights(self) -> dict[str, list[CellPart]]:

@@ -30,6 +30,7 @@ from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.versions import NewVersions
 from foretell.report.changes.applications import ApplicationChange, list_applications
 from foretell.report.changes.change_groups import (
+    ChangeGroup,
     SharedChange,
     group_by_changes,
     list_shared_changes,
@@ -87,7 +88,6 @@ class ReportLayout:
 
     Attributes:
         targets: The shown targets.
-        groups: Those targets, grouped by identical changes.
         undeployed: The groups of targets that differ only because earlier commits aren't deployed.
     """
 
@@ -106,9 +106,7 @@ class ReportLayout:
             shown = [rollup for rollup in affected if not rollup.is_undeployed]
             undeployed = [rollup for rollup in affected if rollup.is_undeployed]
         self.targets = shown
-        self.groups = group_by_changes(shown)
         self.undeployed = group_by_changes(undeployed)
-        self._shared_changes = list_shared_changes(self.groups)
 
     @classmethod
     def of_plan(cls, plan: PlanReport) -> "ReportLayout":
@@ -116,9 +114,18 @@ class ReportLayout:
         return cls(CommitReport.from_plan(plan), select_affected(plan.targets))
 
     @classmethod
-    def of_target(cls, rollup: TargetRollup) -> "ReportLayout":
-        """Return the layout of a target on its own, in which its destination needs no name."""
-        return cls(CommitReport(tag="", plans=()), [rollup])
+    def of_targets(cls, *targets: TargetRollup) -> "ReportLayout":
+        """Return the layout of targets without their plan, as on the page of a single target."""
+        return cls(CommitReport(tag="", plans=()), targets)
+
+    @cached_property
+    def groups(self) -> tuple[ChangeGroup, ...]:
+        """The shown targets, grouped by identical changes."""
+        return group_by_changes(self.targets)
+
+    @cached_property
+    def _shared_changes(self) -> list[SharedChange]:
+        return list_shared_changes(self.groups)
 
     @cached_property
     def headline(self) -> Headline:

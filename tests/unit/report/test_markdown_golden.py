@@ -168,7 +168,7 @@ def test_an_errored_row_shows_the_error_and_no_objects() -> None:
     proposed = make_result("plan", make_change(Action.ADD, "x//a", "", "v: 1\n"))
     invocation = make_invocation(proposed, status=Status.ERRORED, message="a policy stopped it")
     rows = aggregate_targets([make_target("production", "eu", invocation)])
-    text = format_target_table(ReportLayout.of_target(*rows), 2_000)
+    text = format_target_table(ReportLayout.of_targets(*rows), 2_000)
     assert text.endswith("| production | eu | Error | a policy stopped it |")
 
 

@@ -15,7 +15,6 @@ from functools import cached_property
 from typing import NamedTuple
 
 from foretell.model.change import ResourceChange
-from foretell.model.commit import CommitReport
 from foretell.model.impact import is_destructive, scales_to_zero
 from foretell.model.result import KindChanges
 from foretell.model.rollup import TargetRollup, is_blocked
@@ -83,13 +82,13 @@ class GroupRow:
     @cached_property
     def preexisting_facts(self) -> list[str]:
         """Notes for "About this plan" that also apply to the base branch, such as missing CRDs."""
-        return ReportLayout(CommitReport("", ()), self.group.targets).list_preexisting_facts()
+        return ReportLayout.of_targets(*self.group.targets).list_preexisting_facts()
 
     @cached_property
     def search_text(self) -> str:
         """The text to search in: title, objects and rule messages, in lowercase."""
         objects = (entry.change.short_title for entry in self.group.changes)
-        alerts = ReportLayout.of_target(self.group.targets[0]).target_alerts
+        alerts = ReportLayout.of_targets(self.group.targets[0]).target_alerts
         return " ".join([self.title, *objects, *map(str, alerts)]).casefold()
 
 
@@ -128,7 +127,7 @@ class TargetRow:
     @cached_property
     def alerts(self) -> list[FindingLine]:
         """The findings, errors and notes for the dialog. They can differ within a group."""
-        return ReportLayout.of_target(self.rollup).target_alerts
+        return ReportLayout.of_targets(self.rollup).target_alerts
 
     @property
     def run_urls(self) -> list[str]:

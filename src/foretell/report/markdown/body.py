@@ -91,7 +91,7 @@ def _format_diffs_by_target(targets: Sequence[TargetRollup], budget: int) -> str
     name_counts = Counter(rollup.target.resource_name for rollup in targets)
     text = ""
     for rollup in targets:
-        groups = ReportLayout.of_target(rollup).all_diffs
+        groups = ReportLayout.of_targets(rollup).all_diffs
         if len(text) + sum(len(group.diff) for group in groups) > budget:
             return None  # only saves time: the exact length is checked at the end
         if not groups:

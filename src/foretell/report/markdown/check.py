@@ -66,7 +66,7 @@ def make_target_check(
 
     check = CheckContent(
         title=_format_target_title(rollup, summary),
-        summary=_format_summary(report, [rollup], ReportLayout.of_target(rollup), limit),
+        summary=_format_summary(report, [rollup], ReportLayout.of_targets(rollup), limit),
         text=format_target_text(rollup, limit),
         conclusion=report.conclude_target(rollup),
         annotations=make_annotations([rollup]),
