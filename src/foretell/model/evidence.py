@@ -116,7 +116,7 @@ class Evidence:
     diagnostics: tuple[Diagnostic, ...] = ()
     """The reasons why a result is unknown or partial, and any assumptions and notes."""
     notes: tuple[str, ...] = ()
-    """A shorthand for diagnostics with `Reason.NOTE`. They move there on leaving the agent."""
+    """Further sentences for the report. They become `diagnostics` once the agent has finished."""
     is_affected: bool = True
     """False if rendering was skipped, because no input differs between the revisions."""
     matches_target_branch: bool = False

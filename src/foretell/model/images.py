@@ -7,7 +7,7 @@ from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.impact import changes_image
 from foretell.text.wording import shorten
 
-FINAL_INDEX = re.compile(r"\[\d{1,9}\]$")
+_FINAL_INDEX = re.compile(r"\[\d{1,9}\]$")
 """The list index at the end of a field path such as `args[2]`."""
 _IMAGE_OPTION = re.compile(r"(--[\w.-]+)=([\w-]+\.[\w.-]+/[\w./-]+:[\w.@:-]+)")
 """An argument with an image for an operator to run: `--reloader=quay.io/a/reloader:v1`."""
@@ -45,11 +45,11 @@ def _find_image_options(fields: Iterable[tuple[str, object]]) -> dict[tuple[str,
     """
     images = {}
     for path, value in fields:
-        if not FINAL_INDEX.search(path):
+        if not _FINAL_INDEX.search(path):
             continue
         if match := _IMAGE_OPTION.fullmatch(str(value)):
             option, image = match.groups()
-            list_path = FINAL_INDEX.sub("", path)
+            list_path = _FINAL_INDEX.sub("", path)
             images[list_path, option] = image
     return images
 
