@@ -39,7 +39,7 @@ _PATH_IN_TEMPLATE = re.compile(
       | \\?":[ ]?\\?"(?!/) # in JSON, perhaps escaped, but not an absolute path, as of an Ingress
     )
     (?P<path>[\w./-]*+)    # `./apps/` in `path: ./apps/<< inputs.name >>`
-    (?P<variable>[<$]?)    # the start of `<<` or `${`
+    (?P<variable>[<${]?)   # the start of `<<`, `${` or `{{`
     """,
     re.VERBOSE,
 )
@@ -152,12 +152,7 @@ def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> l
     repository has the path ".", so only that one gets its source's URL, looked up in `objects`.
     """
     if deployer.kind == "ResourceSet":
-        # `path: ./apps/<< inputs.name >>` becomes `apps/*`.
-        return [
-            GitPath(normalize_path(f"{path}*" if variable else path))
-            for path, variable in _PATH_IN_TEMPLATE.findall(deployer.text)
-            if path
-        ]
+        return list_template_paths(deployer)
 
     spec = get_map(deployer.value, "spec", "chart", "spec") or get_map(deployer.value, "spec")
     source = get_map(spec, "sourceRef")
@@ -175,6 +170,15 @@ def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> l
             resolver = ReferenceResolver(objects, deployer.namespace)
             paths.append(resolver.guess_top_directory(Fields(source)))
     return paths
+
+
+def list_template_paths(template: RenderedObject) -> list[GitPath]:
+    """Return the paths in an object's text. `path: ./apps/<< inputs.name >>` becomes `apps/*`."""
+    return [
+        GitPath(normalize_path(f"{path}*" if variable else path))
+        for path, variable in _PATH_IN_TEMPLATE.findall(template.text)
+        if path
+    ]
 
 
 def _list_copied_paths(

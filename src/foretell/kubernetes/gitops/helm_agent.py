@@ -22,7 +22,7 @@ from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
 from foretell.kubernetes.gitops.compare.failed_sources import has_failed
 from foretell.kubernetes.gitops.compare.shared_secrets import guess_transformed_secrets
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
-from foretell.kubernetes.gitops.readers import SPEC_READERS
+from foretell.kubernetes.gitops.readers import is_deployer
 from foretell.kubernetes.gitops.render import add_output, render_source
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
@@ -251,7 +251,7 @@ def _flag_deployers(diff: Done, render: Render) -> Done:
     if changes_a_deployer(diff.results[0]):
         diagnostic = Diagnostic(Reason.NOT_FOLLOWED, _HAS_DEPLOYERS_NOTE)
         return replace(diff, diagnostics=(*diff.diagnostics, diagnostic))
-    if any((manifest.group, manifest.kind) in SPEC_READERS for manifest in render.objects):
+    if any(map(is_deployer, render.objects)):
         return replace(diff, diagnostics=(*diff.diagnostics, Diagnostic.note(_HAS_DEPLOYERS_NOTE)))
     return diff
 

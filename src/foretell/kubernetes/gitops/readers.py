@@ -6,6 +6,7 @@ objects are applied and pruned. To support another kind, add it to `_SUPPORTED`.
 A deployer that can't be read gets a `RenderProblem` as its spec, so the others are still planned.
 """
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 
 from foretell.errors import (
@@ -20,6 +21,7 @@ from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.argocd import translate as argo
 from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
+from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.flux.data import list_own_placeholders
 from foretell.kubernetes.flux.references import FluxReference, list_references
@@ -51,11 +53,9 @@ _UNSUPPORTED_DEPLOYERS = {
     "templates.weave.works": ["GitOpsSet"],
 }
 """The kinds whose controllers deploy charts or files in ways that Foretell doesn't follow."""
-
-
-def _reject_unsupported(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
-    raise NotRenderable(f"Foretell can't render the objects that this {deployer.kind} deploys")
-
+_SOURCE_FIELDS = ("sourceRef", "chartRef", "repoURL")
+_KIND_FIELD = re.compile(r"""\bkind\\?"?: ?\\?["']?(\w++)""")
+"""Matches in YAML, and in JSON that may be escaped."""
 
 _SpecReader = Callable[[RenderedObject, Sequence[RenderedObject]], DeploySpec]
 _RuleReader = Callable[[RenderedObject, Sequence[RenderedObject]], ReleaseObjects]
@@ -78,14 +78,6 @@ _SUPPORTED: Mapping[GroupKind, tuple[_SpecReader, _RuleReader]] = {
         argo_rules.read_application_set_rules,
     ),
 }
-SPEC_READERS: Mapping[GroupKind, _SpecReader] = {
-    **{group_kind: read_spec for group_kind, (read_spec, _) in _SUPPORTED.items()},
-    **{
-        (group, kind): _reject_unsupported
-        for group, kinds in _UNSUPPORTED_DEPLOYERS.items()
-        for kind in kinds
-    },
-}
 _RULE_READERS = {kind: read_rules for (_, kind), (_, read_rules) in _SUPPORTED.items()}
 """By kind alone, so the unsupported HelmRelease of `helm.fluxcd.io` gets Flux's rules too."""
 
@@ -96,6 +88,32 @@ class DeployerReading(Frozen):
     spec: DeploySpec | RenderProblem
     rules: ReleaseObjects
     references: frozenset[FluxReference]
+
+
+def is_deployer(manifest: RenderedObject) -> bool:
+    """Return whether an object deploys charts or files, even if Foretell can't render them."""
+    return (
+        (manifest.group, manifest.kind) in _SUPPORTED
+        or manifest.kind in _UNSUPPORTED_DEPLOYERS.get(manifest.group, ())
+        or wraps_deployer(manifest)
+    )
+
+
+def wraps_deployer(manifest: RenderedObject) -> bool:
+    """Return whether a custom resource has the template of a Flux or Argo CD object.
+
+    Examples are Kluctl's ObjectTemplate and Crossplane's Object. Such a template can be a string
+    in any language, so this searches the text. A mere reference to a deployer names no source.
+    """
+    text = manifest.text
+    if is_built_in_group(manifest.group) or (manifest.group, manifest.kind) in _SUPPORTED:
+        return False
+    if manifest.kind == "FluxInstance":
+        return False  # it only has patches for the Kustomization of the cluster's own directory
+    if not any(field in text for field in _SOURCE_FIELDS):
+        return False
+    kinds = _KIND_FIELD.findall(text)
+    return any(kind in kinds and f"{group}/v" in text for group, kind in _SUPPORTED)
 
 
 def read_deployers(
@@ -132,7 +150,7 @@ def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) 
     try:
         if deployer.kind in _RULE_READERS:
             rules = _RULE_READERS[deployer.kind](deployer, objects)
-        spec = SPEC_READERS[deployer.group, deployer.kind](deployer, objects)
+        spec = _read_spec(deployer, objects)
     except ForetellError as error:
         problem = make_problem(deployer, error, may_be_spurious=bool(placeholders))
         return DeployerReading(problem, rules, references)
@@ -144,6 +162,13 @@ def _read_deployer(deployer: RenderedObject, objects: Sequence[RenderedObject]) 
         spec = replace(spec, placeholders=(*spec.placeholders, *used))
     spec = replace(spec, may_fail=bool(spec.placeholders))
     return DeployerReading(spec, rules, references)
+
+
+def _read_spec(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> DeploySpec:
+    if (deployer.group, deployer.kind) not in _SUPPORTED:
+        raise NotRenderable(f"Foretell can't render the objects that this {deployer.kind} deploys")
+    read_spec, _ = _SUPPORTED[deployer.group, deployer.kind]
+    return read_spec(deployer, objects)
 
 
 def make_problem(

@@ -14,7 +14,7 @@ from foretell.kubernetes.flux.references import FluxReference, list_references, 
 from foretell.kubernetes.gitops.compare.applications import NO_APPLICATION, ApplicationObjects
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
-from foretell.kubernetes.gitops.readers import SPEC_READERS
+from foretell.kubernetes.gitops.readers import is_deployer
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.inventory import CompareSettings
 from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
@@ -121,7 +121,7 @@ def _list_objects_without_inputs(pairs: SourcePairs) -> list[KubeObject]:
     references = set[FluxReference]()
     others = []
     for obj in list_objects(pairs.renders):
-        if (obj.group, obj.kind) in SPEC_READERS:
+        if is_deployer(obj):
             references.update(list_references(obj, ()))
         else:
             others.append(obj)

@@ -12,6 +12,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.argocd import named_paths as argo
 from foretell.kubernetes.flux import references as flux
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
+from foretell.kubernetes.gitops.readers import wraps_deployer
 from foretell.kubernetes.gitops.walk.deploying_charts import DeployingChart
 from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
@@ -94,6 +95,9 @@ async def _estimate_from_paths(
     inspector: SourceInspector, manifest: RenderedObject, definitions: Sequence[RenderedObject]
 ) -> Inputs:
     """Return all files that may be read through the paths in a deployer or HelmChart."""
+    if wraps_deployer(manifest):
+        paths = await inspector.finder.compute(manifest.text, _list_wrapped_paths, manifest)
+        return await inspector.find_possible_inputs(paths)
     if manifest.group == "argoproj.io":
         paths = await inspector.finder.compute(manifest.text, argo.estimate_paths, manifest)
         return await inspector.find_possible_inputs(paths)
@@ -106,6 +110,12 @@ async def _estimate_from_paths(
     ]
     locations = await inspector.finder.isolation.run(flux.list_paths, manifest, flux_sources)
     return add_ignore_files(await inspector.find_possible_inputs(locations))
+
+
+def _list_wrapped_paths(wrapper: RenderedObject) -> list[GitPath]:
+    # Every repository has the path ".", so it's no evidence of a link to this one.
+    in_text = (location for location in flux.list_template_paths(wrapper) if location.path != ".")
+    return [*in_text, *argo.estimate_paths(wrapper)]
 
 
 def _list_unfollowed_deployers(render: Render) -> Iterator[RenderedObject]:

@@ -28,7 +28,7 @@ from foretell.kubernetes.flux.references import (
     make_own_source,
 )
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, list_objects
-from foretell.kubernetes.gitops.readers import SPEC_READERS, DeployerReading, read_deployers
+from foretell.kubernetes.gitops.readers import DeployerReading, is_deployer, read_deployers
 from foretell.kubernetes.gitops.walk.definitions import Definitions
 from foretell.kubernetes.gitops.walk.deploying_charts import (
     ChartValues,
@@ -245,7 +245,7 @@ async def _follow_deployers(tree: Tree, reusable: Mapping[RenderedObject, Node])
 
 def _list_deployers(node: Node) -> list[RenderedObject]:
     objects = node.render.objects if node.render else ()
-    return [manifest for manifest in objects if (manifest.group, manifest.kind) in SPEC_READERS]
+    return list(filter(is_deployer, objects))
 
 
 async def _read_specs(

@@ -1,0 +1,64 @@
+"""A Flux or Argo CD object in another controller's template hides no change."""
+
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.support.everyday.lists import list_changes, write_inventory
+from tests.support.everyday.manifests import config_map, write
+from tests.support.everyday.plans import Shop
+from tests.support.everyday.routes import URL
+
+FLUX_API = "kustomize.toolkit.fluxcd.io/v1"
+SOURCE = {"kind": "GitRepository", "name": "flux-system"}
+KUSTOMIZATION = write(FLUX_API, "Kustomization", "web", spec={"path": "./web", "sourceRef": SOURCE})
+APPLICATION = write(
+    "argoproj.io/v1alpha1", "Application", "web", spec={"source": {"repoURL": URL, "path": "web"}}
+)
+UNKNOWN = "Foretell can't render the objects that this ObjectTemplate deploys"
+FILES = write_inventory({"cluster": ["prod"], "web": ["staging"]}) | {
+    "cluster/flags.yaml": config_map("flags"),
+    "web/web.yaml": config_map("web"),
+}
+
+
+def wrap(template: Any, interval: str = "1m") -> dict[str, str]:
+    spec = {"interval": interval, "templates": [template]}
+    text = write("templates.kluctl.io/v1alpha1", "ObjectTemplate", "previews", spec=spec)
+    return {"cluster/previews.yaml": text}
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        {"object": yaml.safe_load(KUSTOMIZATION)},
+        {"object": yaml.safe_load(APPLICATION)},
+        {"raw": KUSTOMIZATION.replace("./web", "./w{{ name }}")},
+    ],
+)
+async def test_an_edit_of_its_files_is_unknown(shop: Shop, template: Any) -> None:
+    edit = {"web/web.yaml": config_map("web", color="blue")}
+    run = await shop.plan(FILES | wrap(template), edit, "--no-validate")
+    assert list_changes(run) == {"staging: modify ConfigMap/web"}
+    assert run.risk == "unknown"
+    assert UNKNOWN in run.comment
+
+
+async def test_an_edit_of_the_template_is_shown_and_unknown(shop: Shop) -> None:
+    template = {"raw": KUSTOMIZATION}
+    run = await shop.plan(FILES | wrap(template), wrap(template, "2m"), "--no-validate")
+    assert list_changes(run) == {"prod: modify ObjectTemplate/previews"}
+    assert UNKNOWN in run.comment
+
+
+async def test_an_edit_of_other_files_stays_certain(shop: Shop) -> None:
+    edit = {"cluster/flags.yaml": config_map("flags", color="blue")}
+    run = await shop.plan(FILES | wrap({"raw": KUSTOMIZATION}), edit, "--no-validate")
+    assert run.risk == "review"
+
+
+async def test_a_reference_to_a_deployer_is_no_template(shop: Shop) -> None:
+    reference = {"apiVersion": FLUX_API, "kind": "Kustomization", "name": "web"}
+    run = await shop.plan(FILES | wrap(reference), wrap(reference, "2m"), "--no-validate")
+    assert run.risk == "review"
