@@ -14,7 +14,9 @@ Mirrors `helmTemplate` in reposerver/repository/repository.go (Argo CD 3.5.13).
 
 import posixpath
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import groupby
 from typing import Any
 
 from msgspec import field
@@ -26,6 +28,7 @@ from foretell.kubernetes.argocd.patterns import WILDCARD, list_candidates, match
 from foretell.kubernetes.argocd.repository import is_pinned
 from foretell.kubernetes.argocd.spec import HELM_SECRETS
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import parse_source_url
 from foretell.kubernetes.sources.set_values import escape_value
 from foretell.kubernetes.sources.specs import (
@@ -38,6 +41,7 @@ from foretell.kubernetes.sources.specs import (
     RemoteFile,
 )
 from foretell.kubernetes.sources.steps import StepContext
+from foretell.prose import compose
 from foretell.text.urls import HTTP_SCHEMES
 
 _UNESCAPED_COMMA = re.compile(r"(?<!\\),")
@@ -84,6 +88,19 @@ class HelmOptions(Frozen):
             skips_schema_validation=options.get_bool("skipSchemaValidation"),
             capabilities=options.pick("kubeVersion", "apiVersions"),
         )
+
+    def check_repeated_files(self) -> Iterator[RenderProblem]:
+        """Yield a problem for each values file whose precedence depends on Argo CD's version."""
+        names = self.options.get_strs("valueFiles")
+        files = (locate_file(self.source, name, self.environment) for name in names)
+        for file, count in Counter(file for file, _ in groupby(files)).items():
+            if count > 1 and isinstance(file, GitPath):
+                message = compose(
+                    "valueFiles repeats {}, which Argo CD before 3.4 applies again", file.path
+                ).advise("List it once")
+                yield RenderProblem(
+                    message, lacks_objects=False, scope=ProblemScope.FILE, file=file.path
+                )
 
     def _list_values_files(self) -> Iterator[GitPath | EncryptedValues | Mapping[str, Any]]:
         """Yield each values file: by path if it's in git, and otherwise as parsed values."""

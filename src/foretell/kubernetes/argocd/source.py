@@ -270,17 +270,13 @@ class _ToolResolver(Frozen):
             if tool != "helm":
                 field = options.prefix.rstrip(".")
                 raise NotRenderable(f"{field} isn't supported for a packed chart")
-            helm = HelmOptions(
-                self.context, self.source, options, self.environment, packed_files=files.contents
-            )
-            return ResolvedSource((helm.read_release(files.location),))
+            return self._resolve_chart(files.location, options, packed_files=files.contents)
 
         reader = files.reader
         location = replace(files.location, path=posixpath.normpath(files.location.path))
         match tool:
             case "helm":
-                helm = HelmOptions(self.context, self.source, options, self.environment)
-                return ResolvedSource((helm.read_release(location),))
+                return self._resolve_chart(location, options, packed_files={})
             case "kustomize":
                 kustomization = read_kustomize_source(reader, location, options, self.environment)
                 return ResolvedSource((kustomization,))
@@ -291,3 +287,10 @@ class _ToolResolver(Frozen):
             case _:  # "directory": plain manifests and Jsonnet files
                 documents, jsonnet = read_directory(reader, location, options, self.environment)
                 return ResolvedSource(tuple(jsonnet), tuple(documents))
+
+    def _resolve_chart(
+        self, chart: GitPath | RemoteChart, options: Fields, packed_files: Mapping[str, bytes]
+    ) -> ResolvedSource:
+        helm = HelmOptions(self.context, self.source, options, self.environment, packed_files)
+        release = helm.read_release(chart)
+        return ResolvedSource((release,), problems=tuple(helm.check_repeated_files()))

@@ -280,3 +280,11 @@ def test_a_repeated_values_file_keeps_its_first_position(tmp_path: Path) -> None
     source = read_source(helm={"valueFiles": ["a.yaml", "b.yaml", "./a.yaml"]})
     release = resolve_release(tmp_path, {}, source)
     assert release.values == (GitPath("app/a.yaml", URL), GitPath("app/b.yaml", URL), {})
+
+
+@pytest.mark.parametrize(("names", "files"), [("aba", ["app/a.yaml"]), ("aab", [])])
+def test_a_file_whose_precedence_depends_on_the_version_is_a_problem(
+    tmp_path: Path, names: str, files: list[str]
+) -> None:
+    source = read_source(helm={"valueFiles": [f"{name}.yaml" for name in names]})
+    assert [problem.file for problem in resolve(tmp_path, CHART, source).problems] == files
