@@ -172,7 +172,7 @@ class Reason(StrEnum):
 
     [List the clusters](../guides/argo-cd.md#list-clusters-for-an-applicationset) in
     `foretell.yaml`."""
-    CLUSTER_DATA = "cluster-data", _UNPLACED, "it depends on the cluster", _REVIEW
+    CLUSTER_DATA = "cluster-data", _UNPLACED, "it depends on data outside git", _REVIEW
     """Rendering needs data that is only available in the cluster or to Flux or Argo CD, such as a
     variable or the response of another service.
 

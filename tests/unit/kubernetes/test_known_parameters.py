@@ -39,3 +39,9 @@ def test_any_generator_may_set_a_parameter(other: dict[str, Any], roots: list[st
 )
 def test_a_path_that_may_lead_elsewhere_stays_a_template(path: str, fields: dict[str, Any]) -> None:
     assert fill_known_parameters({"generators": [CLUSTERS], **fields}, path) == [path]
+
+
+def test_a_pull_request_computes_only_its_own_parameters() -> None:
+    listed = {"list": {"elements": [{"root": "apps", "branch": "main"}]}}
+    spec = {"generators": [{"matrix": {"generators": [listed, {"pullRequest": {}}]}}]}
+    assert fill_known_parameters(spec, "{{.root}}/{{.branch}}") == ["apps/{{.branch}}"]

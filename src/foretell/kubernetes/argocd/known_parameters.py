@@ -14,6 +14,8 @@ from foretell.text.nested import find_strings, get_map, get_maps
 
 _TEXT_AND_PARAMETER = re.compile(r"([^{]*+)\{\{ *+\.?([\w.-]++) *+\}\}")
 _CLUSTER_PARAMETERS = ("name", "nameNormalized", "server", "project", "metadata", "clusters")
+_PULL_REQUEST_PARAMETER = re.compile(r"number|title|author|labels|(?:target_)?branch|head_")
+"""Matches the start of each name in docs/operator-manual/applicationset (Argo CD 3.5.13)."""
 _MAX_PATHS = 100
 _MAX_PARAMETERS = 10
 
@@ -88,5 +90,7 @@ def _may_compute(kind: str, fields: Mapping[str, Any], name: str) -> bool:
             return bool(fields.get("elementsYaml"))
         case "clusters":
             return name.partition(".")[0] in _CLUSTER_PARAMETERS
+        case "pullRequest":
+            return bool(_PULL_REQUEST_PARAMETER.match(name))
         case _:
             return True
