@@ -18,6 +18,7 @@ A mistake in an entry isn't raised, because the pull request that repairs it mus
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
+from functools import cached_property
 from typing import Any, NamedTuple
 
 from pydantic import ValidationError
@@ -150,8 +151,22 @@ class AppList:
 
     def _has_objects(self, path: str) -> bool:
         layout = self._layout
+        if layout.is_package(path) or path in self._loose_deployers:
+            return True
         sources = {*layout.manifests, *layout.programs}
-        return layout.is_package(path) or not sources.isdisjoint(layout.files.list_files(path))
+        return not sources.isdisjoint(layout.files.list_files(path))
+
+    @cached_property
+    def _loose_deployers(self) -> set[str]:
+        """Files such as an Application's, beside a kustomization that doesn't include them."""
+        layout = self._layout
+        return {
+            path
+            for path in layout.gitops_objects
+            if posixpath.dirname(path) in layout.kustomizations
+            and path not in layout.list_parts(posixpath.dirname(path))
+            and path not in layout.data_files
+        }
 
     def _find_helmfiles(self, path: str) -> Helmfiles:
         """Return the helmfiles at or directly in a path, even in a directory such as `examples`."""

@@ -59,6 +59,18 @@ async def test_an_unlisted_path_is_rendered_but_not_covered(plan: Plan) -> None:
     assert "`discovery.apps`" in run.changed_files["k8s/prod/web.yaml"]["note"]
 
 
+async def test_a_pattern_matches_an_application_beside_its_kustomization(plan: Plan) -> None:
+    spec = {"source": {"repoURL": URL, "path": "k8s/prod"}, "destination": {"namespace": "shop"}}
+    files = PROD | {
+        "k8s/prod/kustomization.yaml": "resources: [web.yaml]",
+        "k8s/prod/app.yaml": write_manifest("argoproj.io/v1alpha1", "Application", "a", spec=spec),
+    }
+
+    run = await plan(files | write_inventory({"k8s/*/app.yaml": ["live"]}), EDIT)
+
+    assert list_changes(run) == {"live: modify Deployment/web"}
+
+
 async def test_the_error_of_a_listed_path_is_no_assumption(plan: Plan) -> None:
     files = PROD | STAGING | write_inventory({"k8s/staging": ["staging"]})
     run = await plan(files, EDIT | {"k8s/staging/web.yaml": WEB + "a: ["})
