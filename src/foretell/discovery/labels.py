@@ -43,7 +43,7 @@ def _add_label(target: DiscoveredTarget, siblings: Sequence[DiscoveredTarget]) -
     if target.is_beside_values_files and paths == {target.path}:
         return replace(names, rendered_values=DEFAULTS_DESTINATION)
 
-    label = _shorten_path(target.path or ".", paths, min_segments=2)
+    label = find_distinct_end(target.path or ".", paths, min_segments=2)
     if target.exclude and target.path in paths:  # `web-dev.yaml` and `web-prod.yaml` divide it
         label += f" ({names.destination or target.environment})"
     return replace(names, rendered_path=label)
@@ -57,13 +57,13 @@ def _name_values_files(target: DiscoveredTarget, others: Sequence[DiscoveredTarg
     all_files.add(posixpath.join(target.path, "values.yaml"))
 
     shown = last if is_unique else target.files
-    return " + ".join(_shorten_path(file, all_files, min_segments=1) for file in shown)
+    return " + ".join(find_distinct_end(file, all_files, min_segments=1) for file in shown)
 
 
-def _shorten_path(path: str, others: Set[str], *, min_segments: int) -> str:
+def find_distinct_end(path: str, others: Set[str], *, min_segments: int) -> str:
     """Return the shortest end of a path with which no other path ends.
 
-    >>> _shorten_path("web/eu/values.yaml", {"web/us/values.yaml"}, min_segments=1)
+    >>> find_distinct_end("web/eu/values.yaml", {"web/us/values.yaml"}, min_segments=1)
     'eu/values.yaml'
     """
     segments = path.split("/")

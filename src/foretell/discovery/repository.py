@@ -18,7 +18,7 @@ from foretell.discovery.gitops import mark_targets_without_deployer, share_clust
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
-from foretell.discovery.labels import label_targets
+from foretell.discovery.labels import find_distinct_end, label_targets
 from foretell.discovery.list_edits import follow_renames
 from foretell.discovery.listed import build_listed_targets, find_list_problems
 from foretell.discovery.names import is_stage, make_slug, shorten
@@ -275,7 +275,13 @@ def _resolve_clashes(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarg
 
     def rename(target: DiscoveredTarget) -> DiscoveredTarget:
         resource = shorten(f"./{target.path}")
-        names = target.report_names and replace(target.report_names, destination=resource)
+        names = target.report_names
+        if names and target.cluster:  # the list states that the paths share this cluster
+            paths = {other.path for other in targets if other.names == target.names}
+            end = find_distinct_end(target.path, paths, min_segments=1)
+            names = replace(names, application=shorten(f"{names.application}/{end}"))
+        elif names:
+            names = replace(names, destination=resource)
         return replace(target, resource=resource, report_names=names)
 
     return [rename(target) if target.names in clashes else target for target in targets]

@@ -145,3 +145,13 @@ async def test_releases_that_differ_by_their_environment_share_their_alerts(shop
     )
     assert run.document["headline"] == "web breaks on dev and prod"
     assert run.comment.count("> - **") == 2
+
+
+async def test_paths_with_one_label_are_one_cluster(shop: Shop) -> None:
+    def deploy(color: str) -> dict[str, str]:
+        return {f"core/overlays/prod/{n}/a.yaml": config_map("flags", n, color) for n in "abcd"}
+
+    files = write_inventory({"core/overlays/prod/*": ["prod"]}) | deploy("red")
+    run = await plan(shop, files, deploy("blue"))
+    assert len(run.changes) == 4
+    assert "clusters" not in run.comment
