@@ -12,6 +12,7 @@ objects only if it gives a path other options or environments:
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
+from functools import partial
 
 from foretell.discovery.apps import AppList
 from foretell.discovery.target import DiscoveredTarget, Tool
@@ -140,12 +141,19 @@ def _has_its_files(target: DiscoveredTarget, files: RepositoryFiles) -> bool:
 
 
 def follow_renames(
-    original: Sequence[DiscoveredTarget], edited: Sequence[DiscoveredTarget], files: RepositoryFiles
+    original: Sequence[DiscoveredTarget],
+    edited: Sequence[DiscoveredTarget],
+    files: RepositoryFiles,
+    *,
+    has_rules: bool,
 ) -> Iterator[DiscoveredTarget]:
     """Yield the `original` list's targets, at the paths to which the `edited` one follows them.
 
     Otherwise, a change that renames a path or a values file would seem to delete it. Names and
     options stay those of the original entry, so that the edited one can't mask a change.
+
+    Args:
+        has_rules: Whether policy rules may apply, from which a new values file could hide an edit.
     """
     new_by_identifier = {target.identifier: target for target in edited if target.revision == HEAD}
     new_by_old_source = {
@@ -154,18 +162,19 @@ def follow_renames(
         if target.revision == BASE
     }
     in_head = {target.identifier for target in original if target.revision == HEAD}
+    follow = partial(_follow_values_files, files=files, has_rules=has_rules)
 
     for old in original:
         new = new_by_identifier.get(old.identifier) or new_by_old_source.get(_identify_source(old))
         if not (old.is_listed and new and new.is_listed):
             yield old
         elif old.revision == HEAD:
-            yield replace(old, files=_follow_values_files(old, new, files))
+            yield replace(old, files=follow(old, new))
         else:
             yield old
             if old.identifier not in in_head and old.path != new.path and old.tool is new.tool:
                 moved = _move(old, new)
-                yield replace(moved, files=_follow_values_files(moved, new, files))
+                yield replace(moved, files=follow(moved, new))
 
 
 def _move(old: DiscoveredTarget, new: DiscoveredTarget) -> DiscoveredTarget:
@@ -179,7 +188,7 @@ def _move(old: DiscoveredTarget, new: DiscoveredTarget) -> DiscoveredTarget:
 
 
 def _follow_values_files(
-    old: DiscoveredTarget, new: DiscoveredTarget, files: RepositoryFiles
+    old: DiscoveredTarget, new: DiscoveredTarget, files: RepositoryFiles, *, has_rules: bool
 ) -> tuple[str, ...]:
     """Return the values files of `old`, with a file of `new` in the place of each renamed one."""
     base, head = files.revisions
@@ -192,7 +201,7 @@ def _follow_values_files(
 
     # A file with other content could undo an edit of the chart, or of another values file.
     inputs = {*old.files, *files.list_files(old.path)}.difference(deleted, added)
-    if not any(map(files.has_changed, inputs)):
+    if not (has_rules and any(map(files.has_changed, inputs))):
         unmatched = (file for file in added if file not in successors.values())
         successors = {file: copy or next(unmatched, "") for file, copy in successors.items()}
     return tuple(filter(None, (successors.get(file, file) for file in old.files)))

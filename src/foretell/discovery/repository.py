@@ -129,9 +129,13 @@ class DiscoveredRepository(Frozen):
         """The Kubernetes targets."""
         return [target for target in self.targets if target.tool is not Tool.TERRAFORM]
 
-    def with_renames_of(self, edited: "DiscoveredRepository") -> "DiscoveredRepository":
+    def with_renames_of(
+        self, edited: "DiscoveredRepository", *, has_rules: bool
+    ) -> "DiscoveredRepository":
         """Let the listed targets follow the paths that a change renames with their entries."""
-        targets = follow_renames(self.targets, edited.targets, self.graph.layout.files)
+        targets = follow_renames(
+            self.targets, edited.targets, self.graph.layout.files, has_rules=has_rules
+        )
         return replace(self, targets=list(targets))
 
     def describe(self, revision: RevisionIndex) -> DiscoveredItems:

@@ -93,7 +93,8 @@ def read_inventories(
     inventories = replace(add_discovered(loaded, files, edited), list_review=review)
     if original is edited:
         return inventories
-    with_base_list = add_discovered(loaded, files, original.with_renames_of(edited))
+    renamed = original.with_renames_of(edited, has_rules=bool(old.inventory.policies))
+    with_base_list = add_discovered(loaded, files, renamed)
     return replace(inventories.with_peers_of(with_base_list), original=with_base_list)
 
 

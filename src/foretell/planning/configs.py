@@ -60,14 +60,19 @@ class PullRequestConfigs(Frozen):
 
 
 def find_configs(
-    base: LoadedInventory, head: LoadedInventory, changes: Changes, origin: RepositoryOrigin
+    base: LoadedInventory,
+    head: LoadedInventory,
+    changes: Changes,
+    origin: RepositoryOrigin,
+    *,
+    has_rules: bool,
 ) -> PullRequestConfigs:
     """Return the configs, given each revision's `foretell.yaml`."""
     if base.lists_deployments:
         configs = PullRequestConfigs(original=RevisionInventories(base, base))
         edits_list = not (head.lists_deployments and _differ_at_most_in_policies(base, head))
     else:
-        configs = _discover_configs(base, head, changes, origin)
+        configs = _discover_configs(base, head, changes, origin, has_rules=has_rules)
         edits_list = head.lists_deployments
 
     if edits_list:  # the pull request adds, changes or removes the list of deployments
@@ -82,7 +87,12 @@ def _differ_at_most_in_policies(base: LoadedInventory, head: LoadedInventory) ->
 
 
 def _discover_configs(
-    base: LoadedInventory, head: LoadedInventory, changes: Changes, origin: RepositoryOrigin
+    base: LoadedInventory,
+    head: LoadedInventory,
+    changes: Changes,
+    origin: RepositoryOrigin,
+    *,
+    has_rules: bool,
 ) -> PullRequestConfigs:
     files = open_checkouts(changes.base, changes.head)
     # These always come from the base, or the head could pass off another repository as this one.
@@ -116,7 +126,7 @@ def _discover_configs(
         return PullRequestConfigs(make_config(in_both), lost=lost, list_review=review)
 
     with_edits = discover_both_revisions(_pin_cluster_environments(base.discovery, head.discovery))
-    original = make_config(in_both.with_renames_of(with_edits))
+    original = make_config(in_both.with_renames_of(with_edits, has_rules=has_rules))
     edited = make_config(with_edits).with_peers_of(original)
 
     listed = None

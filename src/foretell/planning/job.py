@@ -188,6 +188,7 @@ async def _read_job_change(
         changes=files,
         origin=await read_origin(root),
         locator=locator,
+        has_external_rules=False,
     )
     with reject_expensive_input("finding the deployments of the repository"):
         change = await sandbox.run(read_pull_request, pull_request)

@@ -46,13 +46,18 @@ _VERBS = {ItemAction.ADD: "added", ItemAction.MODIFY: "changed", ItemAction.DELE
 
 
 class PullRequestFiles(Frozen):
-    """The checkouts of a pull request."""
+    """The checkouts of a pull request.
+
+    Attributes:
+        has_external_rules: Rules that aren't in these checkouts may apply, as on a server.
+    """
 
     base: Checkout
     head: Checkout
     changes: Changes
     origin: RepositoryOrigin
     locator: InventoryLocator
+    has_external_rules: bool = True
 
 
 def read_pull_request(files: PullRequestFiles) -> PlannedChange:
@@ -69,7 +74,8 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     paths = locator.list_paths(changes.head, changes.base)
     inventory_changes = _describe_inventory_changes(base, head, changes, locator)
 
-    configs = find_configs(base, head, changes, files.origin)
+    has_rules = files.has_external_rules or bool(base.inventory.policies)
+    configs = find_configs(base, head, changes, files.origin, has_rules=has_rules)
     planned = configs.edited or configs.original
     uses_head_config = bool(configs.edited or configs.lost)
     all_inputs = planned.make_plan_inputs(

@@ -418,6 +418,19 @@ async def test_a_new_values_file_does_not_mask_the_edit_of_another(plan: Plan) -
     assert run.code == 3
 
 
+async def test_without_rules_an_edited_values_file_is_followed(plan: Plan) -> None:
+    def list_file(name: str) -> dict[str, str]:
+        return write_inventory(list_chart("prod", valuesFiles=[f"/{name}"]))
+
+    edits = {"a.yaml": None, "b.yaml": "{color: pink}", "chart/values.yaml": "color: gray"}
+
+    run = await plan(
+        CHART | {"a.yaml": "color: pink"} | list_file("a.yaml"), {**edits, **list_file("b.yaml")}
+    )
+
+    assert (run.code, list_changes(run)) == (0, set())
+
+
 # Exclusions
 
 
