@@ -155,3 +155,12 @@ async def test_paths_with_one_label_are_one_cluster(shop: Shop) -> None:
     run = await plan(shop, files, deploy("blue"))
     assert len(run.changes) == 4
     assert "clusters" not in run.comment
+
+
+@pytest.mark.parametrize(("content", "risk"), [("\0GITCRYPT\0x", "unknown"), ("\0x", "blocked")])
+async def test_an_encrypted_file_is_no_error_of_its_chart(
+    shop: Shop, content: str, risk: str
+) -> None:
+    files = CHART | write_inventory({"chart": ["prod"]}) | {"chart/ca.crt": content}
+    run = await plan(shop, files, {TEMPLATE: config_map("web", color='{{ .Files.Get "ca.crt" }}')})
+    assert run.risk == risk

@@ -26,6 +26,7 @@ class TemplateFailure(Frozen):
         nil_path: The value that a template has read from a map that doesn't exist.
         is_refusal: The chart has rejected its values, with `required`, `fail` or its schema.
         is_syntax_error: A template is invalid, whichever values it gets.
+        has_binary_output: A template has printed bytes that YAML doesn't allow.
         schema_words: The words of a schema's message, which include the rejected keys.
     """
 
@@ -33,6 +34,7 @@ class TemplateFailure(Frozen):
     nil_path: tuple[str, ...] = ()
     is_refusal: bool = False
     is_syntax_error: bool = False
+    has_binary_output: bool = False
     schema_words: NoRepr[frozenset[str]] = frozenset()
 
 
@@ -53,4 +55,5 @@ def read_failure(message: str) -> TemplateFailure:
         lines=tuple(lines),
         nil_path=tuple(nil_pointer["path"].split(".")) if nil_pointer else (),
         is_refusal="execution error at (" in message,
+        has_binary_output="control characters are not allowed" in message,
     )

@@ -13,15 +13,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.diff.chart_versions import ChartVersion
+from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.chart_version import describe_chart
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
+from foretell.kubernetes.helm.data_files import select_readable_files
 from foretell.kubernetes.helm.inputs import find_chart_inputs
 from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.helm.value_reads import ValuePath
-from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.inputs import GIT_CRYPT_HEADER, Inputs
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.ci_commands import (
@@ -50,6 +52,7 @@ from foretell.kubernetes.sources.specs import (
 )
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.tree import safe_join
@@ -124,7 +127,21 @@ async def run_release(context: RenderContext, release: Release) -> ChartRender:
     """Run helm, with placeholders for the values that the chart needs. Raises AgentRejected."""
     inputs = await _load_chart_and_values(context, release)
     ci_keys = _list_ci_keys(release, await _find_ci_settings(context, release, inputs.chart))
-    return await PlaceholderSearch(context, release, inputs, ci_keys).run()
+    try:
+        return await PlaceholderSearch(context, release, inputs, ci_keys).run()
+    except ChartError as error:
+        if error.failure.has_binary_output:
+            await context.tools.isolation.run(_reject_encrypted_files, inputs.chart)
+        raise
+
+
+def _reject_encrypted_files(chart: Chart) -> None:
+    """Raise NotRenderable if a template may read a file that the real deployment decrypts."""
+    files = read_chart_files(chart.path)
+    encrypted = {path for path, content in files.items() if content.startswith(GIT_CRYPT_HEADER)}
+    if select_readable_files(encrypted, files):
+        message = compose("the chart {} reads a file that git-crypt has encrypted", chart.info.name)
+        raise NotRenderable(message, Reason.ENCRYPTED)
 
 
 async def _describe(
