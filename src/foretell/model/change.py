@@ -20,6 +20,8 @@ from foretell.prose import ObjectKey
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import remove_header
 
+REENCRYPTED = "re-encrypted, so its values may be unchanged"
+"""The note of a Secret in which every ciphertext changes."""
 READ_DURING_APPLY = "read during the apply"
 """The note of a Terraform data source whose result isn't known yet."""
 

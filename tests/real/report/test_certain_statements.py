@@ -157,6 +157,19 @@ async def test_paths_with_one_label_are_one_cluster(shop: Shop) -> None:
     assert "clusters" not in run.comment
 
 
+@pytest.mark.parametrize(("new", "is_reencrypted"), [("xy", True), ("xb", False)])
+async def test_new_ciphertexts_are_not_called_new_values(
+    shop: Shop, new: str, is_reencrypted: bool
+) -> None:
+    def encrypt(user: str, host: str) -> dict[str, str]:
+        data = {"user": f"ENC[AES256_GCM,data:{user}]", "host": f"ENC[AES256_GCM,data:{host}]"}
+        return {"web/a.yaml": write("v1", "Secret", "db", stringData=data, sops={"mac": user})}
+
+    run = await plan(shop, write_inventory({"web": ["prod"]}) | encrypt("a", "b"), encrypt(*new))
+    assert run.risk == "review"
+    assert ("re-encrypted" in run.comment) is is_reencrypted
+
+
 @pytest.mark.parametrize(("content", "risk"), [("\0GITCRYPT\0x", "unknown"), ("\0x", "blocked")])
 async def test_an_encrypted_file_is_no_error_of_its_chart(
     shop: Shop, content: str, risk: str

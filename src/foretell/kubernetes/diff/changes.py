@@ -32,7 +32,7 @@ from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.quantities import normalize_quantities
 from foretell.kubernetes.diff.sides import PreparedObjects
-from foretell.model.change import Action, Impact, ResourceChange
+from foretell.model.change import REENCRYPTED, Action, Impact, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
@@ -41,7 +41,14 @@ from foretell.text.diff.fields import FieldChange, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.encoded_text import decode_for_display, describe_encoding
 from foretell.text.line_endings import unify_line_endings
-from foretell.text.nested import FieldPath, find_differences, get_at, get_map, is_equal
+from foretell.text.nested import (
+    FieldPath,
+    find_differences,
+    find_scalars,
+    get_at,
+    get_map,
+    is_equal,
+)
 from foretell.text.yaml import dump, locate_fields
 
 _MASKED_NOTE = "a masked part changes"
@@ -201,6 +208,8 @@ class Differ:
         kind = unmasked.identity.group_kind
         minor_changes = classify_minor_changes(kind, masked.old, masked.new)
         notes = [minor_change.value for minor_change in minor_changes]
+        if _is_reencrypted(unmasked):
+            notes.append(REENCRYPTED)
         if not has_no_effect(minor_changes):
             return Action.MODIFY, notes
 
@@ -363,6 +372,24 @@ def _is_literal(text: str, start: int, end: int) -> bool:
 def _is_encrypted(path: FieldPath, text: str) -> bool:
     """Return whether a value is meant to be public, as those of a SealedSecret and of SOPS are."""
     return "encryptedData" in path or path[:1] == ("sops",) or bool(_CIPHERTEXT.match(text))
+
+
+def _is_reencrypted(pair: Pair) -> bool:
+    """Return whether all of a Secret's several ciphertexts change, as they do with a new key."""
+    if pair.identity.kind not in ("Secret", "SealedSecret"):
+        return False
+    old, new = _find_ciphertexts(pair.old), _find_ciphertexts(pair.new)
+    paths = old.keys() & new.keys()
+    return len(paths) > 1 and all(old[path] != new[path] for path in paths)
+
+
+def _find_ciphertexts(manifest: KubeObject | None) -> dict[FieldPath, object]:
+    ciphertexts = {}
+    for path, value in find_scalars(manifest):
+        text = decode_for_display(str(value)) or str(value)  # `stringData` is in base64 by now
+        if path[:1] != ("sops",) and _is_encrypted(path, text):
+            ciphertexts[path] = value
+    return ciphertexts
 
 
 def _decode_binary_data(

@@ -15,7 +15,14 @@ from collections.abc import Iterator, Sequence
 from itertools import filterfalse
 from typing import NamedTuple
 
-from foretell.model.change import INSTALL_ONLY, READ_DURING_APPLY, Action, Effect, ResourceChange
+from foretell.model.change import (
+    INSTALL_ONLY,
+    READ_DURING_APPLY,
+    REENCRYPTED,
+    Action,
+    Effect,
+    ResourceChange,
+)
 from foretell.model.change_summary import shorten_path, shorten_value
 from foretell.model.impact import is_metadata, rank_by_risk
 from foretell.model.result import PLAN_KIND, UNRENDERED
@@ -34,6 +41,7 @@ from foretell.text.wording import format_count, join_with_and
 
 _MAX_DESCRIBED_FIELDS = 3
 _MAX_NAMED = 3
+_ENCRYPTED_KEYS = ("data", "stringData", "encryptedData", "sops")
 _GENERIC_KEYS = frozenset(
     {"spec", "template", "jobTemplate", "metadata", "data", "stringData", "values"}
     | {"containers", "initContainers"}
@@ -103,7 +111,11 @@ def list_facts(
         yield Fact(subject, (phrase,), rank)
 
     fields = [field for field in list_other_fields(change, versions) if not is_checksum(field)]
-    phrases = _describe_fields(fields) if change.fields else [Phrase(_CHANGES)]
+    if REENCRYPTED in change.notes:
+        phrases = _describe_fields(list(filterfalse(_replaces_ciphertext, fields)))
+        phrases.append(Phrase(_IS, "re-encrypted, which hides which values change"))
+    else:
+        phrases = _describe_fields(fields) if change.fields else [Phrase(_CHANGES)]
     if not image_updates:  # otherwise, the image's fact covers the restart
         if restarts:
             phrases.append(Phrase(_RESTARTS))
@@ -220,6 +232,11 @@ def _describe_action(change: ResourceChange) -> Predicate | None:
             return (Phrase(_CHANGES, f"only in the state ({', '.join(change.tags)})"),)
         return (Phrase(_CHANGES, "only in ways that are ignored"),)
     return None
+
+
+def _replaces_ciphertext(field: FieldChange) -> bool:
+    is_data = any(step.name in _ENCRYPTED_KEYS for step in field.steps[:2])
+    return is_data and field.action not in (FieldAction.ADD, FieldAction.DELETE)
 
 
 def _describe_fields(fields: Sequence[FieldChange]) -> list[Phrase]:
