@@ -177,3 +177,16 @@ async def test_an_encrypted_file_is_no_error_of_its_chart(
     files = CHART | write_inventory({"chart": ["prod"]}) | {"chart/ca.crt": content}
     run = await plan(shop, files, {TEMPLATE: config_map("web", color='{{ .Files.Get "ca.crt" }}')})
     assert run.risk == risk
+
+
+async def test_a_root_may_deploy_a_crd_with_its_objects(shop: Shop) -> None:
+    definition = {"group": "zoo.io", "names": {"kind": "Cage"}, "scope": "Namespaced"}
+    crd = write(
+        "apiextensions.k8s.io/v1", "CustomResourceDefinition", "cages.zoo.io", spec=definition
+    )
+    files = cluster("root")
+    files[ROOT] = files[ROOT].replace("path: root", "path: clusters/prod")
+    edit = files[ROOT].replace("1m", "2m") + crd + write("zoo.io/v1", "Cage", "lions")
+    run = await plan(shop, files, {ROOT: edit})
+    assert "Cage" in run.comment
+    assert "wrong-order" not in {finding["check"] for finding in run.findings}

@@ -209,6 +209,8 @@ def check_early_custom_resources(cluster: Transition) -> Iterator[RawFinding]:
             installer = _guess_installer(cluster, resource.identity.group, applied_together)
         elif _is_helm_template(crd, release):
             installer = crd  # Helm applies it directly
+        elif crd.release and crd.release.deployer == release.deployer:
+            continue  # CRDs go first, also if the deployer deploys itself, as `flux-system` does
         else:
             installer = _find_installer(crd, applied_together)
         if installer is None:
