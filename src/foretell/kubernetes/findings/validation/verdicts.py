@@ -55,7 +55,7 @@ from foretell.text.versions import read_minor_version
 
 _MISSING_PARAMETER_ERRORS = ("failed to configure", "no params found", "not yet synced")
 _NO_PARAMETERS = "the parameters of an admission policy aren't in the manifests"
-_UNRESOLVED = "some values are unresolved"
+_UNRESOLVED = "the fields whose values are unresolved"
 _ALREADY_REFUSED = "The current version has this problem too, but the new pods may be rejected"
 
 
@@ -170,7 +170,7 @@ class _ResultReader:
     def _report_deletion(self, refusal: ObjectRefusal, candidate: Candidate) -> RawFinding:
         match self._find_cause(refusal, candidate):
             case _Cause.UNKNOWN_VALUE:
-                caveat: Text | str | None = _UNRESOLVED.capitalize()
+                caveat: Text | str | None = "Some values are unresolved"
             case _Cause.MISSING_PARAMETERS:
                 return report_unchecked(_NO_PARAMETERS, [refusal.resource])
             case _:  # the baseline deletes nothing, so no denial is pre-existing
