@@ -170,6 +170,13 @@ async def test_new_ciphertexts_are_not_called_new_values(
     assert ("re-encrypted" in run.comment) is is_reencrypted
 
 
+async def test_the_placeholder_behind_a_failed_render_is_named(shop: Shop) -> None:
+    files = CHART | write_inventory({"chart": ["prod"]})
+    run = await plan(shop, files, {TEMPLATE: config_map("web", color="{{ .Values.theme.color }}")})
+    assert run.risk == "blocked"
+    assert "lack theme.color, so the plan uses a placeholder" in run.comment
+
+
 @pytest.mark.parametrize(("content", "risk"), [("\0GITCRYPT\0x", "unknown"), ("\0x", "blocked")])
 async def test_an_encrypted_file_is_no_error_of_its_chart(
     shop: Shop, content: str, risk: str

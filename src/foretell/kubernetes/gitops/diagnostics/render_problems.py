@@ -68,7 +68,11 @@ def diagnose_render_problems(pair: SourcePair, change: TargetChange) -> Iterator
     """Yield the diagnostics for the problems of the head only, of both, and of the base only."""
     new_problems = list_new_problems(pair, change.pairs)
     for problem in new_problems:
-        yield _diagnose_new_problem(problem, pair, change)
+        diagnostic = _diagnose_new_problem(problem, pair, change)
+        yield diagnostic
+        has_diff = pair.head and pair.head.objects and isinstance(problem.cause, MissingValue)
+        if diagnostic.reason is Reason.NEW_ERROR and has_diff:
+            yield _describe_placeholder(problem, pair)
 
     if pair.head:
         remaining = [problem for problem in pair.head.problems if problem not in new_problems]
