@@ -244,10 +244,11 @@ def _diff_file(
 ) -> tuple[TextDiff, Sequence[FieldChange]]:
     """Return the masked diff, and for YAML also the changed fields, with `name` as their root."""
     if new_file.invalid_line is not None and _has_documents(old_file.content):
-        # Only the old file would be reformatted, so that nearly every line would differ.
         return _make_note(name, f"line {new_file.invalid_line} isn't valid YAML"), ()
     if not (old_file.is_shown and new_file.is_shown):
         return _make_note(name), ()
+    if _is_reformatted_alone(old_file, new_file) or _is_reformatted_alone(new_file, old_file):
+        return _make_note(name, "only one version is plain YAML"), ()
 
     old = secrets.mask_manifest(old_file.content, old_file.flags)
     unannotated = secrets.mask_manifest(new_file.content, new_file.flags)
@@ -270,6 +271,11 @@ def _diff_file(
     # The fields below a renamed key count as changed, although the diff lacks their lines.
     old, new = omit_unchanged_inputs(old, new, is_input=True)
     return diff, find_field_changes(LocatedValue({name: old}), LocatedValue({name: new}))
+
+
+def _is_reformatted_alone(file: _File, other: _File) -> bool:
+    """Return whether a diff would compare sorted YAML with raw text, and so invent changes."""
+    return _has_documents(file.content) and isinstance(other.content, str) and bool(other.content)
 
 
 def _has_documents(content: list[Any] | str) -> bool:

@@ -256,6 +256,16 @@ def test_a_syntax_error_is_named_instead_of_a_diff_of_the_whole_file(tmp_path: P
     assert (result.diff or "").endswith("+(changed, but line 3 isn't valid YAML)\n")
 
 
+@pytest.mark.parametrize("ends", [("", "c: {{ a }}: b\n"), ("c: a: b\n", "")])
+def test_sorted_yaml_is_not_compared_with_raw_text(tmp_path: Path, ends: tuple[str, str]) -> None:
+    roots = tmp_path / "base", tmp_path / "head"
+    for root, end in zip(roots, ends, strict=True):
+        root.mkdir()
+        (root / "a.yaml").write_text(f"b: 1\na: 1\n{end}")
+    result = diff_inputs(ChangedInputs(roots, ["a.yaml"], {}, SecretNames(), ()))
+    assert (result.diff or "").endswith("+(changed, but only one version is plain YAML)\n")
+
+
 def test_a_resource_that_is_named_after_its_deployment_is_not_repeated() -> None:
     rollup = make_plan("web", CHANGED).targets[0]
     assert format_target_name(replace(rollup, deployment="web0")) == "web0 / prod"
