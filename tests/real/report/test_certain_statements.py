@@ -157,6 +157,23 @@ async def test_paths_with_one_label_are_one_cluster(shop: Shop) -> None:
     assert "clusters" not in run.comment
 
 
+async def test_listed_paths_beside_a_root_count_as_applications(shop: Shop) -> None:
+    files = cluster("web", "blog") | write_inventory({"clusters/prod": ["prod"], "jobs": ["prod"]})
+    files |= {f"{name}/a.yaml": config_map(name) for name in ("web", "blog", "jobs")}
+    run = await plan(shop, files, {"web/a.yaml": config_map("web", color="blue")})
+    assert "2 other applications are unaffected" in run.comment
+
+
+async def test_each_deployer_of_a_changed_object_is_affected(shop: Shop) -> None:
+    files = cluster("web", "copy", "blog") | {
+        "web/a.yaml": config_map("web"),
+        "copy/kustomization.yaml": "resources: [../web/a.yaml]",
+        "blog/a.yaml": config_map("blog"),
+    }
+    run = await plan(shop, files, {"web/a.yaml": config_map("web", color="blue")})
+    assert "1 other application is unaffected" in run.comment
+
+
 @pytest.mark.parametrize(("new", "is_reencrypted"), [("xy", True), ("xb", False)])
 async def test_new_ciphertexts_are_not_called_new_values(
     shop: Shop, new: str, is_reencrypted: bool

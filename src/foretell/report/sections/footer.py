@@ -69,6 +69,7 @@ def _describe_unaffected(
 
     # `has_changes` is None for an unknown result, which must not count as unchanged.
     maybe_changed = [rollup for rollup in affected if rollup.has_changes is not False]
+    maybe_changed += report.changed_outside_diff
     unchanged = [
         rollup
         for rollup in report.targets
@@ -78,12 +79,11 @@ def _describe_unaffected(
         # The sentence below "No changes" already covers the targets that were rendered.
         unchanged = [rollup for rollup in unchanged if not rollup.is_affected]
 
-    # Beside Flux and Argo CD applications, a discovered directory only holds them, or is unused.
-    applications = unchanged
-    if any(map(is_application, report.targets)):
-        applications = [
-            rollup for rollup in unchanged if is_application(rollup) or not rollup.names
-        ]
+    # A root, such as the directory of a Flux cluster, only holds applications.
+    roots = {rollup.target.parent_id for rollup in report.targets}
+    applications = [
+        rollup for rollup in unchanged if rollup.target.id not in roots or not rollup.names
+    ]
 
     names = set(map(destinations.namer.name_target, applications))
     names -= set(map(destinations.namer.name_target, maybe_changed))
