@@ -157,6 +157,15 @@ async def test_paths_with_one_label_are_one_cluster(shop: Shop) -> None:
     assert "clusters" not in run.comment
 
 
+async def test_equally_named_overlays_are_counted_separately(shop: Shop) -> None:
+    paths = [f"web/overlays/{name}" for name in ("dev", "qa", "staging", "prod")]
+    paths.append("blog/overlays/prod")
+    files = {f"{path}/kustomization.yaml": "resources: [a.yaml]" for path in paths}
+    files |= {f"{path}/a.yaml": config_map("flags") for path in paths}
+    edits = {f"{path}/a.yaml": config_map("flags", color="blue") for path in paths}
+    assert "5 paths" in (await plan(shop, files, edits)).comment
+
+
 async def test_listed_paths_beside_a_root_count_as_applications(shop: Shop) -> None:
     files = cluster("web", "blog") | write_inventory({"clusters/prod": ["prod"], "jobs": ["prod"]})
     files |= {f"{name}/a.yaml": config_map(name) for name in ("web", "blog", "jobs")}

@@ -270,7 +270,7 @@ class Destinations:
         if not has_all and len(self._list_labels(named, counts=False)) > _MAX_NAMES:
             yield f"{self.describe(named, counts=True)}: {', '.join(map(quote_name, names))}"
 
-        for wording, labels in _group_labels(targets):
+        for wording, labels in _group_labels(targets, _MAX_NAMES):
             if len(labels) > _MAX_NAMES:
                 yield f"{len(labels):,} {wording.plural}: {', '.join(sorted(labels))}"
 
@@ -426,26 +426,40 @@ def is_guessed(rollup: TargetRollup) -> bool:
     return bool(rollup.names and rollup.names.rendered_input)
 
 
-def _group_labels(targets: Iterable[TargetRollup]) -> list[tuple[_InputWording, list[str]]]:
+def _group_labels(
+    targets: Iterable[TargetRollup], limit: int
+) -> list[tuple[_InputWording, list[str]]]:
     """Return the quoted paths and the quoted values files of the guessed targets, each once."""
-    paths = []
-    values = []
+    paths = defaultdict[str, set[str]](set)
+    values = defaultdict[str, set[str]](set)
     for names in filter(None, (rollup.names for rollup in targets)):
         if names.rendered_values == DEFAULTS_DESTINATION:
-            values.append("the default values")
+            values["the default values"].add(names.application)
         elif names.rendered_values:
-            values.append(format_code(names.rendered_values))
+            values[format_code(names.rendered_values)].add(names.application)
         elif names.rendered_path:
-            paths.append(format_code(names.rendered_path))
+            paths[format_code(names.rendered_path)].add(names.application)
 
-    groups = ((_PATHS, paths), (_VALUES, values))
-    return [(wording, list(dict.fromkeys(labels))) for wording, labels in groups if labels]
+    return [
+        (wording, list(labels if len(labels) <= limit else _separate_applications(labels)))
+        for wording, labels in ((_PATHS, paths), (_VALUES, values))
+        if labels
+    ]
+
+
+def _separate_applications(applications_by_label: Mapping[str, set[str]]) -> Iterator[str]:
+    """Yield labels that can be counted: the `overlays/prod` of two applications are two paths."""
+    for label, applications in applications_by_label.items():
+        if len(applications) == 1:
+            yield label
+        else:
+            yield from (f"{label} of {quote_name(name)}" for name in sorted(applications))
 
 
 def _describe_guessed(
     targets: Iterable[TargetRollup], limit: int
 ) -> Iterator[tuple[_InputWording, str]]:
-    for wording, labels in _group_labels(targets):
+    for wording, labels in _group_labels(targets, limit):
         is_short = len(labels) <= limit
         yield wording, join_with_and(labels) if is_short else f"{len(labels):,} {wording.plural}"
 
