@@ -223,3 +223,15 @@ async def test_a_root_may_deploy_a_crd_with_its_objects(shop: Shop) -> None:
     run = await plan(shop, files, {ROOT: edit})
     assert "Cage" in run.comment
     assert "wrong-order" not in {finding["check"] for finding in run.findings}
+
+
+async def test_omitted_diffs_are_counted_by_object(shop: Shop) -> None:
+    def deploy(version: int) -> dict[str, str]:
+        names = [(f"{copy}{number}", number) for number in range(60) for copy in "ab"]
+        maps = (config_map(name, color=f"{version} and {number} " * 90) for name, number in names)
+        return {"web/a.yaml": "".join(maps)}
+
+    run = await plan(shop, write_inventory({"web": ["prod"]}) | deploy(1), deploy(2))
+    shown = run.comment.count("```diff")
+    assert f"<summary>{shown} diffs</summary>" in run.comment
+    assert f"{120 - 2 * shown} diffs left out" in run.comment

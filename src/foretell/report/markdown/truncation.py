@@ -8,6 +8,7 @@ Only the parts that fit are formatted, so the time depends on the limit and not 
 """
 
 from collections.abc import Iterable, Sequence
+from itertools import starmap
 
 from foretell.frozen import replace
 from foretell.report.diffs.diff_groups import DiffGroup
@@ -61,38 +62,47 @@ def append_diffs_within_limit(
         footer: Markdown that points to the full plan. Shown only if the diffs don't fit in full.
         is_grouped: Wrap all sections in one more `<details>` element, titled like "4 diffs".
     """
-    group_start = f"<details>\n<summary>{format_count(len(sections), 'diff')}</summary>"
     group_end = "</details>"
     budget = limit - len(header) - len("\n")
     if is_grouped:
-        budget -= measure_paragraphs(group_start, group_end)
+        budget -= measure_paragraphs(_start_group(len(sections)), group_end)
 
     notes = []
     diff_length = sum(len(section.diff) for section in sections)  # much faster than the markup
     if diff_length <= budget and measure_diffs(sections) <= budget:
         blocks = [format_collapsible(section) for section in sections]
     else:
-        longest_note = describe_omitted_diffs(len(sections))
-        blocks = _format_excerpts(sections, budget - measure_paragraphs(longest_note, footer))
-        if omitted_count := len(sections) - len(blocks):
+        longest_note = describe_omitted_diffs(_count_diffs(sections))
+        excerpts = _select_excerpts(sections, budget - measure_paragraphs(longest_note, footer))
+        blocks = list(starmap(format_collapsible, excerpts))
+        if omitted_count := _count_diffs(sections) - _count_diffs(shown for shown, _ in excerpts):
             notes.append(describe_omitted_diffs(omitted_count))
         if footer:
             notes.append(footer)
 
     # The notes stay outside the group, so that they're visible while it's collapsed.
     if is_grouped and blocks:
-        blocks = [group_start, *blocks, group_end]
+        blocks = [_start_group(len(blocks)), *blocks, group_end]
     # This cuts the text only if the header and the notes alone exceed the limit.
     return truncate_lines("\n\n".join([header, *blocks, *notes]) + "\n", limit)
 
 
-def _format_excerpts(sections: Sequence[DiffGroup], budget: int) -> list[str]:
-    """Format each section with only the hunks that fit. Omit the sections where none does."""
+def _start_group(count: int) -> str:
+    return f"<details>\n<summary>{format_count(count, 'diff')}</summary>"
+
+
+def _count_diffs(sections: Iterable[DiffGroup]) -> int:
+    """Count each object of a section, because the note that names them is omitted with it."""
+    return sum(len(section.changes) or 1 for section in sections)
+
+
+def _select_excerpts(sections: Sequence[DiffGroup], budget: int) -> list[tuple[DiffGroup, int]]:
+    """Return each section of which a hunk fits, and the number of its omitted lines."""
     excerpts = select_hunks(
         sections, budget, lambda section: _measure_markup(section) + _MAX_OMISSION_NOTE_LENGTH
     )
     return [
-        format_collapsible(replace(section, patch=Patch(excerpt.text)), excerpt.omitted_lines)
+        (replace(section, patch=Patch(excerpt.text)), excerpt.omitted_lines)
         for section, excerpt in zip(sections, excerpts, strict=False)
         if excerpt.text
     ]
