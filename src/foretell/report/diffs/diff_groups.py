@@ -25,6 +25,7 @@ from foretell.model.impact import DENIAL_RANK, MINOR_RANK, get_impact, rank_by_r
 from foretell.model.rollup import is_blocked
 from foretell.model.summary import TargetCategory
 from foretell.model.summary_text import format_target_name
+from foretell.model.versions import is_checksum
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, list_shared_changes
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.versions import (
@@ -332,6 +333,8 @@ def _format_notes(
         count = format_count(len(names), "other object")
         yield f"{_describe_similarity(entries)} in {count}: {listed}{ending}"
         yield from _describe_outliers(first, ungrouped)
+    if _has_several_checksums(entries):
+        yield "The checksums differ between targets or objects, and only the first is shown."
 
     lines_per_bump = Counter(first.without_bumps.collapsed_lines)
     for entry in others:
@@ -339,6 +342,13 @@ def _format_notes(
         if entry.without_bumps.changes_only_versions:  # its remaining hunks aren't shown either
             lines_per_bump.update(entry.without_bumps.shown_lines)
     yield from describe_version_bumps(lines_per_bump)
+
+
+def _has_several_checksums(entries: Sequence[_RankedChange]) -> bool:
+    """Return whether the diff shows a checksum that some of its changes don't have."""
+    shown = {field.key for field in entries[0].without_bumps.change.fields if is_checksum(field)}
+    changes = (variant.change for entry in entries for variant in entry.shared.variants.values())
+    return bool(shown) and any(shown - {field.key for field in change.fields} for change in changes)
 
 
 def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange]) -> Iterator[str]:
