@@ -205,7 +205,12 @@ class ReportLayout:
         sentences: list[str] = []
         if self.changes and not self.has_table:  # a table has a column for the destinations
             sentences += describe_location(
-                self._changed_targets, self.destinations, in_headline=self.headline.destination
+                self._changed_targets,
+                self.destinations,
+                in_headline=self.headline.destination,
+                has_other_diffs=any(
+                    group.changes and group.targets[0].has_changes is None for group in self.groups
+                ),
             )
         sentences += describe_restarts(
             self.targets,

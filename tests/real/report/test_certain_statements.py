@@ -222,6 +222,20 @@ async def test_an_encrypted_file_is_no_error_of_its_chart(
     assert run.risk == risk
 
 
+async def test_the_diffs_of_an_unknown_target_get_no_other_destination(shop: Shop) -> None:
+    files = write_inventory({"web/dev": ["dev"], "web/prod": ["prod"]}) | {
+        "web/dev/a.yaml": config_map("web"),
+        "web/prod/kustomization.yaml": "resources: [a.yaml]",
+        "web/prod/a.yaml": config_map("web"),
+    }
+    edits = {
+        "web/dev/a.yaml": config_map("web", color="blue"),
+        "web/prod/kustomization.yaml": "resources: [missing.yaml]",
+    }
+    run = await plan(shop, files, edits)
+    assert "The known changes are on dev." in run.comment
+
+
 async def test_a_root_may_deploy_a_crd_with_its_objects(shop: Shop) -> None:
     definition = {"group": "zoo.io", "names": {"kind": "Cage"}, "scope": "Namespaced"}
     crd = write(

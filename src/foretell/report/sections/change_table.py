@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from foretell.model.impact import is_destructive
 from foretell.model.plan import TargetId
+from foretell.model.result import UNRENDERED
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
 from foretell.prose import ObjectKey
@@ -65,6 +66,8 @@ def list_distinct_changes(
         for shared, fact in group.facts:
             if is_deleted_or_kept(shared.change) or is_destructive(shared.change):
                 continue  # the alerts report these
+            if shared.change.result_kind == UNRENDERED:
+                continue  # an input file isn't an object, and has a diff
             for rollup in group.targets:
                 change = shared.variants[rollup.target.id].change
                 key = destinations.generalize(rollup, change.key), fact.predicate

@@ -94,12 +94,21 @@ def explain_no_changes(
 
 
 def describe_location(
-    targets: Sequence[TargetRollup], destinations: Destinations, *, in_headline: str | None
+    targets: Sequence[TargetRollup],
+    destinations: Destinations,
+    *,
+    in_headline: str | None,
+    has_other_diffs: bool,
 ) -> Iterator[str]:
-    """Yield "The changes below are on staging.", unless the headline names that destination."""
+    """Yield "The changes below are on staging.", unless the headline names that destination.
+
+    Args:
+        has_other_diffs: The report also shows the inputs of targets that couldn't be rendered.
+    """
     where = destinations.locate(targets).lstrip()
     if where and destinations.describe(targets) != in_headline:
-        yield f"The changes below are {where}."
+        subject = "The known changes" if has_other_diffs else "The changes below"
+        yield f"{subject} are {where}."
 
 
 def describe_new_charts(
