@@ -93,11 +93,13 @@ class _File(Frozen):
         content: Its YAML documents if all are maps, or else its text.
         is_shown: False if it's unreadable, or may have secrets that masking would miss.
         invalid_line: The line of the syntax error in a YAML file that isn't a template.
+        text: The source of the documents, if it could be masked as plain text.
     """
 
     content: NoRepr[list[Any] | str]
     is_shown: bool = True
     invalid_line: int | None = None
+    text: NoRepr[str | None] = None
 
     @property
     def flags(self) -> SensitiveFlags:
@@ -200,7 +202,8 @@ def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
         return _File(text, is_shown=_can_mask_text(text, path, inputs))
     maps, invalid_line = _parse_yaml(text)
     if maps:
-        return _File(maps, is_shown=_can_mask_documents(maps, path, inputs))
+        source = text if _can_mask_text(text, path, inputs) else None
+        return _File(maps, is_shown=_can_mask_documents(maps, path, inputs), text=source)
     return _File(text, is_shown=_can_mask_text(text, path, inputs), invalid_line=invalid_line)
 
 
@@ -245,10 +248,11 @@ def _diff_file(
     """Return the masked diff, and for YAML also the changed fields, with `name` as their root."""
     if new_file.invalid_line is not None and _has_documents(old_file.content):
         return _make_note(name, f"line {new_file.invalid_line} isn't valid YAML"), ()
+    if any(file.content and isinstance(file.content, str) for file in (old_file, new_file)):
+        # Documents are printed in sorted form, so comparing them with text would invent changes.
+        old_file, new_file = _as_text(old_file, secrets), _as_text(new_file, secrets)
     if not (old_file.is_shown and new_file.is_shown):
         return _make_note(name), ()
-    if _is_reformatted_alone(old_file, new_file) or _is_reformatted_alone(new_file, old_file):
-        return _make_note(name, "only one version is plain YAML"), ()
 
     old = secrets.mask_manifest(old_file.content, old_file.flags)
     unannotated = secrets.mask_manifest(new_file.content, new_file.flags)
@@ -273,9 +277,13 @@ def _diff_file(
     return diff, find_field_changes(LocatedValue({name: old}), LocatedValue({name: new}))
 
 
-def _is_reformatted_alone(file: _File, other: _File) -> bool:
-    """Return whether a diff would compare sorted YAML with raw text, and so invent changes."""
-    return _has_documents(file.content) and isinstance(other.content, str) and bool(other.content)
+def _as_text(file: _File, secrets: Secrets) -> _File:
+    """Return a YAML file as text. It's withheld if it has secrets, whose fields text lacks."""
+    if not _has_documents(file.content):
+        return file
+    if file.text is None or secrets.mask_value(file.content, file.flags) != file.content:
+        return _UNREADABLE_FILE
+    return _File(file.text, is_shown=file.is_shown)
 
 
 def _has_documents(content: list[Any] | str) -> bool:

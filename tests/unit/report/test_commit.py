@@ -256,14 +256,27 @@ def test_a_syntax_error_is_named_instead_of_a_diff_of_the_whole_file(tmp_path: P
     assert (result.diff or "").endswith("+(changed, but line 3 isn't valid YAML)\n")
 
 
-@pytest.mark.parametrize("ends", [("", "c: {{ a }}: b\n"), ("c: a: b\n", "")])
-def test_sorted_yaml_is_not_compared_with_raw_text(tmp_path: Path, ends: tuple[str, str]) -> None:
+@pytest.mark.parametrize(
+    ("old", "new", "lines"),
+    [
+        ("", "c: {{ a }}: b", ["-", "+c: {{ a }}: b"]),
+        ("c: a: b", "c: a", ["-c: a: b", "+c: a"]),
+        (
+            "c: {value: canary, name: PASSWORD}",
+            "c: {{ a }}: b",
+            ["+(changed, but the content isn't shown)"],
+        ),
+    ],
+)
+def test_sorted_yaml_is_not_compared_with_raw_text(
+    tmp_path: Path, old: str, new: str, lines: list[str]
+) -> None:
     roots = tmp_path / "base", tmp_path / "head"
-    for root, end in zip(roots, ends, strict=True):
+    for root, last_line in zip(roots, (old, new), strict=True):
         root.mkdir()
-        (root / "a.yaml").write_text(f"b: 1\na: 1\n{end}")
+        (root / "a.yaml").write_text(f"b: 1\na: 1\n{last_line}\n")
     result = diff_inputs(ChangedInputs(roots, ["a.yaml"], {}, SecretNames(), ()))
-    assert (result.diff or "").endswith("+(changed, but only one version is plain YAML)\n")
+    assert (result.diff or "").splitlines()[3:] == lines
 
 
 def test_a_resource_that_is_named_after_its_deployment_is_not_repeated() -> None:
