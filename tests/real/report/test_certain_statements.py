@@ -259,3 +259,20 @@ async def test_omitted_diffs_are_counted_by_object(shop: Shop) -> None:
     shown = run.comment.count("```diff")
     assert f"<summary>{shown} diffs</summary>" in run.comment
     assert f"{120 - 2 * shown} diffs left out" in run.comment
+
+
+async def test_parts_of_a_kustomization_are_not_counted_against_whole_ones(shop: Shop) -> None:
+    def deploy(replicas: int) -> dict[str, str]:
+        return {f"apps/{n}/a.yaml": workload(n, replicas=replicas) for n in ("web", "wiki")}
+
+    files = cluster("apps", "blog") | {"blog/a.yaml": workload("blog")}
+    run = await plan(shop, files | deploy(1), deploy(2))
+    assert "web and wiki" in run.comment
+    assert "unaffected" not in run.comment
+
+
+async def test_a_rendered_application_beside_an_error_is_counted(shop: Shop) -> None:
+    names = ("web", "blog", "wiki")
+    files = cluster(*names) | {f"{name}/a.yaml": config_map(name) for name in names}
+    edits = {"web/a.yaml": "a: [", "blog/a.yaml": config_map("blog") + "# a comment"}
+    assert "2 other applications are unaffected" in (await plan(shop, files, edits)).comment

@@ -21,7 +21,7 @@ from foretell.model.names import is_collection
 from foretell.model.rollup import TargetRollup
 
 WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Rollout")
-_APPLICATION_KINDS = ("Application", "ApplicationSet", "Kustomization")
+APPLICATION_KINDS = ("Application", "ApplicationSet", "Kustomization")
 _RELEASE_KINDS = ("HelmRelease", "Release", "Application")
 
 
@@ -119,7 +119,7 @@ class ApplicationNamer:
         The evidence goes from strong to weak: the object itself, its release, its directory and
         its name. Each `return None` stops where the target's name beats all that follows.
         """
-        if change.kind in _APPLICATION_KINDS and not is_collection(change.name):
+        if change.kind in APPLICATION_KINDS and not is_collection(change.name):
             return change.name
 
         is_single_application = is_application(rollup) and not is_collection(target_name)

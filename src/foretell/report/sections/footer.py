@@ -7,7 +7,7 @@ from foretell.model.changed_file import Coverage
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.rollup import TargetRollup
 from foretell.reasons import Reason
-from foretell.report.changes.application_names import is_application, is_stack
+from foretell.report.changes.application_names import APPLICATION_KINDS, is_application, is_stack
 from foretell.report.changes.destinations import Destinations
 from foretell.report.sections.files import describe_files
 from foretell.text.wording import abbreviate_hashes, format_count
@@ -64,6 +64,7 @@ def _describe_unaffected(
         report.uncovered_files
         or report.entry_problems
         or any(map(_may_hide_applications, affected))
+        or any(_is_split(rollup, destinations) for rollup in affected)
     ):
         return ""
 
@@ -75,7 +76,7 @@ def _describe_unaffected(
         for rollup in report.targets
         if rollup.has_changes is False and destinations.are_listed([rollup])
     ]
-    if not report.summary.changed:
+    if not maybe_changed:
         # The sentence below "No changes" already covers the targets that were rendered.
         unchanged = [rollup for rollup in unchanged if not rollup.is_affected]
 
@@ -99,6 +100,13 @@ def _describe_unaffected(
     if affected:
         noun = f"other {noun}"
     return format_count(len(names), f"{noun} is", f"{noun}s are") + " unaffected"
+
+
+def _is_split(rollup: TargetRollup, destinations: Destinations) -> bool:
+    """Return whether the headline counts parts of a target, while the footer counts targets."""
+    # A changed Application or Kustomization is a target of its own.
+    objects = (change for change in rollup.resources if change.kind not in APPLICATION_KINDS)
+    return len({destinations.namer.name_change(rollup, change) for change in objects}) > 1
 
 
 def _may_hide_applications(rollup: TargetRollup) -> bool:
