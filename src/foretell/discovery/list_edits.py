@@ -22,6 +22,7 @@ from foretell.text.paths import join
 
 _Slot = tuple[str, str, str]
 """A target's path, environment and cluster."""
+_LOCAL_CHARTS = {Tool.HELM, Tool.APP_OF_APPS}
 
 
 class ListProblems(Frozen):
@@ -93,8 +94,11 @@ def pair_targets(
 
         # If a values file is missing in both revisions, the error must show as pre-existing.
         if baseline and (_has_its_files(baseline, files) or not _has_its_files(target, files)):
+            # A new values file can make a chart an app of apps, and a deployment has one tool.
+            are_charts = {baseline.tool, target.tool} <= _LOCAL_CHARTS
             yield replace(
                 baseline,
+                tool=target.tool if are_charts else baseline.tool,
                 deployment=target.deployment,
                 environment=target.environment,
                 resource=target.resource,

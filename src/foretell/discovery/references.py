@@ -101,6 +101,14 @@ def find_gitops_objects(text: str) -> Iterator[GitOpsObject]:
             yield _add_git_directories(obj, document) if "directories" in document else obj
 
 
+def may_render_deployer(text: str) -> bool:
+    """Return whether a template or a values file has a Flux or Argo CD object, at any depth."""
+    if not any(field in text for field in ("repoURL", "sourceRef", "chartRef")):
+        return False
+    code = _COMMENT.sub("", text)
+    return bool(_GITOPS_API.search(code) and _GITOPS_KIND.search(code))
+
+
 def _find_kind(document: str) -> str | None:
     """Return the Flux or Argo CD kind of a document, or of an object that is embedded in it."""
     kinds: list[str] = _GITOPS_KIND.findall(document)

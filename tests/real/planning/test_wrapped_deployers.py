@@ -1,4 +1,4 @@
-"""A Flux or Argo CD object in another controller's template hides no change."""
+"""A Flux or Argo CD object that a plan can't render or follow hides no change."""
 
 from typing import Any
 
@@ -9,6 +9,7 @@ from tests.support.everyday.lists import list_changes, write_inventory
 from tests.support.everyday.manifests import config_map, write
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
+from tests.support.everyday.sources import CHART, TEMPLATE
 
 FLUX_API = "kustomize.toolkit.fluxcd.io/v1"
 SOURCE = {"kind": "GitRepository", "name": "flux-system"}
@@ -62,3 +63,32 @@ async def test_a_reference_to_a_deployer_is_no_template(shop: Shop) -> None:
     reference = {"apiVersion": FLUX_API, "kind": "Kustomization", "name": "web"}
     run = await shop.plan(FILES | wrap(reference), wrap(reference, "2m"), "--no-validate")
     assert run.risk == "review"
+
+
+def patch_unavailable_base(directory: str) -> dict[str, str]:
+    kustomization = {
+        "resources": ["app.yaml", "https://private.invalid/base.git"],
+        "patches": [{"patch": config_map("remote")}],
+    }
+    return {
+        f"{directory}/kustomization.yaml": yaml.safe_dump(kustomization),
+        f"{directory}/app.yaml": APPLICATION,
+    }
+
+
+HIDDEN_DEPLOYERS = {
+    "failed build": patch_unavailable_base("cluster"),
+    "left-out base": patch_unavailable_base("base")
+    | {"cluster/kustomization.yaml": "resources: [flags.yaml, ../base]"},
+    "second level": wrap({"raw": KUSTOMIZATION.replace("./web", "./apps")})
+    | {"apps/web.yaml": APPLICATION},
+}
+
+
+async def test_an_application_in_the_values_of_a_listed_chart_is_followed(shop: Shop) -> None:
+    chart = {"environments": ["prod"], "valuesFiles": ["/prod.yaml"]}
+    files = FILES | CHART | write_inventory({"chart": chart, "web": ["staging"]})
+    files[TEMPLATE] = "{{ toYaml .Values.extra }}"
+    files["prod.yaml"] = yaml.safe_dump({"extra": yaml.safe_load(APPLICATION)})
+    run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
+    assert "prod: modify ConfigMap/web" in list_changes(run)
