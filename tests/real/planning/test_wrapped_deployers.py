@@ -85,6 +85,26 @@ HIDDEN_DEPLOYERS = {
 }
 
 
+@pytest.mark.parametrize("name", HIDDEN_DEPLOYERS)
+async def test_another_targets_diff_does_not_hide_an_unrendered_deployer(
+    shop: Shop, name: str
+) -> None:
+    edits = {"web/web.yaml": config_map("web", color="blue")}
+    if name == "left-out base":  # by itself, this edit can't affect the base
+        edits["cluster/flags.yaml"] = config_map("flags", color="blue")
+    run = await shop.plan(FILES | HIDDEN_DEPLOYERS[name], edits, "--no-validate")
+    assert run.risk == "unknown"
+
+
+async def test_a_followed_deployer_beside_an_unavailable_base_stays_certain(shop: Shop) -> None:
+    files = FILES | {
+        "cluster/kustomization.yaml": "resources: [app.yaml, https://private.invalid/base.git]",
+        "cluster/app.yaml": APPLICATION,
+    }
+    run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
+    assert run.risk == "review"
+
+
 async def test_an_application_in_the_values_of_a_listed_chart_is_followed(shop: Shop) -> None:
     chart = {"environments": ["prod"], "valuesFiles": ["/prod.yaml"]}
     files = FILES | CHART | write_inventory({"chart": chart, "web": ["staging"]})

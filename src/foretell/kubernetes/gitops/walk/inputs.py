@@ -5,24 +5,33 @@ A source is skipped if none of these inputs has changed, so listing too few caus
 below the paths that the deployer names.
 """
 
+import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
 
+from foretell.errors import ForetellError
 from foretell.frozen import replace
 from foretell.kubernetes.argocd import named_paths as argo
+from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.flux import references as flux
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
-from foretell.kubernetes.gitops.readers import wraps_deployer
+from foretell.kubernetes.gitops.readers import is_deployer, wraps_deployer
 from foretell.kubernetes.gitops.walk.deploying_charts import DeployingChart
 from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
-from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem, UnreadableDeployers
 from foretell.kubernetes.sources.specs import GitPath, Variables
 from foretell.model.file_formats import is_renderer_code
+from foretell.reasons import Reason
+from foretell.system.reads import Reads
 from foretell.text.nested import get_field
-from foretell.text.yaml import dump
+from foretell.text.yaml import dump, load_documents
 
+_GIT_SOURCE = re.compile(rb"""repoURL|kind"?: *+["']?GitRepository""")
 _DATA_FILE = re.compile(r".*\.(?:ya?ml|json|tpl|env|properties|conf|toml|ini)")
 
 
@@ -32,7 +41,9 @@ async def find_source_inputs(
     """Return the inputs that are known before the source is rendered."""
     spec = source.spec
     if isinstance(spec, RenderProblem):
-        return await _estimate_unreadable_source(inspector, source, definitions)
+        estimate = await _estimate_unreadable_source(inspector, source, definitions)
+        changed = await find_indirect_changes(inspector, Render(source, problems=(spec,)), estimate)
+        return estimate | Inputs(watched=changed)
 
     # `word_search.py` searches the settings. Leave out the fields that name referenced objects, or
     # a source that only uses `ConfigMap/vars` would seem to define it.
@@ -95,11 +106,8 @@ async def _estimate_from_paths(
     inspector: SourceInspector, manifest: RenderedObject, definitions: Sequence[RenderedObject]
 ) -> Inputs:
     """Return all files that may be read through the paths in a deployer or HelmChart."""
-    if wraps_deployer(manifest):
-        paths = await inspector.finder.compute(manifest.text, _list_wrapped_paths, manifest)
-        return await inspector.find_possible_inputs(paths)
-    if manifest.group == "argoproj.io":
-        paths = await inspector.finder.compute(manifest.text, argo.estimate_paths, manifest)
+    if manifest.group == "argoproj.io" or wraps_deployer(manifest):
+        paths = await inspector.finder.compute(manifest.text, _list_named_paths, manifest)
         return await inspector.find_possible_inputs(paths)
 
     # The groups are `source.toolkit.fluxcd.io` and `source.extensions.fluxcd.io`.
@@ -128,12 +136,68 @@ def _list_unfollowed_deployers(render: Render) -> Iterator[RenderedObject]:
         if not isinstance(problem.cause, UnreadableDeployers):
             continue
         for manifest in problem.cause.objects:
-            yield RenderedObject(
-                group=str(manifest["apiVersion"]).partition("/")[0],
-                kind=str(manifest.get("kind")),
-                namespace=str(get_field(manifest, "metadata", "namespace") or ""),
-                name="",
-                text=dump(manifest),
-                value=dict(manifest),
-                cluster=render.source.cluster,
-            )
+            yield _make_object(manifest, render.source.cluster)
+
+
+def _make_object(manifest: Mapping[str, Any], cluster: str = OWN_CLUSTER) -> RenderedObject:
+    return RenderedObject(
+        group=str(manifest.get("apiVersion")).partition("/")[0],
+        kind=str(manifest.get("kind")),
+        namespace=str(get_field(manifest, "metadata", "namespace") or ""),
+        name=str(get_field(manifest, "metadata", "name") or ""),
+        text=dump(manifest),
+        value=dict(manifest),
+        cluster=cluster,
+    )
+
+
+async def find_indirect_changes(
+    inspector: SourceInspector, render: Render, inputs: Inputs
+) -> frozenset[str]:
+    """Return the changed files that an incomplete render may deploy, although it doesn't read them.
+
+    For example, a kustomization doesn't build without a private base. The Application among its
+    files still deploys a directory, which may have further Applications.
+    """
+    reasons = {problem.reason for problem in render.problems if problem.lacks_objects}
+    if not (inputs.paths and reasons - {Reason.OTHER_REVISION}):
+        return frozenset()
+
+    followed = sorted({manifest.name for manifest in filter(is_deployer, render.objects)})
+    deployed, _ = await inspector.record(_record_deployed_files, sorted(inputs.paths), followed)
+    return (deployed.paths - inputs.paths) & inspector.finder.changes.files
+
+
+def _record_deployed_files(reads: Reads, files: Sequence[str], followed: Sequence[str]) -> None:
+    """Record the files, and all that their deployers may deploy, except for the `followed` ones."""
+    for file in files:
+        reads.add(file)
+
+    searched = set[str]()
+    while pending := reads.paths - searched:
+        searched |= pending
+        for deployer in _read_deployers(reads.root, pending):
+            # Kustomize may have added a prefix or a suffix to the name.
+            if any(f"-{deployer.name}-" in f"-{name}-" for name in followed):
+                continue
+            for location in _list_named_paths(deployer):
+                if posixpath.normpath(location.path) != ".":
+                    reads.add_possible_inputs(location.path)
+
+
+def _read_deployers(root: Path, files: Iterable[str]) -> Iterator[RenderedObject]:
+    for file in files:
+        content = read_input(root, file) if file.endswith((".yaml", ".yml")) else b""
+        if _GIT_SOURCE.search(content):
+            with suppress(ForetellError):  # such as a template
+                values = (document.value for document in load_documents(content, source=file))
+                objects = (_make_object(value) for value in values if isinstance(value, dict))
+                yield from filter(is_deployer, objects)
+
+
+def _list_named_paths(deployer: RenderedObject) -> list[GitPath]:
+    if wraps_deployer(deployer):
+        return _list_wrapped_paths(deployer)
+    if deployer.group == "argoproj.io":
+        return argo.estimate_paths(deployer)
+    return flux.list_paths(deployer, objects=())

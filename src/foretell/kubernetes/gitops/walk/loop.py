@@ -17,7 +17,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.gitops.pairs import DeployerKey, ObjectSource, Render, SourcePairs
 from foretell.kubernetes.gitops.render import render_source, run_batches
 from foretell.kubernetes.gitops.walk.cluster_facts import ClusterFacts
-from foretell.kubernetes.gitops.walk.inputs import find_hidden_inputs
+from foretell.kubernetes.gitops.walk.inputs import find_hidden_inputs, find_indirect_changes
 from foretell.kubernetes.gitops.walk.own_repositories import (
     list_own_repositories,
     recognize_repositories,
@@ -37,6 +37,7 @@ from foretell.kubernetes.gitops.walk.tree import (
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import DeployerChain
+from foretell.kubernetes.sources.problems import ProblemScope
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.model.context import DispatchContext
 from foretell.model.sides import Sides
@@ -194,15 +195,23 @@ async def _render_node(state: WalkState, tree: Tree, node: Node) -> Render:
 
 async def _with_render(tree: Tree, node: Node, render: Render) -> Node:
     """Return the node with its render, and with the inputs that an incomplete render hides."""
-    hidden = Inputs()
-    if tree.finder:
-        inspector = SourceInspector(tree.finder, tree.context)
-        hidden = await find_hidden_inputs(
-            inspector, render, node.deploying_chart, tree.definitions.objects
-        )
-    return replace(
-        node, render=render, inputs=node.inputs | hidden, has_hidden_inputs=bool(hidden.paths)
+    if tree.finder is None:
+        return replace(node, render=render)
+
+    inspector = SourceInspector(tree.finder, tree.context)
+    hidden = await find_hidden_inputs(
+        inspector, render, node.deploying_chart, tree.definitions.objects
     )
+    inputs = node.inputs | hidden
+    if changed := await find_indirect_changes(inspector, render, inputs):
+        # The source doesn't count as reading them, so a fallback renderer still shows their diff.
+        inputs |= Inputs(watched=changed)
+        problems = (
+            replace(problem, scope=ProblemScope.SOURCE, source_index=None)
+            for problem in render.problems
+        )
+        render = replace(render, problems=tuple(problems))
+    return replace(node, render=render, inputs=inputs, has_hidden_inputs=bool(hidden.paths))
 
 
 def _choose_origin_tracking(state: WalkState) -> dict[DeployerKey, bool]:
