@@ -45,7 +45,10 @@ from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, S
 from foretell.kubernetes.gitops.peers import OpenPeer, needs_peers, walk_with_peers
 from foretell.kubernetes.gitops.walk.loop import walk_sources
 from foretell.kubernetes.inputs import InputFinder, encode
-from foretell.kubernetes.releases.unseen_edits import diagnose_unseen_edits
+from foretell.kubernetes.releases.unseen_edits import (
+    diagnose_edits_behind_lookup,
+    diagnose_unseen_edits,
+)
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
@@ -195,6 +198,8 @@ class SourceAgent(KubernetesAgent[C]):
         diagnostics = _diagnose_sources(pairs, context, dispatch)
         diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
         diagnostics += peer_diagnostics
+        if dispatch.mode is ComparisonMode.REVISIONS:
+            diagnostics += await _diagnose_lookups(pairs, contexts, context)
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
@@ -416,6 +421,25 @@ def _diagnose_sources(
 def _with_facts_of(walked: RenderContext, cluster: str, context: RenderContext) -> RenderContext:
     apis = walked.crd_apis.get(cluster, ())
     return replace(context, assumed_values=walked.assumed_values, cluster_apis=apis)
+
+
+async def _diagnose_lookups(
+    pairs: SourcePairs, contexts: Sides[RenderContext], walked: RenderContext
+) -> list[Diagnostic]:
+    """Report the edits behind `lookup` in local charts, which another edit's diff would hide."""
+    diagnostics = []
+    for pair in pairs.affected:
+        base, head = pair.base, pair.head
+        if not (base and head and any("lookup" in chart.cluster_reads for chart in head.charts)):
+            continue
+        old, new = base.source.helm_release, head.source.helm_release
+        if not (old and new and walked.is_local(new.chart)) or base.objects == head.objects:
+            continue  # `diff/chart_updates.py` explains an empty diff
+
+        with_facts = contexts.map(partial(_with_facts_of, walked, pair.source.cluster))
+        if diagnostic := await diagnose_edits_behind_lookup(with_facts, Sides(old, new)):
+            diagnostics.append(diagnostic.with_subject(pair.source.deployed_by))
+    return diagnostics
 
 
 async def _add_unseen_edits(

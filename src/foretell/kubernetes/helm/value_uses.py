@@ -37,6 +37,7 @@ _PASSES_ON = re.compile(
     rb"%b(?:%b|%b)\b|\.Files\b|%b" % (_WORD_START, _BRANCHES, _FUNCTIONS, _ASSIGNMENT)
 )
 _CHOOSES = re.compile(rb"%b(?:include|template|tpl|index|get|dig)\b|\.Files\b" % _WORD_START)
+_LOOKUP = re.compile(_WORD_START + rb"lookup\b")
 _DECLARATION = re.compile(rb"\{\{-?\s*+(\$\w++) *+:=")
 _TESTS_PRESENCE = re.compile(rb"\{\{-?\s*+if [$.\w]++\s*+-?")
 _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
@@ -73,6 +74,11 @@ class Switches(Frozen):
 def read_switches(chart: Chart, paths: Sequence[ValuePath]) -> Switches:
     """Read a chart's files, and return the switches among the values."""
     return ChartTemplates(read_loaded_files(chart.path)).find_switches(paths, chart.info.values)
+
+
+def read_lookups(chart: Chart) -> Switches:
+    """Read a chart's files, and return `lookup` as a switch if its own templates call it."""
+    return ChartTemplates(read_loaded_files(chart.path)).find_lookups()
 
 
 class ChartTemplates:
@@ -114,6 +120,22 @@ class ChartTemplates:
                 keys |= selectors
                 dependent.add(name)
 
+        return self._make_switches(keys, dependent, code)
+
+    def find_lookups(self) -> Switches:
+        """Like `find_switches`, but for `lookup` in the templates outside of subcharts."""
+        names = filter(MANIFEST_TEMPLATE.search, self._files)
+        code = {name: self._read_with_includes(name) for name in names}
+        dependent = {
+            name
+            for name in code
+            if not list_subcharts(name) and any(map(_LOOKUP.search, ACTION.findall(code[name])))
+        }
+        return self._make_switches({("lookup",)}, dependent, code) if dependent else Switches()
+
+    def _make_switches(
+        self, keys: set[ValuePath], dependent: set[str], code: Mapping[str, bytes]
+    ) -> Switches:
         read = (path for name in dependent for path in self._list_references(code[name], name))
         return Switches(frozenset(keys), frozenset(code.keys() - dependent), frozenset(read))
 

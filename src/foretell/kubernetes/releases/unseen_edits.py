@@ -35,7 +35,7 @@ from foretell.kubernetes.helm.edits import (
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.value_reads import ValuePath
-from foretell.kubernetes.helm.value_uses import Switches, read_switches
+from foretell.kubernetes.helm.value_uses import Switches, read_lookups, read_switches
 from foretell.kubernetes.releases.placeholders import list_stated_placeholders
 from foretell.kubernetes.releases.renderer import run_release
 from foretell.kubernetes.sources.rendering import RenderContext
@@ -44,6 +44,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.inventory import ChartRelease, Guesses
 from foretell.model.sides import Sides
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.text.wording import join_names
@@ -160,6 +161,30 @@ async def diagnose_unseen_edits(
 
     advice = _explain_missing_values(guesses, switches, missing)
     return [Diagnostic(Reason.UNSEEN_EDIT, f"{problem}. {advice}")]
+
+
+async def diagnose_edits_behind_lookup(
+    contexts: Sides[RenderContext], release: Sides[Release]
+) -> Diagnostic | None:
+    """Report the edits that a template may only use if `lookup` finds an object."""
+    pair = await _render_pair(contexts, release)
+    if pair is None:
+        return None
+    chart = pair.head.inputs.chart
+    lookups = await pair.head.context.tools.isolation.run(read_lookups, chart)
+    if not lookups.keys:
+        return None
+
+    edits = (edit for edit in await _list_edits(pair) if edit.depends_on(lookups))
+    names = sorted({edit.name for edit in edits if not await pair.shows(edit)})
+    if not names:
+        return None
+    detail = compose(
+        "an edit of {} doesn't show in this render of the chart {}",
+        _join_code(names),
+        chart.info.name,
+    ).advise("It may depend on `lookup`, which returns nothing in a plan")
+    return Diagnostic.of(Reason.UNSEEN_EDIT, detail)
 
 
 def _note_switches(switches: Switches) -> list[Diagnostic]:
