@@ -348,3 +348,18 @@ def test_mocks_in_an_upstreams_json_include_are_an_error(read: Read, tmp_path: P
 
     with pytest.raises(AgentRejected, match=r"common\.hcl\.json is not valid HCL"):
         prepare_unit(stack, work, work, tools)
+
+
+def test_a_stack_file_has_the_files_that_its_generated_units_find(read: Read) -> None:
+    unit = 'unit "a" {\n  source = "${get_repo_root()}/units/a"\n  path = "a"\n}\n'
+    files = {
+        "live/dev/app/terragrunt.stack.hcl": unit,
+        "units/a/terragrunt.hcl": 'inputs = yamldecode(file(find_in_parent_folders("env.yaml")))',
+        "live/env.yaml": "size: 1",
+        "live/other.yaml": "size: 1",
+    }
+
+    stack = read("", files)
+
+    assert "live/env.yaml" in stack.files
+    assert "live/other.yaml" not in stack.files

@@ -42,7 +42,8 @@ from foretell.terraform.graph.unit_settings import (
 from foretell.text.paths import join, list_parents
 
 UNIT_FILE: Final = CONFIG_FILE
-UNIT_FILES: Final = (UNIT_FILE, "terragrunt.stack.hcl", "terragrunt.hcl.json")
+_STACK_FILE: Final = "terragrunt.stack.hcl"
+UNIT_FILES: Final = (UNIT_FILE, _STACK_FILE, "terragrunt.hcl.json")
 """The files that make a directory a unit. Foretell can only plan a unit with just the first."""
 
 
@@ -247,11 +248,29 @@ def _read_templates(loader: UnitConfigLoader, stack_file: str) -> _Templates:
                     resolver.resolve(unit_directory, read_source([template]).local_paths)
                 )
 
+    if stack_config:
+        _load_generated_units(loader, stack_config, unit_directory)
+
     includable_files: set[str] = set()
     for parent in list_parents(unit_directory):
         files = resolver.resolve(parent, [f"./{UNKNOWN}.hcl"])
         includable_files.update(file for file in files if posixpath.dirname(file) == parent)
     return _Templates(directories, sources, includable_files)
+
+
+def _load_generated_units(loader: UnitConfigLoader, stack: UnitConfig, parent: str) -> None:
+    """Record what the templates read in the directories that Terragrunt copies them to."""
+    for block in stack.select("unit", "stack"):
+        names = select_local_sources(stack.list_strings(block.attributes.get("source")))
+        templates = loader.resolver.resolve(stack.directory, names)
+        is_beside = stack.scope.evaluate(block.attributes.get("no_dot_terragrunt_stack")) is True
+        path = str(stack.scope.evaluate(block.attributes.get("path"))).replace(UNKNOWN, "unknown")
+        generated = join(parent, path) if is_beside else join(parent, ".terragrunt-stack", path)
+
+        name = UNIT_FILE if block.type == "unit" else _STACK_FILE
+        for template in templates:
+            if config := loader.load(join(template, name), generated):
+                _load_generated_units(loader, replace(config, directory=template), generated)
 
 
 def _list_template_directories(config: UnitConfig, resolver: UnitPathResolver) -> set[str]:
