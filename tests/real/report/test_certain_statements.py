@@ -297,3 +297,12 @@ async def test_a_visible_edit_does_not_hide_one_behind_lookup(
 
     files |= CHART | write_template("red", "red")
     assert (await plan(shop, files, write_template("blue", hidden_color))).risk == risk
+
+
+async def test_a_values_file_with_a_computed_name_is_not_dismissed(shop: Shop) -> None:
+    files = {f"apps/{path}": text for path, text in CHART.items()} | {
+        "apps/Makefile": "deploy-%:\n\thelm upgrade -f $(stage).yaml $(*) $(*) --install\n",
+        "apps/north.yaml": "color: red",
+    }
+    run = await plan(shop, files, {"apps/north.yaml": "color: blue"})
+    assert run.uncovered_paths == ["apps/north.yaml"]

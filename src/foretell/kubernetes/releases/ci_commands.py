@@ -185,6 +185,7 @@ def _is_test_values(path: str, command: HelmCommand, files: RepositoryFiles) -> 
 def find_passed_files(files: RepositoryFiles) -> set[str]:
     """Return the files that CI may pass to helm for any chart, even a remote one."""
     patterns = set[str]()
+    nearby = set[str]()
     for path in _list_ci_files(files):
         # A variable can be overridden, as in `make deploy STAGE=prod`.
         variants = [*_read_commands(files, path), *_read_commands(files, path, substitute=False)]
@@ -193,9 +194,19 @@ def find_passed_files(files: RepositoryFiles) -> set[str]:
             patterns.update(find_values_in_variables(files.read(path)))
         for command in commands:
             patterns.update(command.options.get("--values", ()))
+            nearby.update(_resolve_bare_names(command, files))
             assignments = command.options.get("--set-file", ())
             patterns.update(assignment.partition("=")[2] for assignment in assignments)
-    return {path for pattern in patterns for path in _resolve(pattern, files)}
+    return nearby | {path for pattern in patterns for path in _resolve(pattern, files)}
+
+
+def _resolve_bare_names(command: HelmCommand, files: RepositoryFiles) -> Iterator[str]:
+    """Yield the files that `-f $STAGE.yaml` may name, in the directory where the command runs."""
+    start = "" if _WORKFLOW.fullmatch(command.file) else posixpath.dirname(command.file)
+    for pattern in map(join, command.options.get("--values", ())):
+        if pattern in ("*.yaml", "*.yml"):
+            paths = _match_paths(join(start, command.directory, pattern), files.files)
+            yield from (path for path in paths if not posixpath.basename(path).startswith("."))
 
 
 def find_edited_assignments(files: RepositoryFiles) -> set[str]:
