@@ -299,6 +299,28 @@ async def test_a_visible_edit_does_not_hide_one_behind_lookup(
     assert (await plan(shop, files, write_template("blue", hidden_color))).risk == risk
 
 
+@pytest.mark.usefixtures("with_validation")
+async def test_two_applications_may_run_a_hook_of_the_same_name(shop: Shop) -> None:
+    def write_hook(name: str, memory: str) -> str:
+        container = {"name": name, "image": "db", "resources": {"limits": {"memory": memory}}}
+        pod = {"restartPolicy": "Never", "containers": [container]}
+        annotations = {"argocd.argoproj.io/hook": "PreSync"}
+        metadata = {"name": "migrate", "namespace": "shop", "annotations": annotations}
+        return write("batch/v1", "Job", "", metadata=metadata, spec={"template": {"spec": pod}})
+
+    files = write_inventory({"argo": ["prod"]})
+    edits = {}
+    for name in ("web", "blog"):
+        spec = {"source": {"repoURL": URL, "path": name}, "destination": {"namespace": "shop"}}
+        files[f"argo/{name}.yaml"] = write("argoproj.io/v1alpha1", "Application", name, spec=spec)
+        files[f"{name}/job.yaml"] = write_hook(name, "1Gi")
+        edits[f"{name}/job.yaml"] = write_hook(name, "2Gi")
+
+    run = await shop.plan(files, edits)
+    assert run.changes
+    assert "immutable" not in run.comment
+
+
 async def test_a_values_file_with_a_computed_name_is_not_dismissed(shop: Shop) -> None:
     files = {f"apps/{path}": text for path, text in CHART.items()} | {
         "apps/Makefile": "deploy-%:\n\thelm upgrade -f $(stage).yaml $(*) $(*) --install\n",

@@ -133,6 +133,12 @@ class DryRunClient:
             return await self.create(value)
         return await self._write(_Operation.MERGE, value, body=_make_merge_patch(old, value))
 
+    async def remove_job(self, value: KubeObject) -> None:
+        """Delete the Job or Pod of this name, if this client has stored one."""
+        path = await self._format_path(value)
+        if value["kind"] in ("Job", "Pod") and path in self.stored:
+            await self.remove(path)
+
     async def try_deletion(self, value: KubeObject) -> Response | None:
         """Dry-run the deletion of an object. Return None unless this client has stored it."""
         path = await self._format_path(value)

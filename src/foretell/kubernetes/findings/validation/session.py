@@ -14,7 +14,14 @@ from time import monotonic
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject, read_group_kind
+from foretell.kubernetes.diff.identity import (
+    CRD,
+    NAMESPACE,
+    GroupKind,
+    KubeObject,
+    read_group_kind,
+    read_hook_phases,
+)
 from foretell.kubernetes.findings.validation.client import (
     POLL_SECONDS,
     DryRunClient,
@@ -223,6 +230,8 @@ class _Session:
     async def _apply_with_pod(self, value: KubeObject) -> StepErrors | None:
         """Apply an object and try its pod. Return the errors, or None if there are none."""
         server_side = warnings = pod_error = ""
+        if read_hook_phases(value):  # another application may have run a hook of this name
+            await self._client.remove_job(value)
         response = await self._client.apply(value)
         if not is_accepted(response):
             # The real deployment may use client-side apply, which is more lenient.
