@@ -224,6 +224,14 @@ class _SyncOptions(Frozen):
         return f"{option}, since Argo CD 3.4" if option in self.of_application else ""
 
 
+def _explain_kept_hook(manifest: KubeObject) -> str:
+    argo_policies = _split_annotation(manifest, "argocd.argoproj.io/hook-delete-policy")
+    helm_policies = _split_annotation(manifest, "helm.sh/hook-delete-policy")
+    if "HookSucceeded" in argo_policies or "hook-succeeded" in helm_policies:
+        return "only if this hook's last run has failed"
+    return "Argo CD doesn't prune hooks"
+
+
 def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> ObjectRules:
     """Read Argo CD's hooks, sync options and compare options.
 
@@ -243,7 +251,7 @@ def _read_argo_rules(deployer_rules: DeployerRules, manifest: KubeObject) -> Obj
     if kind == CRD:  # reposerver/repository/repository.go gives it no tracking annotation
         no_prune = no_cascade = "Argo CD doesn't delete CRDs"
     else:
-        no_prune = "Argo CD doesn't prune hooks" if is_hook else options.find("Prune", "false")
+        no_prune = _explain_kept_hook(manifest) if is_hook else options.find("Prune", "false")
         has_keep_policy = "keep" in _split_annotation(manifest, _RESOURCE_POLICY)
         no_cascade = _KEEP if has_keep_policy else options.find("Delete", "false")
 

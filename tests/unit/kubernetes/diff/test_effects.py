@@ -134,6 +134,11 @@ def describe(comparison: Comparison, name: str = "ledger") -> str:
         ),
         (argo(), {"argocd.argoproj.io/hook": "PreSync"}, "kept: Argo CD doesn't prune hooks"),
         (
+            argo(),
+            {"helm.sh/hook": "pre-install", "helm.sh/hook-delete-policy": "hook-succeeded"},
+            "kept: only if this hook's last run has failed",
+        ),
+        (
             replace(argo(), is_empty=True),
             {},
             "not-applied: nothing would be left, and allowEmpty is off",
