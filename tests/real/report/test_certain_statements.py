@@ -321,6 +321,20 @@ async def test_two_applications_may_run_a_hook_of_the_same_name(shop: Shop) -> N
     assert "immutable" not in run.comment
 
 
+@pytest.mark.parametrize("image", ["app:1.0", "app:1.1"])
+async def test_a_restart_by_another_listed_path_counts(shop: Shop, image: str) -> None:
+    files = write_inventory({"settings": ["prod"], "web": ["prod"]}) | {
+        "settings/a.yaml": config_map("flags"),
+        "web/a.yaml": workload("web", "shop", 1, **READS_FLAGS),
+    }
+    edits = {
+        "settings/a.yaml": config_map("flags", color="blue"),
+        "web/a.yaml": workload("web", "shop", 2, image=image, **READS_FLAGS),
+    }
+    run = await plan(shop, files, edits)
+    assert ("nothing restarts" in run.comment) is (image == "app:1.0")
+
+
 async def test_a_values_file_with_a_computed_name_is_not_dismissed(shop: Shop) -> None:
     files = {f"apps/{path}": text for path, text in CHART.items()} | {
         "apps/Makefile": "deploy-%:\n\thelm upgrade -f $(stage).yaml $(*) $(*) --install\n",

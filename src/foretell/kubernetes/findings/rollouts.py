@@ -134,9 +134,10 @@ def check_config_changes(cluster: Transition) -> Iterator[RawFinding]:
     if not edits:
         return
 
-    with_new_template = set(list_changed_templates(cluster))
+    with_new_template = {workload.identity for workload in list_changed_templates(cluster)}
+    with_new_template.update(cluster.input.restarted_by_peers)
     for _, workload in cluster.list_lasting(*ROLLING_KINDS):
-        if workload in with_new_template or workload.is_idle:
+        if workload.identity in with_new_template or workload.is_idle:
             continue
 
         for link in list_config_links(workload):

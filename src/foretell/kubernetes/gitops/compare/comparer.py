@@ -16,6 +16,7 @@ from foretell.kubernetes.agent.base import UNAFFECTED
 from foretell.kubernetes.argocd.clusters import may_define_cluster, read_clusters
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.deleted_scopes import find_scope
+from foretell.kubernetes.diff.identity import Identity
 from foretell.kubernetes.findings.cluster import (
     NO_UNRENDERED_POLICIES,
     ClusterInput,
@@ -51,7 +52,7 @@ from foretell.kubernetes.gitops.compare.uses import (
 from foretell.kubernetes.gitops.duplicates import merge_duplicate_messages
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.managed_namespaces import find_managed_namespaces
-from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
+from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.model.diagnostic import Diagnostic, is_unknown
@@ -64,6 +65,7 @@ from foretell.prose import Mask
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.target_secrets import list_target_secrets
+from foretell.text.nested import get_field
 
 _REASONS_THAT_KEEP_SUBJECT = (Reason.NEW_ERROR, Reason.ONE_SIDE, Reason.NOT_COMPARABLE)
 """Their messages are built around the subject, as in "it is unknown whether X changes"."""
@@ -323,6 +325,18 @@ def _mask_diagnostics(
         yield (diagnostic.with_subject(None) if drops_subject else diagnostic).masked(mask)
 
 
+def _find_restarts(pairs: Sequence[SourcePair], cluster: str) -> set[Identity]:
+    """Return the objects of a cluster whose pod template is new or different."""
+    base = list_objects(pair.base for pair in pairs if pair.base)
+    old_templates = {obj.key: get_field(obj.value, "spec", "template") for obj in base}
+    return {
+        obj.identity
+        for obj in list_objects(pair.head for pair in pairs if pair.head)
+        if obj.cluster == cluster
+        and get_field(obj.value, "spec", "template") != old_templates.get(obj.key)
+    }
+
+
 async def _add_findings(
     outcomes: Mapping[str, Done],
     cluster_diffs: Sequence[ClusterDiff],
@@ -375,6 +389,7 @@ async def _add_findings(
             target.context.compare,
             [obj.value for obj in unaffected_by_cluster[cluster]],
             related_values=list_input_values(pairs, unaffected_by_cluster[cluster]),
+            restarted_by_peers=_find_restarts(pairs.peers, cluster),
             has_render_problems=lacks_objects or lacks_related_sources,
             lacks_related_sources=lacks_related_sources,
             kube_version=kube_version or "",
