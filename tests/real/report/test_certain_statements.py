@@ -321,6 +321,16 @@ async def test_two_applications_may_run_a_hook_of_the_same_name(shop: Shop) -> N
     assert "immutable" not in run.comment
 
 
+async def test_a_random_field_does_not_make_an_application_change(shop: Shop) -> None:
+    entry = {"environments": ["prod"], "valuesFiles": ["/shared.yaml"]}
+    files = write_inventory({"web": entry, "blog": entry}) | {"shared.yaml": "color: red"}
+    for name, color in (("web", "{{ .Values.color }}"), ("blog", "{{ randAlphaNum 9 }}")):
+        files[f"{name}/Chart.yaml"] = f"{{apiVersion: v2, name: {name}, version: 1.0.0}}"
+        files[f"{name}/templates/a.yaml"] = config_map(name, color=color)
+    run = await plan(shop, files, {"shared.yaml": "color: blue"})
+    assert run.document["headline"].startswith("web: color red → blue")
+
+
 @pytest.mark.parametrize("image", ["app:1.0", "app:1.1"])
 async def test_a_restart_by_another_listed_path_counts(shop: Shop, image: str) -> None:
     files = write_inventory({"settings": ["prod"], "web": ["prod"]}) | {

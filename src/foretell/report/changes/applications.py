@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Literal, NamedTuple
 
-from foretell.model.change import Effect, ResourceChange
+from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.changed_file import ChangedFile
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary import TargetCategory
@@ -36,7 +36,7 @@ def list_applications(
     entries_by_name = defaultdict[str, dict[SharedChange, _Entry]](dict)
     changed = [group for group in groups if group.category is TargetCategory.CHANGED]
     # Beside changed objects, a release doesn't count as changed if only its Helm values differ.
-    if any(shared.change.is_object for group in changed for shared in group.changes):
+    if any(group.changes and not _has_only_other_diffs(group) for group in changed):
         changed = [group for group in changed if not _has_only_other_diffs(group)]
 
     for group in changed:
@@ -66,7 +66,10 @@ def list_applications(
 
 
 def _has_only_other_diffs(group: ChangeGroup) -> bool:
-    return bool(group.changes) and not any(shared.change.is_object for shared in group.changes)
+    # An object with a random field is listed, although it doesn't change.
+    changes = [shared.change for shared in group.changes]
+    changes = [change for change in changes if change.action is not Action.NO_OP]
+    return bool(changes) and not any(change.is_object for change in changes)
 
 
 class _Entry(NamedTuple):
