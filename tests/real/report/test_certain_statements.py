@@ -299,6 +299,13 @@ async def test_a_visible_edit_does_not_hide_one_behind_lookup(
     assert (await plan(shop, files, write_template("blue", hidden_color))).risk == risk
 
 
+async def test_privileges_are_attributed_to_their_own_application(shop: Shop) -> None:
+    privileged = workload("blog", securityContext={"privileged": True})
+    edits = cluster("blog", "web") | {"blog/a.yaml": privileged, "web/a.yaml": workload("web")}
+    run = await plan(shop, cluster("blog") | {"blog/a.yaml": workload("blog")}, edits)
+    assert run.document["headline"] == "web is added, and blog gets more privileges"
+
+
 @pytest.mark.usefixtures("with_validation")
 async def test_two_applications_may_run_a_hook_of_the_same_name(shop: Shop) -> None:
     def write_hook(name: str, memory: str) -> str:

@@ -110,13 +110,19 @@ class HeadlineContext(Frozen):
         return headline.append(f",{detail}" if phrase and detail else detail)
 
     def add_ending(self, headline: Headline, ending: str = "") -> Headline:
-        """Append ", with more privileges" if any target gains some, and otherwise `ending`."""
-        gains_privileges = any(
-            finding.check in PRIVILEGE_CHECKS
+        """Append `ending`, which mentions other changes, or that any target gains privileges."""
+        gaining = [
+            rollup
             for rollup in self.targets
-            for finding in rollup.findings
-        )
-        return headline.append(", with more privileges" if gains_privileges else ending)
+            if any(finding.check in PRIVILEGE_CHECKS for finding in rollup.findings)
+        ]
+        if not gaining:
+            return headline.append(ending)
+        # The privileges may belong to an application that the headline doesn't name.
+        if ending and len(self.applications) > 1:
+            subject = self.name_subject([Occurrence(rollup) for rollup in gaining])
+            return headline.append(f", and {subject.with_verb('gets', 'get')} more privileges")
+        return headline.append(", with more privileges")
 
 
 def make_subject(names: Iterable[str], targets: Sequence[TargetRollup]) -> HeadlineSubject:
