@@ -72,7 +72,7 @@ def _list_uncovered_lines(report: CommitReport) -> Iterator[FindingLine]:
         yield FindingLine(
             Severity.BREAKS,
             "Not covered",
-            ". These changed files look like deployment input, but no plan shows their effect:",
+            ". These changed files look like deployment input, but their effect is uncertain:",
             items=others,
         )
 
