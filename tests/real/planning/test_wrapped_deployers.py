@@ -112,3 +112,17 @@ async def test_an_application_in_the_values_of_a_listed_chart_is_followed(shop: 
     files["prod.yaml"] = yaml.safe_dump({"extra": yaml.safe_load(APPLICATION)})
     run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
     assert "prod: modify ConfigMap/web" in list_changes(run)
+
+
+async def test_becoming_an_app_of_apps_does_not_evade_a_rule_for_values(shop: Shop) -> None:
+    rego = 'package extras\ndeny contains "no extras" if input.values.proposed[_].extra'
+    policy = {"name": "extras", "rules": [{"planValidationOpa": {"name": "extras", "rego": rego}}]}
+    files = CHART | write_inventory({"chart": ["prod"]}, policy)
+    files[TEMPLATE] = config_map("web", color="{{ .Values.extra }}")
+    edits = {
+        "chart/values.yaml": "extra: true",
+        "chart/templates/unused.yaml": "{{ if false }}\n" + APPLICATION + "{{ end }}",
+    }
+    run = await shop.plan(files, edits, "--no-validate")
+    assert run.risk == "blocked"
+    assert "no extras" in run.comment
