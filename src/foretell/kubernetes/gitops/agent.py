@@ -430,11 +430,13 @@ async def _diagnose_lookups(
     diagnostics = []
     for pair in pairs.affected:
         base, head = pair.base, pair.head
-        if not (base and head and any("lookup" in chart.cluster_reads for chart in head.charts)):
-            continue
-        old, new = base.source.helm_release, head.source.helm_release
-        if not (old and new and walked.is_local(new.chart)) or base.objects == head.objects:
+        if base is None or head is None or base.objects == head.objects:
             continue  # `diff/chart_updates.py` explains an empty diff
+
+        old, new = base.source.helm_release, head.source.helm_release
+        calls_lookup = any("lookup" in chart.cluster_reads for chart in head.charts)
+        if not (calls_lookup and old and new and walked.is_local(new.chart)):
+            continue
 
         with_facts = contexts.map(partial(_with_facts_of, walked, pair.source.cluster))
         if diagnostic := await diagnose_edits_behind_lookup(with_facts, Sides(old, new)):

@@ -18,7 +18,7 @@ from foretell.kubernetes.helm.metadata import Definitions, find_chart_directory,
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.template_edits import list_template_edits
 from foretell.kubernetes.helm.value_reads import HELM_KEYS, ValuePath, list_value_references
-from foretell.kubernetes.helm.value_uses import MANIFEST_TEMPLATE, Switches
+from foretell.kubernetes.helm.value_uses import MANIFEST_TEMPLATE, LookupUses, Switches
 from foretell.kubernetes.helm.values import encode_values, merge_values, nest_value
 from foretell.model.config_merge import merge_config
 from foretell.model.sides import Sides
@@ -59,6 +59,10 @@ class FileEdit(Frozen):
         """Return whether a switch may decide if the edit takes effect."""
         return bool(switches.keys) and self.name not in switches.independent_templates
 
+    def is_near(self, lookups: LookupUses) -> bool:
+        """Return whether the edited file calls `lookup`."""
+        return self.name in lookups.files
+
 
 class ValueEdit(Frozen):
     """An edit of a merged value. `old` and `new` can be MISSING.
@@ -75,6 +79,10 @@ class ValueEdit(Frozen):
     def depends_on(self, switches: Switches) -> bool:
         """Return whether a switch may decide if the edit takes effect."""
         return _overlaps(_list_keys(self.path), switches.dependent_values)
+
+    def is_near(self, lookups: LookupUses) -> bool:
+        """Return whether a file that calls `lookup` reads the value."""
+        return _overlaps(_list_keys(self.path), lookups.values)
 
     def applies_to(self, base: HelmInputs, head: HelmInputs) -> bool:
         """Return whether a release has this edit, and doesn't override the value."""

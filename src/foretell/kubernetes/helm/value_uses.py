@@ -76,8 +76,15 @@ def read_switches(chart: Chart, paths: Sequence[ValuePath]) -> Switches:
     return ChartTemplates(read_loaded_files(chart.path)).find_switches(paths, chart.info.values)
 
 
-def read_lookups(chart: Chart) -> Switches:
-    """Read a chart's files, and return `lookup` as a switch if its own templates call it."""
+class LookupUses(Frozen):
+    """The files of a chart that call `lookup`, also through a helper, and the values they read."""
+
+    files: frozenset[str]
+    values: frozenset[ValuePath]
+
+
+def read_lookups(chart: Chart) -> LookupUses:
+    """Read a chart's files, and return the uses of `lookup` outside of its subcharts."""
     return ChartTemplates(read_loaded_files(chart.path)).find_lookups()
 
 
@@ -120,24 +127,21 @@ class ChartTemplates:
                 keys |= selectors
                 dependent.add(name)
 
-        return self._make_switches(keys, dependent, code)
-
-    def find_lookups(self) -> Switches:
-        """Like `find_switches`, but for `lookup` in the templates outside of subcharts."""
-        names = filter(MANIFEST_TEMPLATE.search, self._files)
-        code = {name: self._read_with_includes(name) for name in names}
-        dependent = {
-            name
-            for name in code
-            if not list_subcharts(name) and any(map(_LOOKUP.search, ACTION.findall(code[name])))
-        }
-        return self._make_switches({("lookup",)}, dependent, code) if dependent else Switches()
-
-    def _make_switches(
-        self, keys: set[ValuePath], dependent: set[str], code: Mapping[str, bytes]
-    ) -> Switches:
         read = (path for name in dependent for path in self._list_references(code[name], name))
         return Switches(frozenset(keys), frozenset(code.keys() - dependent), frozenset(read))
+
+    def find_lookups(self) -> LookupUses:
+        """Return the uses of `lookup` in the chart's own templates and helpers."""
+        files = set()
+        values = set[ValuePath]()
+        for name in self._files:
+            if not name.startswith("templates/") or name.endswith("/NOTES.txt"):
+                continue
+            code = self._read_with_includes(name)
+            if any(map(_LOOKUP.search, ACTION.findall(code))):
+                files.add(name)
+                values |= self._list_references(code, name)
+        return LookupUses(frozenset(files), frozenset(values))
 
     def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that one line of a template reads, also through a helper."""

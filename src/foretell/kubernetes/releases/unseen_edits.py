@@ -8,7 +8,8 @@ report which lines it has run, so each edit is tested: the chart is rendered wit
 if the output stays the same in all of the chart's releases, the edit is *unseen* (ADR 71).
 
 The plan lacks values if discovery has guessed them, or if CI passes `--set` keys that the inventory
-doesn't account for. A placeholder accounts for a key, unless that key is a *switch*.
+doesn't account for. A placeholder accounts for a key, unless that key is a *switch*. A plan also
+lacks the results of `lookup`, so the edits of a template that calls it get the same test.
 """
 
 import tempfile
@@ -44,7 +45,6 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.inventory import ChartRelease, Guesses
 from foretell.model.sides import Sides
-from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.text.wording import join_names
@@ -153,9 +153,9 @@ async def diagnose_unseen_edits(
     edits = [edit for edit in all_edits if lacks_values or edit.depends_on(switches)]
     releases = _ChartReleases(contexts, release, guesses.releases)
     if len(all_edits) > MAX_EDITS:
-        problem = f"the chart {chart} has too many edits to check that the diff shows each of them"
+        problem = _describe_too_many(chart)
     elif names := await _name_unseen(edits, own, releases, switches):
-        problem = f"an edit of {_join_code(names)} doesn't show in this render of the chart {chart}"
+        problem = _describe_unseen(names, chart)
     else:
         return _note_switches(switches)
 
@@ -172,19 +172,27 @@ async def diagnose_edits_behind_lookup(
         return None
     chart = pair.head.inputs.chart
     lookups = await pair.head.context.tools.isolation.run(read_lookups, chart)
-    if not lookups.keys:
+    if not lookups.files:
         return None
 
-    edits = (edit for edit in await _list_edits(pair) if edit.depends_on(lookups))
-    names = sorted({edit.name for edit in edits if not await pair.shows(edit)})
-    if not names:
+    all_edits = await _list_edits(pair)
+    edits = (edit for edit in all_edits if edit.is_near(lookups))
+    if len(all_edits) > MAX_EDITS:
+        problem = _describe_too_many(chart.info.name)
+    elif names := {edit.name for edit in edits if not await pair.shows(edit)}:
+        problem = _describe_unseen(sorted(names), chart.info.name)
+    else:
         return None
-    detail = compose(
-        "an edit of {} doesn't show in this render of the chart {}",
-        _join_code(names),
-        chart.info.name,
-    ).advise("It may depend on `lookup`, which returns nothing in a plan")
-    return Diagnostic.of(Reason.UNSEEN_EDIT, detail)
+    advice = "It may depend on `lookup`, which returns nothing in a plan"
+    return Diagnostic(Reason.UNSEEN_EDIT, f"{problem}. {advice}")
+
+
+def _describe_too_many(chart: str) -> str:
+    return f"the chart {chart} has too many edits to check that the diff shows each of them"
+
+
+def _describe_unseen(names: Sequence[str], chart: str) -> str:
+    return f"an edit of {_join_code(names)} doesn't show in this render of the chart {chart}"
 
 
 def _note_switches(switches: Switches) -> list[Diagnostic]:
