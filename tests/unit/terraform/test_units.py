@@ -351,9 +351,10 @@ def test_mocks_in_an_upstreams_json_include_are_an_error(read: Read, tmp_path: P
 
 
 def test_a_stack_file_has_the_files_that_its_generated_units_find(read: Read) -> None:
-    unit = 'unit "a" {\n  source = "${get_repo_root()}/units/a"\n  path = "a"\n}\n'
+    unit = 'unit "NAME" {\n  source = "${get_repo_root()}/units/a"\n  path = "NAME"\n}\n'
+    units = (unit.replace("NAME", f"a{number}") for number in range(MAX_CONFIGS + 1))
     files = {
-        "live/dev/app/terragrunt.stack.hcl": unit,
+        "live/dev/app/terragrunt.stack.hcl": "".join(units),
         "units/a/terragrunt.hcl": 'inputs = yamldecode(file(find_in_parent_folders("env.yaml")))',
         "live/env.yaml": "size: 1",
         "live/other.yaml": "size: 1",

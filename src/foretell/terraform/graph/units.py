@@ -18,7 +18,7 @@ Source: Terragrunt's reference, "Blocks" and "Functions".
 """
 
 import posixpath
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from msgspec import field
@@ -45,6 +45,7 @@ UNIT_FILE: Final = CONFIG_FILE
 _STACK_FILE: Final = "terragrunt.stack.hcl"
 UNIT_FILES: Final = (UNIT_FILE, _STACK_FILE, "terragrunt.hcl.json")
 """The files that make a directory a unit. Foretell can only plan a unit with just the first."""
+_MAX_GENERATED_UNITS: Final = 1000
 
 
 class Unit(Frozen):
@@ -249,7 +250,7 @@ def _read_templates(loader: UnitConfigLoader, stack_file: str) -> _Templates:
                 )
 
     if stack_config:
-        _load_generated_units(loader, stack_config, unit_directory)
+        _load_generated_units(loader, stack_config)
 
     includable_files: set[str] = set()
     for parent in list_parents(unit_directory):
@@ -258,19 +259,29 @@ def _read_templates(loader: UnitConfigLoader, stack_file: str) -> _Templates:
     return _Templates(directories, sources, includable_files)
 
 
-def _load_generated_units(loader: UnitConfigLoader, stack: UnitConfig, parent: str) -> None:
+def _load_generated_units(loader: UnitConfigLoader, stack: UnitConfig) -> None:
     """Record what the templates read in the directories that Terragrunt copies them to."""
+    pending = list(_list_copies(stack, loader.resolver))
+    for _ in range(_MAX_GENERATED_UNITS):
+        if not pending:
+            return
+        # Each copy has its own limit of files, but they all add to the same reads.
+        if config := replace(loader, loaded={}).load(*pending.pop()):
+            pending += _list_copies(config, loader.resolver)
+    loader.reads.paths.add(WHOLE_REPOSITORY)
+
+
+def _list_copies(stack: UnitConfig, resolver: UnitPathResolver) -> Iterator[tuple[str, str]]:
+    """Yield the file of each template that a stack file names, and the directory of its copy."""
     for block in stack.select("unit", "stack"):
-        names = select_local_sources(stack.list_strings(block.attributes.get("source")))
-        templates = loader.resolver.resolve(stack.directory, names)
         is_beside = stack.scope.evaluate(block.attributes.get("no_dot_terragrunt_stack")) is True
+        parent = stack.directory if is_beside else join(stack.directory, ".terragrunt-stack")
         path = str(stack.scope.evaluate(block.attributes.get("path"))).replace(UNKNOWN, "unknown")
-        generated = join(parent, path) if is_beside else join(parent, ".terragrunt-stack", path)
 
         name = UNIT_FILE if block.type == "unit" else _STACK_FILE
-        for template in templates:
-            if config := loader.load(join(template, name), generated):
-                _load_generated_units(loader, replace(config, directory=template), generated)
+        sources = select_local_sources(stack.list_strings(block.attributes.get("source")))
+        for template in resolver.resolve(posixpath.dirname(stack.path), sources):
+            yield join(template, name), join(parent, path)
 
 
 def _list_template_directories(config: UnitConfig, resolver: UnitPathResolver) -> set[str]:
