@@ -21,7 +21,7 @@ from foretell.kubernetes.releases.command_parser import (
 from foretell.kubernetes.sources.files import RepositoryFiles
 from foretell.text.nested import get_field
 from foretell.text.paths import join
-from foretell.text.stages import is_production
+from foretell.text.stages import is_production, rank_stage
 from foretell.text.yaml import load_documents
 
 _WORKFLOW = re.compile(
@@ -204,9 +204,12 @@ def _resolve_bare_names(command: HelmCommand, files: RepositoryFiles) -> Iterato
     """Yield the files that `-f $STAGE.yaml` may name, in the directory where the command runs."""
     start = "" if _WORKFLOW.fullmatch(command.file) else posixpath.dirname(command.file)
     for pattern in map(join, command.options.get("--values", ())):
-        if pattern in ("*.yaml", "*.yml"):
-            paths = _match_paths(join(start, command.directory, pattern), files.files)
-            yield from (path for path in paths if not posixpath.basename(path).startswith("."))
+        if pattern not in ("*.yaml", "*.yml"):
+            continue
+        for path in _match_paths(join(start, command.directory, pattern), files.files):
+            # The top directory also has the files of other tools, such as `pnpm-lock.yaml`.
+            if "/" in path or rank_stage(posixpath.splitext(path)[0]) is not None:
+                yield path
 
 
 def find_edited_assignments(files: RepositoryFiles) -> set[str]:
