@@ -126,3 +126,12 @@ async def test_becoming_an_app_of_apps_does_not_evade_a_rule_for_values(shop: Sh
     run = await shop.plan(files, edits, "--no-validate")
     assert run.risk == "blocked"
     assert "no extras" in run.comment
+
+
+async def test_a_policy_that_patches_deployers_is_no_template(shop: Shop) -> None:
+    def write_policy(name: str) -> dict[str, str]:
+        rule = {"name": name, "mutate": {"patchStrategicMerge": yaml.safe_load(KUSTOMIZATION)}}
+        return {"cluster/a.yaml": write("kyverno.io/v1", "Policy", "a", spec={"rules": [rule]})}
+
+    run = await shop.plan(FILES | write_policy("old"), write_policy("new"), "--no-validate")
+    assert run.risk == "review"

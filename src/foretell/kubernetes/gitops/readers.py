@@ -53,9 +53,9 @@ _UNSUPPORTED_DEPLOYERS = {
     "templates.weave.works": ["GitOpsSet"],
 }
 """The kinds whose controllers deploy charts or files in ways that Foretell doesn't follow."""
-_SOURCE_FIELDS = ("sourceRef", "chartRef", "repoURL")
-_KIND_FIELD = re.compile(r"""\bkind\\?"?: ?\\?["']?(\w++)""")
-"""Matches in YAML, and in JSON that may be escaped."""
+# These match in YAML, and in JSON that may be escaped. A nested field doesn't start its line.
+_SOURCE_FIELD = re.compile(r'(?:sourceRef|chartRef|repoURL)\\?"?:')
+_NESTED_TYPE_FIELD = re.compile(r"""(?<=.)(?:apiVersion|kind)\\?"?: ?\\?["']?([\w.]++)""")
 
 _SpecReader = Callable[[RenderedObject, Sequence[RenderedObject]], DeploySpec]
 _RuleReader = Callable[[RenderedObject, Sequence[RenderedObject]], ReleaseObjects]
@@ -110,10 +110,12 @@ def wraps_deployer(manifest: RenderedObject) -> bool:
         return False
     if manifest.kind == "FluxInstance":
         return False  # it only has patches for the Kustomization of the cluster's own directory
-    if not any(field in text for field in _SOURCE_FIELDS):
+    if manifest.group.endswith("kyverno.io") and "generate:" not in text:
+        return False  # the policy only validates or patches such objects
+    if not _SOURCE_FIELD.search(text):
         return False
-    kinds = _KIND_FIELD.findall(text)
-    return any(kind in kinds and f"{group}/v" in text for group, kind in _SUPPORTED)
+    groups_and_kinds = set(_NESTED_TYPE_FIELD.findall(text))
+    return any(map(groups_and_kinds.issuperset, _SUPPORTED))
 
 
 def read_deployers(
