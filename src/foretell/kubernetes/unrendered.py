@@ -47,6 +47,7 @@ _SECRETS_PATH = re.compile(
     re.VERBOSE | re.IGNORECASE,
 )
 """Matches `secrets.yaml`, `secrets-prod.yaml` and `secrets/db`, but not `external-secrets/`."""
+_COMMENT = re.compile(r"(?<!\S)#.*")
 _GENERATED_SECRETS: SensitiveFlags = {"secretGenerator": {"*": {"literals": {"*": True}}}}
 
 
@@ -248,7 +249,9 @@ def _diff_file(
     """Return the masked diff, and for YAML also the changed fields, with `name` as their root."""
     if new_file.invalid_line is not None and _has_documents(old_file.content):
         return _make_note(name, f"line {new_file.invalid_line} isn't valid YAML"), ()
-    if any(file.content and isinstance(file.content, str) for file in (old_file, new_file)):
+    contents = old_file.content, new_file.content
+    has_text = any(isinstance(text, str) and _strip_comments(text).strip() for text in contents)
+    if has_text and any(map(_has_documents, contents)):
         # Documents are printed in sorted form, so comparing them with text would invent changes.
         old_file, new_file = _as_text(old_file, secrets), _as_text(new_file, secrets)
     if not (old_file.is_shown and new_file.is_shown):
@@ -278,12 +281,16 @@ def _diff_file(
 
 
 def _as_text(file: _File, secrets: Secrets) -> _File:
-    """Return a YAML file as text. It's withheld if it has secrets, whose fields text lacks."""
-    if not _has_documents(file.content):
-        return file
+    """Return a file's text without comments. Withhold YAML with secrets, which text may reveal."""
+    if isinstance(file.content, str):
+        return _File(_strip_comments(file.content), is_shown=file.is_shown)
     if file.text is None or secrets.mask_value(file.content, file.flags) != file.content:
         return _UNREADABLE_FILE
-    return _File(file.text, is_shown=file.is_shown)
+    return _File(_strip_comments(file.text), is_shown=file.is_shown)
+
+
+def _strip_comments(text: str) -> str:
+    return _COMMENT.sub("", text)
 
 
 def _has_documents(content: list[Any] | str) -> bool:

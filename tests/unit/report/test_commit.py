@@ -259,7 +259,7 @@ def test_a_syntax_error_is_named_instead_of_a_diff_of_the_whole_file(tmp_path: P
 @pytest.mark.parametrize(
     ("old", "new", "lines"),
     [
-        ("", "c: {{ a }}: b", ["-", "+c: {{ a }}: b"]),
+        ("# the login is root / canary", "c: {{ a }}: b", ["-", "+c: {{ a }}: b"]),
         ("c: a: b", "c: a", ["-c: a: b", "+c: a"]),
         (
             "c: {value: canary, name: PASSWORD}",
