@@ -20,7 +20,7 @@ from foretell.prose import ObjectKey
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import remove_header
 
-REENCRYPTED = "re-encrypted, so its values may be unchanged"
+REENCRYPTED = "re-encrypted, so any value may change"
 """The note of a Secret in which every ciphertext changes."""
 READ_DURING_APPLY = "read during the apply"
 """The note of a Terraform data source whose result isn't known yet."""

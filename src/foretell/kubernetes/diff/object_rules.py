@@ -228,7 +228,7 @@ def _explain_kept_hook(manifest: KubeObject) -> str:
     argo_policies = _split_annotation(manifest, "argocd.argoproj.io/hook-delete-policy")
     helm_policies = _split_annotation(manifest, "helm.sh/hook-delete-policy")
     if "HookSucceeded" in argo_policies or "hook-succeeded" in helm_policies:
-        return "only if this hook's last run has failed"
+        return "unless its hook-delete-policy has removed it"
     return "Argo CD doesn't prune hooks"
 
 

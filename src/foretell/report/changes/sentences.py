@@ -113,7 +113,7 @@ def list_facts(
     fields = [field for field in list_other_fields(change, versions) if not is_checksum(field)]
     if REENCRYPTED in change.notes:
         phrases = _describe_fields(list(filterfalse(_replaces_ciphertext, fields)))
-        phrases.append(Phrase(_IS, "re-encrypted, which hides which values change"))
+        phrases.append(Phrase(_IS, REENCRYPTED))
     else:
         phrases = _describe_fields(fields) if change.fields else [Phrase(_CHANGES)]
     if not image_updates:  # otherwise, the image's fact covers the restart

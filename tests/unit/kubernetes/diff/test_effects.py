@@ -136,7 +136,7 @@ def describe(comparison: Comparison, name: str = "ledger") -> str:
         (
             argo(),
             {"helm.sh/hook": "pre-install", "helm.sh/hook-delete-policy": "hook-succeeded"},
-            "kept: only if this hook's last run has failed",
+            "kept: unless its hook-delete-policy has removed it",
         ),
         (
             replace(argo(), is_empty=True),
