@@ -64,7 +64,6 @@ def _describe_unaffected(
         report.uncovered_files
         or report.entry_problems
         or any(map(_may_hide_applications, affected))
-        or any(_is_split(rollup, destinations) for rollup in affected)
     ):
         return ""
 
@@ -90,7 +89,8 @@ def _describe_unaffected(
     names -= set(map(destinations.namer.name_target, maybe_changed))
     names -= {finding.application for rollup in affected for finding in rollup.findings}
     noun = "stack" if all(map(is_stack, applications)) else "application"
-    if not names:
+    # If the headline counts parts of a target as applications, the two counts wouldn't add up.
+    if not names or any(_has_several_names(rollup, destinations) for rollup in affected):
         names = set(destinations.list_names(filterfalse(destinations.is_unnamed, unchanged)))
         names -= set(destinations.list_names(maybe_changed))
         noun = destinations.choose_noun(unchanged)
@@ -102,8 +102,8 @@ def _describe_unaffected(
     return format_count(len(names), f"{noun} is", f"{noun}s are") + " unaffected"
 
 
-def _is_split(rollup: TargetRollup, destinations: Destinations) -> bool:
-    """Return whether the headline counts parts of a target, while the footer counts targets."""
+def _has_several_names(rollup: TargetRollup, destinations: Destinations) -> bool:
+    """Return whether the report attributes the changes of one target to several applications."""
     # A changed Application or Kustomization is a target of its own.
     objects = (change for change in rollup.resources if change.kind not in APPLICATION_KINDS)
     return len({destinations.namer.name_change(rollup, change) for change in objects}) > 1

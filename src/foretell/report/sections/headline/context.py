@@ -110,17 +110,22 @@ class HeadlineContext(Frozen):
         return headline.append(f",{detail}" if phrase and detail else detail)
 
     def add_ending(self, headline: Headline, ending: str = "") -> Headline:
-        """Append `ending`, which mentions other changes, or that any target gains privileges."""
+        """Append a clause about new privileges if there are any, and otherwise `ending`.
+
+        Args:
+            ending: Mentions the changes that the headline leaves out, or is "" if there are none.
+        """
         gaining = [
-            rollup
+            Occurrence(rollup, finding=finding)
             for rollup in self.targets
-            if any(finding.check in PRIVILEGE_CHECKS for finding in rollup.findings)
+            for finding in rollup.findings
+            if finding.check in PRIVILEGE_CHECKS
         ]
         if not gaining:
             return headline.append(ending)
         # The privileges may belong to an application that the headline doesn't name.
         if ending and len(self.applications) > 1:
-            subject = self.name_subject([Occurrence(rollup) for rollup in gaining])
+            subject = self.name_subject(gaining)
             return headline.append(f", and {subject.with_verb('gets', 'get')} more privileges")
         return headline.append(", with more privileges")
 
