@@ -66,7 +66,7 @@ def list_applications(
 
 
 def _has_only_other_diffs(group: ChangeGroup) -> bool:
-    # An object with a random field is listed, although it doesn't change.
+    """Return whether Helm values or inputs change, but no object. A random field is a no-op."""
     changes = [shared.change for shared in group.changes]
     changes = [change for change in changes if change.action is not Action.NO_OP]
     return bool(changes) and not any(change.is_object for change in changes)

@@ -429,7 +429,10 @@ def is_guessed(rollup: TargetRollup) -> bool:
 def _group_labels(
     targets: Iterable[TargetRollup], limit: int
 ) -> list[tuple[_InputWording, list[str]]]:
-    """Return the quoted paths and the quoted values files of the guessed targets, each once."""
+    """Return the quoted paths and the quoted values files of the guessed targets.
+
+    More than `limit` labels get counted, so then each application has its own.
+    """
     paths = defaultdict[str, set[str]](set)
     values = defaultdict[str, set[str]](set)
     for names in filter(None, (rollup.names for rollup in targets)):

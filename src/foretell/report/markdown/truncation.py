@@ -8,7 +8,6 @@ Only the parts that fit are formatted, so the time depends on the limit and not 
 """
 
 from collections.abc import Iterable, Sequence
-from itertools import starmap
 
 from foretell.frozen import replace
 from foretell.report.diffs.diff_groups import DiffGroup
@@ -74,7 +73,7 @@ def append_diffs_within_limit(
     else:
         longest_note = describe_omitted_diffs(_count_diffs(sections))
         excerpts = _select_excerpts(sections, budget - measure_paragraphs(longest_note, footer))
-        blocks = list(starmap(format_collapsible, excerpts))
+        blocks = [format_collapsible(shown, omitted_lines) for shown, omitted_lines in excerpts]
         if omitted_count := _count_diffs(sections) - _count_diffs(shown for shown, _ in excerpts):
             notes.append(describe_omitted_diffs(omitted_count))
         if footer:

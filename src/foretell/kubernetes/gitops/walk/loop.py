@@ -206,6 +206,7 @@ async def _with_render(tree: Tree, node: Node, render: Render) -> Node:
     if changed := await find_indirect_changes(inspector, render, inputs):
         # The source doesn't count as reading them, so a fallback renderer still shows their diff.
         inputs |= Inputs(watched=changed)
+        # A narrower scope could take the hidden objects for unchanged, as it ignores these files.
         problems = (
             replace(problem, scope=ProblemScope.SOURCE, source_index=None)
             for problem in render.problems
