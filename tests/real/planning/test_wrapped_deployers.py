@@ -135,3 +135,11 @@ async def test_a_policy_that_patches_deployers_is_no_template(shop: Shop) -> Non
 
     run = await shop.plan(FILES | write_policy("old"), write_policy("new"), "--no-validate")
     assert run.risk == "review"
+
+
+async def test_a_deployer_that_is_followed_elsewhere_stays_certain(shop: Shop) -> None:
+    spec = {"source": {"repoURL": URL, "path": "base"}}
+    broken = write("argoproj.io/v1alpha1", "Application", "broken", spec=spec)
+    files = FILES | patch_unavailable_base("base") | {"cluster/apps.yaml": APPLICATION + broken}
+    run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
+    assert run.risk == "review"

@@ -152,24 +152,38 @@ def _make_object(manifest: Mapping[str, Any], cluster: str = OWN_CLUSTER) -> Ren
 
 
 async def find_indirect_changes(
-    inspector: SourceInspector, render: Render, inputs: Inputs
+    inspector: SourceInspector, render: Render, inputs: Inputs, others: Iterable[ObjectSource] = ()
 ) -> frozenset[str]:
     """Return the changed files that an incomplete render may deploy, although it doesn't read them.
 
     For example, a kustomization doesn't build without a private base. The Application among its
     files still deploys a directory, which may have further Applications.
+
+    Args:
+        others: The sources that the walk follows anyway. For example, Flux's own chart names the
+            directory of the cluster that installs it.
     """
     reasons = {problem.reason for problem in render.problems if problem.lacks_objects}
     if not (inputs.paths and reasons - {Reason.OTHER_REVISION}):
         return frozenset()
 
-    followed = sorted({manifest.name for manifest in filter(is_deployer, render.objects)})
-    deployed, _ = await inspector.record(_record_deployed_files, sorted(inputs.paths), followed)
+    rendered = sorted({manifest.name for manifest in filter(is_deployer, render.objects)})
+    followed = sorted({str(source.deployed_by.short) for source in others if source.deployed_by})
+    deployed, _ = await inspector.record(
+        _record_deployed_files, sorted(inputs.paths), rendered, followed
+    )
     return (deployed.paths - inputs.paths) & inspector.finder.changes.files
 
 
-def _record_deployed_files(reads: Reads, files: Sequence[str], followed: Sequence[str]) -> None:
-    """Record the files, and all that their deployers may deploy, except for the `followed` ones."""
+def _record_deployed_files(
+    reads: Reads, files: Sequence[str], rendered: Sequence[str], followed: Sequence[str]
+) -> None:
+    """Record the files, and all that their deployers may deploy.
+
+    Args:
+        rendered: The names of the source's own deployers, which are skipped.
+        followed: The `Kind/name` of other deployers to skip.
+    """
     for file in files:
         reads.add(file)
 
@@ -178,7 +192,9 @@ def _record_deployed_files(reads: Reads, files: Sequence[str], followed: Sequenc
         searched |= pending
         for deployer in _read_deployers(reads.root, pending):
             # Kustomize may have added a prefix or a suffix to the name.
-            if any(f"-{deployer.name}-" in f"-{name}-" for name in followed):
+            if any(f"-{deployer.name}-" in f"-{name}-" for name in rendered):
+                continue
+            if str(deployer.object_key.short) in followed:
                 continue
             for location in _list_named_paths(deployer):
                 if posixpath.normpath(location.path) != ".":

@@ -203,7 +203,8 @@ async def _with_render(tree: Tree, node: Node, render: Render) -> Node:
         inspector, render, node.deploying_chart, tree.definitions.objects
     )
     inputs = node.inputs | hidden
-    if changed := await find_indirect_changes(inspector, render, inputs):
+    others = (other.source for other in tree.nodes if other is not node)
+    if changed := await find_indirect_changes(inspector, render, inputs, others):
         # The source doesn't count as reading them, so a fallback renderer still shows their diff.
         inputs |= Inputs(watched=changed)
         # A narrower scope could take the hidden objects for unchanged, as it ignores these files.
