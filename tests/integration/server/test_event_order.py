@@ -83,6 +83,7 @@ class ModelPull(Pull):
         requested: The deployments that comments have requested since the last drain.
         needed: The deployments that need a plan of the head.
         planned: The deployments that have one.
+        has_errors: Whether a fault has hit one of those plans.
         api_tags: The tag of the newest API request for the head, by environment.
         api_commits: The commits of all its API requests.
     """
@@ -92,6 +93,7 @@ class ModelPull(Pull):
     requested: set[str] = field(default_factory=set)
     needed: set[str] = field(default_factory=set)
     planned: set[str] = field(default_factory=set)
+    has_errors: bool = False
     api_tags: dict[str, str] = field(default_factory=dict)
     api_commits: set[str] = field(default_factory=set)
 
@@ -102,6 +104,11 @@ class ModelPull(Pull):
     @property
     def passes_filters(self) -> bool:
         return "plan" in self.labels and not self.draft and (self.is_authorized or not self.is_fork)
+
+    @property
+    def keeps_errors(self) -> bool:
+        """Whether a failed plan can't be repeated, because the fork has lost its authorization."""
+        return self.has_errors and self.is_fork and not self.is_authorized
 
 
 class GitAgent(ScriptedAgent):
@@ -362,7 +369,7 @@ class PullRequests(RuleBasedStateMachine):
             complete = [pull for pull in affected if pull.needed <= pull.planned]
             has_passed = any(not self.find_denials(sha, pull.needed) for pull in complete)
             assert has_passed, "the check is green without passing plans"
-        else:
+        elif not any(pull.keeps_errors for pull in pulls):
             assert conclusion == "action_required", "the check fails without a denial"
 
     def check_api_plans(self, pull: ModelPull) -> None:
@@ -388,7 +395,7 @@ class PullRequests(RuleBasedStateMachine):
     def read_plans(self) -> None:
         """Update `needed` and `planned`. A plan from before a push or closing stays outdated."""
         for pull in self.pulls.values():
-            pull.update(needed=set(CHANGED[pull.sha]), planned=set())
+            pull.update(needed=set(CHANGED[pull.sha]), planned=set(), has_errors=False)
 
         for deployment, plan in self.run(self.server.list_webhook_plans()):
             pull = self.pulls[plan["github"]["prNumber"]]
@@ -397,6 +404,8 @@ class PullRequests(RuleBasedStateMachine):
                 self.outdated_plan_ids.add(plan["id"])
             elif plan["status"] == "completed" and plan["id"] not in self.outdated_plan_ids:
                 pull.planned.add(deployment)
+                path = f"deployments/{deployment}/plan/{plan['id']}"
+                pull.has_errors |= self.run(self.server.call("GET", path))["summary"]["errored"] > 0
 
     def get_pull(self, number: int) -> ModelPull:
         return self.pulls.get(number, self.pulls[1])
