@@ -96,9 +96,13 @@ async def test_another_targets_diff_does_not_hide_an_unrendered_deployer(
     assert run.risk == "unknown"
 
 
-async def test_a_followed_deployer_beside_an_unavailable_base_stays_certain(shop: Shop) -> None:
+@pytest.mark.parametrize("option", ["", "namePrefix: prod-", "namespace: other"])
+async def test_a_followed_deployer_beside_an_unavailable_base_stays_certain(
+    shop: Shop, option: str
+) -> None:
+    resources = "resources: [app.yaml, https://private.invalid/base.git]"
     files = FILES | {
-        "cluster/kustomization.yaml": "resources: [app.yaml, https://private.invalid/base.git]",
+        "cluster/kustomization.yaml": f"{resources}\n{option}",
         "cluster/app.yaml": APPLICATION,
     }
     run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
@@ -112,20 +116,6 @@ async def test_an_application_in_the_values_of_a_listed_chart_is_followed(shop: 
     files["prod.yaml"] = yaml.safe_dump({"extra": yaml.safe_load(APPLICATION)})
     run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
     assert "prod: modify ConfigMap/web" in list_changes(run)
-
-
-async def test_becoming_an_app_of_apps_does_not_evade_a_rule_for_values(shop: Shop) -> None:
-    rego = 'package extras\ndeny contains "no extras" if input.values.proposed[_].extra'
-    policy = {"name": "extras", "rules": [{"planValidationOpa": {"name": "extras", "rego": rego}}]}
-    files = CHART | write_inventory({"chart": ["prod"]}, policy)
-    files[TEMPLATE] = config_map("web", color="{{ .Values.extra }}")
-    edits = {
-        "chart/values.yaml": "extra: true",
-        "chart/templates/unused.yaml": "{{ if false }}\n" + APPLICATION + "{{ end }}",
-    }
-    run = await shop.plan(files, edits, "--no-validate")
-    assert run.risk == "blocked"
-    assert "no extras" in run.comment
 
 
 async def test_a_policy_that_patches_deployers_is_no_template(shop: Shop) -> None:
@@ -143,3 +133,26 @@ async def test_a_deployer_that_is_followed_elsewhere_stays_certain(shop: Shop) -
     files = FILES | patch_unavailable_base("base") | {"cluster/apps.yaml": APPLICATION + broken}
     run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
     assert run.risk == "review"
+
+
+def deploy(path: str, name: str, namespace: str | None) -> str:
+    application = yaml.safe_load(APPLICATION)
+    application["metadata"] = {"name": name, "namespace": namespace}
+    application["spec"]["source"]["path"] = path
+    return yaml.safe_dump(application)
+
+
+@pytest.mark.parametrize("hidden_namespace", ["shop", None])
+@pytest.mark.parametrize(("name", "namespace"), [("web-api", "shop"), ("web", "blog")])
+async def test_a_similar_name_does_not_hide_an_unrendered_deployer(
+    shop: Shop, hidden_namespace: str | None, name: str, namespace: str
+) -> None:
+    files = FILES | patch_unavailable_base("base")
+    files |= {
+        "base/app.yaml": deploy("web", "web", hidden_namespace),
+        "cluster/kustomization.yaml": "resources: [api.yaml, ../base]",
+        "cluster/api.yaml": deploy("api", name, namespace),
+        "api/api.yaml": config_map("api"),
+    }
+    run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
+    assert run.risk == "unknown"

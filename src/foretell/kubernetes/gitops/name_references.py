@@ -82,14 +82,14 @@ def _restore_names(
             return restored + new[len(old) :]
         case str(), str() if field_name.endswith(("name", "Name")):
             shorter, longer = sorted((old, new), key=len)
-            if any(obj.name == longer and _is_original_name(shorter, obj) for obj in objects):
+            if any(obj.name == longer and is_original_name(shorter, obj) for obj in objects):
                 return old
             return new
         case _:
             return new
 
 
-def _is_original_name(name: str, obj: RenderedObject) -> bool:
+def is_original_name(name: str, obj: RenderedObject) -> bool:
     """Return whether `name` may be the object's name without kustomize's prefix, suffix or hash.
 
     With the affixes `prod-` and `-v2`, both `db` and `prod-db` match `prod-db-v2-7h2k5m9c4t`.

@@ -17,6 +17,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.argocd import named_paths as argo
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.flux import references as flux
+from foretell.kubernetes.gitops.name_references import is_original_name
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import is_deployer, wraps_deployer
 from foretell.kubernetes.gitops.walk.deploying_charts import DeployingChart
@@ -167,23 +168,16 @@ async def find_indirect_changes(
     if not (inputs.paths and reasons - {Reason.OTHER_REVISION}):
         return frozenset()
 
-    rendered = sorted({manifest.name for manifest in filter(is_deployer, render.objects)})
-    followed = sorted({str(source.deployed_by.short) for source in others if source.deployed_by})
-    deployed, _ = await inspector.record(
-        _record_deployed_files, sorted(inputs.paths), rendered, followed
-    )
+    deployers = [*filter(is_deployer, render.objects), *(source.deployer for source in others)]
+    followed = list(filter(None, deployers))
+    deployed, _ = await inspector.record(_record_deployed_files, sorted(inputs.paths), followed)
     return (deployed.paths - inputs.paths) & inspector.finder.changes.files
 
 
 def _record_deployed_files(
-    reads: Reads, files: Sequence[str], rendered: Sequence[str], followed: Sequence[str]
+    reads: Reads, files: Sequence[str], followed: Sequence[RenderedObject]
 ) -> None:
-    """Record the files, and all that their deployers may deploy.
-
-    Args:
-        rendered: The names of the source's own deployers, which are skipped.
-        followed: The `Kind/name` of other deployers to skip.
-    """
+    """Record the files, and all that their deployers may deploy, except for the `followed` ones."""
     for file in files:
         reads.add(file)
 
@@ -191,14 +185,23 @@ def _record_deployed_files(
     while pending := reads.paths - searched:
         searched |= pending
         for deployer in _read_deployers(reads.root, pending):
-            # Kustomize may have added a prefix or a suffix to the name.
-            if any(f"-{deployer.name}-" in f"-{name}-" for name in rendered):
-                continue
-            if str(deployer.object_key.short) in followed:
+            if any(_is_rendered_as(deployer, rendered) for rendered in followed):
                 continue
             for location in _list_named_paths(deployer):
                 if posixpath.normpath(location.path) != ".":
                     reads.add_possible_inputs(location.path)
+
+
+def _is_rendered_as(in_file: RenderedObject, rendered: RenderedObject) -> bool:
+    """Return whether both are the same deployer, before and after kustomize."""
+    if in_file.kind != rendered.kind or not is_original_name(in_file.name, rendered):
+        return False
+
+    if not in_file.namespace:
+        return _list_named_paths(in_file) == _list_named_paths(rendered)
+    # A kustomization can also replace the namespace.
+    has_same_spec = in_file.value.get("spec") == rendered.value.get("spec")
+    return in_file.namespace == rendered.namespace or has_same_spec
 
 
 def _read_deployers(root: Path, files: Iterable[str]) -> Iterator[RenderedObject]:
