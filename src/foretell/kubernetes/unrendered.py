@@ -16,6 +16,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
+from foretell.kubernetes.helm.actions import blank_yaml_comments
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.inputs import find_input_secrets
@@ -47,7 +48,6 @@ _SECRETS_PATH = re.compile(
     re.VERBOSE | re.IGNORECASE,
 )
 """Matches `secrets.yaml`, `secrets-prod.yaml` and `secrets/db`, but not `external-secrets/`."""
-_COMMENT = re.compile(r"(?<!\S)#.*")
 _GENERATED_SECRETS: SensitiveFlags = {"secretGenerator": {"*": {"literals": {"*": True}}}}
 
 
@@ -290,7 +290,8 @@ def _as_text(file: _File, secrets: Secrets) -> _File:
 
 
 def _strip_comments(text: str) -> str:
-    return _COMMENT.sub("", text)
+    lines = blank_yaml_comments(text.encode()).decode().split("\n")
+    return "\n".join(map(str.rstrip, lines))
 
 
 def _has_documents(content: list[Any] | str) -> bool:
