@@ -9,7 +9,7 @@ both sides of a plan. `ComparisonMode` defines where the sides come from:
 
 import asyncio
 from abc import abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 from typing import TypeVar
@@ -29,8 +29,8 @@ from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
 from foretell.kubernetes.gitops.checkout import diagnose_revision, find_checkout, is_in_pull_request
 from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
-from foretell.kubernetes.gitops.compare.shared_secrets import list_secret_manifests
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
+from foretell.kubernetes.gitops.compare.values import add_values_diff
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
 from foretell.kubernetes.gitops.diagnostics.find import find_diagnostics
 from foretell.kubernetes.gitops.duplicates import (
@@ -132,19 +132,8 @@ class SourceAgent(KubernetesAgent[C]):
         """Hook for a plan without a current side: return the pairs with the live state added."""
         return pairs
 
-    async def add_results(
-        self,
-        diff: Done,
-        pairs: SourcePairs,
-        sides: ConfiguredSides[C],
-        secret_manifests: Sequence[Mapping[str, object]],
-    ) -> Done:
-        """Hook to add results to the diff of the objects, such as a diff of Helm values.
-
-        Args:
-            pairs: The target's own sources, without any object of a peer.
-            secret_manifests: If it has peers, the Secrets whose values the results must mask too.
-        """
+    def add_diagnostics(self, diff: Done, root: Render) -> Done:
+        """Hook to report the agent's own limitations, given the latest render of its config."""
         return diff
 
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
@@ -168,14 +157,12 @@ class SourceAgent(KubernetesAgent[C]):
         if dispatch.searches_policies:
             return replace(UNAFFECTED, enforces_policies=pairs.enforces_policies)
         if dispatch.mode is ComparisonMode.VERSIONS:
-            _raise_error_of_root(pairs.root.head)
-            if not sides.earliest.raw.is_merge_base:  # a pull request may repair its target branch
-                _raise_error_of_root(pairs.root.base, prefix=CURRENT_ERROR_PREFIX)
+            _raise_error_of_root(pairs.root, sides)
         if sides.base is None:
             pairs = await self.add_deployed(pairs, sides, context)
+        is_live = sides.base is None and pairs.root.base is not None
 
         # Add the cluster's other paths. The checks need them, and a deployer may read one's object.
-        own_pairs = pairs
         peer_diagnostics = []
         if finder and needs_peers(pairs) and (peers := await self._open_peers(dispatch, finder)):
             try:
@@ -221,8 +208,9 @@ class SourceAgent(KubernetesAgent[C]):
             # Both sides need the placeholders and APIs that the walk has added to `context`.
             walked = contexts.map(partial(_with_facts_of, context, pairs.root.source.cluster))
             diff = await _add_unseen_edits(diff, pairs.root, walked, sides.earliest.raw.guesses)
-        secret_manifests = list_secret_manifests(pairs) if pairs.peers else []
-        return await self.add_results(diff, own_pairs, sides, secret_manifests)
+        if not is_live:
+            diff = await add_values_diff(diff, target, pairs, self.tools)
+        return self.add_diagnostics(diff, pairs.root.latest)
 
     async def _open_peers(self, dispatch: DispatchContext, finder: InputFinder) -> list[OpenPeer]:
         """Return the other listed paths of the cluster. A broken one reports its own error."""
@@ -388,15 +376,18 @@ def _lacks_configured_path(side: ConfiguredSide[C], checkout: CheckoutTree) -> b
     )
 
 
-def _raise_error_of_root(render: Render | None, prefix: str = "") -> None:
+def _raise_error_of_root(root: SourcePair, sides: ConfiguredSides[C]) -> None:
     """Fail the plan if the path or chart in the config doesn't render.
 
     This is only for versions. Between revisions, an error may be reported as pre-existing instead.
     """
-    for problem in render.problems if render else ():
-        if isinstance(problem.cause, RaisedError) and problem.is_error:
-            with mask_errors(prefix=prefix):
-                raise problem.cause.error
+    # A pull request may repair its target branch.
+    base = None if sides.earliest.raw.is_merge_base else root.base
+    for render, prefix in ((root.head, ""), (base, CURRENT_ERROR_PREFIX)):
+        for problem in render.problems if render else ():
+            if isinstance(problem.cause, RaisedError) and problem.is_error:
+                with mask_errors(prefix=prefix):
+                    raise problem.cause.error
 
 
 def _diagnose_sources(

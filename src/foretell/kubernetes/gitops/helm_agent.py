@@ -1,26 +1,22 @@
 """The `helm` agent, which plans one release of a chart. See docs/guides/helm.md.
 
 If the current side is unknown and the config has a kubeconfig, the live release takes its place.
-Unlike the other agents, it also shows a diff of the merged values, and doesn't follow Flux or Argo
-CD objects.
+Unlike the other agents, it doesn't follow Flux or Argo CD objects.
 
 The chart never gets a secret from the inventory, only a *placeholder* string in its place.
 """
 
 import posixpath
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import timedelta
-from functools import partial
 
 from foretell.engine.agent.errors import RendererError, mask_errors
 from foretell.errors import AgentRejected
-from foretell.frozen import asdict, replace
+from foretell.frozen import replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
-from foretell.kubernetes.gitops.compare.failed_sources import has_failed
-from foretell.kubernetes.gitops.compare.shared_secrets import guess_transformed_secrets
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.readers import is_deployer
 from foretell.kubernetes.gitops.render import add_output, render_source
@@ -34,7 +30,6 @@ from foretell.kubernetes.helm.live_secrets import (
     swap_placeholders,
 )
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
-from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.objects import (
@@ -47,13 +42,11 @@ from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
 from foretell.model.context import ComparisonMode
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.digest import derive_key_with_id, digest
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, KindResult
+from foretell.model.result import Done
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.secrets.masking import MASK
-from foretell.secrets.names import get_name_patterns
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.network import Network
@@ -203,57 +196,15 @@ class HelmAgent(SourceAgent[HelmConfig]):
         live_pair = await _pair_with_live_release(pair.head, live, side, context)
         return replace(pairs, pairs=[live_pair], has_base=True)
 
-    async def add_results(
-        self,
-        diff: Done,
-        pairs: SourcePairs,
-        sides: ConfiguredSides[HelmConfig],
-        secret_manifests: Sequence[Mapping[str, object]],
-    ) -> Done:
-        """Flag Flux and Argo CD objects, and add the diff of the values if there is a chart."""
-        (pair,) = pairs.pairs
-        diff = _flag_deployers(diff, pair.latest)
-        # Without a current side, only `add_deployed` can have supplied a current render.
-        is_live = pair.base is not None and sides.base is None
-        if is_live or not pair.latest.charts:
+    def add_diagnostics(self, diff: Done, root: Render) -> Done:
+        """Mark the diff as limited by Flux or Argo CD objects, which this agent doesn't follow."""
+        if changes_a_deployer(diff.results[0]):
+            diagnostic = Diagnostic(Reason.NOT_FOLLOWED, _HAS_DEPLOYERS_NOTE)
+        elif any(map(is_deployer, root.objects)):
+            diagnostic = Diagnostic.note(_HAS_DEPLOYERS_NOTE)
+        else:
             return diff
-        values = await self._compare_values(pair, sides, secret_manifests)
-        return replace(diff, results=(*diff.results, values))
-
-    async def _compare_values(
-        self,
-        pair: SourcePair,
-        sides: ConfiguredSides[HelmConfig],
-        secret_manifests: Sequence[Mapping[str, object]],
-    ) -> KindResult:
-        names = get_name_patterns(sides.context.compare)
-        hmac_key = derive_key_with_id(self.tools.secret_key, "content")
-        transformed = await guess_transformed_secrets(
-            SourcePairs([pair]), names, self.tools.isolation
-        )
-        values = ComparedValues(
-            current=pair.base.merged_values if pair.base else None,
-            proposed=pair.head.merged_values if pair.head else None,
-            manifests=[join_documents(render.objects) for render in pair],
-            related=[*secret_manifests, *(layer for side in pair for layer in side.other_values)],
-            secrets=sorted(transformed.union(sides.placeholders)),
-            outside_git=sides.outside_git,
-            has_failed=has_failed(pair),
-        )
-        return await self.tools.cache.get_or_create(
-            digest("helm-values", vars(values), asdict(names)),
-            partial(self.tools.isolation.run, compare_masked_values, values, names, hmac_key),
-        )
-
-
-def _flag_deployers(diff: Done, render: Render) -> Done:
-    """Mark the diff as limited by Flux or Argo CD objects, which this agent doesn't follow."""
-    if changes_a_deployer(diff.results[0]):
-        diagnostic = Diagnostic(Reason.NOT_FOLLOWED, _HAS_DEPLOYERS_NOTE)
         return replace(diff, diagnostics=(*diff.diagnostics, diagnostic))
-    if any(map(is_deployer, render.objects)):
-        return replace(diff, diagnostics=(*diff.diagnostics, Diagnostic.note(_HAS_DEPLOYERS_NOTE)))
-    return diff
 
 
 def _diagnose_submodules(chart: CheckoutTree) -> Iterator[Diagnostic]:

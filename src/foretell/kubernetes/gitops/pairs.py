@@ -112,7 +112,7 @@ class Render(Frozen):
         problems: The reasons why the render is incomplete.
         values: Its Helm values and Flux variables, which are searched for secrets to mask.
             A skipped or failed source also has the documents of its files here. The order matters:
-            `merged_values` expects the values of the `helm` agent's release first.
+            `merged_values` expects the values of the source's own release first.
         generators: The names of Kustomize's ConfigMap and Secret generators.
         variable_sources: For each Flux variable in use, the unreadable objects that may set it, or
             "" if its value is known.
@@ -153,8 +153,8 @@ class Render(Frozen):
 
     @property
     def merged_values(self) -> Mapping[str, Any] | None:
-        """The values of the `helm` agent's release, or None unless its chart was rendered."""
-        return self.values[0] if self.charts else None
+        """The values of its Helm release, or None unless it has one whose chart was rendered."""
+        return self.values[0] if self.charts and self.source.helm_release else None
 
     @property
     def other_values(self) -> Sequence[Mapping[str, Any]]:

@@ -59,7 +59,6 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
         source,
         problems=spec.problems,
         notes=(*source.notes, *(Diagnostic.of(Reason.NOTE, text) for text in spec.notes)),
-        values=(spec.variables.values,) if spec.variables else (),
     )
     try:
         for index, source_spec in enumerate(spec.sources):
@@ -75,6 +74,9 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
         raise
     except ForetellError as error:
         return _make_failure(source, spec, error)
+
+    if spec.variables:
+        render = render.extend(values=[spec.variables.values], problems=())
     return _note_placeholders(render, spec) if render.charts else render
 
 

@@ -1,0 +1,51 @@
+"""Compare the Helm values of a target whose config names a chart.
+
+The chart may be an app of apps, which passes values on to other charts. So this masks every secret
+that the diff of the objects has found, which includes those of nested applications.
+"""
+
+from functools import partial
+
+from foretell.engine.agent.interface import AgentTools
+from foretell.frozen import asdict, replace
+from foretell.kubernetes.gitops.compare.failed_sources import has_failed
+from foretell.kubernetes.gitops.compare.shared_secrets import (
+    list_secret_manifests,
+)
+from foretell.kubernetes.gitops.compare.target import ComparedTarget
+from foretell.kubernetes.gitops.pairs import SourcePairs
+from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
+from foretell.kubernetes.sources.objects import join_documents
+from foretell.model.digest import derive_key_with_id, digest
+from foretell.model.result import Done
+from foretell.secrets.names import get_name_patterns
+
+
+async def add_values_diff(
+    diff: Done, target: ComparedTarget, pairs: SourcePairs, tools: AgentTools
+) -> Done:
+    """Add the masked diff of the merged values, if `diff` compares the objects of a chart."""
+    root = pairs.root
+    objects = diff.results[0].unmasked
+    if root.latest.merged_values is None or objects is None or target.context.application:
+        return diff
+
+    of_peers = list_secret_manifests(pairs) if pairs.peers else []
+    is_app_of_apps = any(not pair.source.is_of_peer for pair in pairs.pairs[1:])
+    values = ComparedValues(
+        current=root.base.merged_values if root.base else None,
+        proposed=root.head.merged_values if root.head else None,
+        manifests=[join_documents(render.objects) for render in root],
+        related=[*of_peers, *(layer for render in root for layer in render.other_values)],
+        secrets=sorted(objects.secrets | target.placeholders),
+        outside_git=target.outside_git,
+        omits_unchanged=has_failed(root) or is_app_of_apps,
+    )
+
+    names = get_name_patterns(target.context.compare)
+    hmac_key = derive_key_with_id(tools.secret_key, "content")
+    result = await tools.cache.get_or_create(
+        digest("helm-values", vars(values), asdict(names)),
+        partial(tools.isolation.run, compare_masked_values, values, names, hmac_key),
+    )
+    return replace(diff, results=(*diff.results, result))
