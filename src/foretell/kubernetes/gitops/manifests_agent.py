@@ -7,6 +7,7 @@ output, and compares the sides.
 from collections.abc import Sequence
 
 from foretell.errors import AgentRejected
+from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.diff.releases import APPLY, HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
@@ -25,6 +26,7 @@ from foretell.kubernetes.sources.specs import (
     SourceSpec,
     Variables,
 )
+from foretell.model.context import DispatchContext
 from foretell.model.sides import Sides
 
 
@@ -92,12 +94,18 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
         finder: InputFinder | None,
     ) -> Sides[Sequence[ObjectSource]] | None:
         """Return one source for each side: the path."""
-        return opened.map(lambda side: [self._make_source(side.context.config, side.checkout.path)])
+        return opened.map(lambda side: [self._make_source(side, sides.context)])
 
-    def _make_source(self, config: DirectoryConfig, path: str) -> ObjectSource:
+    def _make_source(self, side: OpenSide, dispatch: DispatchContext) -> ObjectSource:
+        config = side.context.config
+        source_spec = self._make_source_spec(config, side.checkout.path)
+        if isinstance(source_spec, Release) and dispatch.has_mandatory_rules:
+            # A rule that can block the merge must also see the objects of an install or a test.
+            source_spec = replace(source_spec, skips_tests=False, has_variants=True)
+
         values = {name: str(value) for name, value in config.substitute.items()}
         spec = DeploySpec(
-            sources=(self._make_source_spec(config, path),),
+            sources=(source_spec,),
             namespace=config.namespace,
             variables=Variables(values) if values else None,
         )
