@@ -36,7 +36,7 @@ from foretell.discovery.names import (
     make_template_variables,
 )
 from foretell.discovery.path_targets import build_path_targets, make_target
-from foretell.discovery.references import may_render_deployer
+from foretell.discovery.references import may_render_deployer, names_deployer_source
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
@@ -58,7 +58,6 @@ from foretell.text.paths import join
 from foretell.text.wording import join_names
 
 PLAIN_KEY = re.compile(r"[\w-]++(?>\.[\w-]++){0,30}+")
-_CHART_INPUT = re.compile(r"(?:^|/)(?:templates/|values\.yaml\Z)")
 
 EntryProblems = dict[tuple[str, ...], str]
 """Maps the identity of each mistake, which is the same in all revisions, to its message."""
@@ -104,7 +103,7 @@ class AppList:
         self.targets: list[DiscoveredTarget] = []
         for path, entry in sorted(entries_by_path.items()):
             try:
-                self.targets += self._follow_deployers(list(self._build_targets(path, entry)))
+                self.targets += self._choose_chart_tool(list(self._build_targets(path, entry)))
             except InvalidRequest as error:
                 self._errors[path] = error.message
 
@@ -184,17 +183,22 @@ class AppList:
             for source in self._identify_source(path, environment):
                 yield self._apply_options(source, layers)
 
-    def _follow_deployers(self, targets: list[DiscoveredTarget]) -> list[DiscoveredTarget]:
-        """Plan a chart as an app of apps if a value, such as `extraObjects`, may make it one."""
+    def _choose_chart_tool(self, targets: list[DiscoveredTarget]) -> list[DiscoveredTarget]:
+        """Plan a chart as an app of apps if it may render a Flux or Argo CD object."""
         if not targets or targets[0].tool is not Tool.HELM:
             return targets
 
         files = self._layout.files
-        inputs = set(filter(_CHART_INPUT.search, files.list_files(targets[0].path)))
-        inputs.update(file for target in targets for file in target.files if file in files.files)
-        if not any(may_render_deployer(files.read(file)) for file in inputs):
-            return targets
-        return [replace(target, tool=Tool.APP_OF_APPS) for target in targets]
+        in_chart = list(files.list_files(targets[0].path))
+        templates = [file for file in in_chart if "/templates/" in f"/{file}"]
+        values = {file for file in in_chart if posixpath.basename(file) == "values.yaml"}
+        values.update(file for target in targets for file in target.files)
+
+        in_templates = any(may_render_deployer(files.read(file)) for file in templates)
+        # The template that uses such values may be in a packed or downloaded dependency.
+        if in_templates or any(names_deployer_source(files.read(file)) for file in values):
+            return [replace(target, tool=Tool.APP_OF_APPS) for target in targets]
+        return targets
 
     def _identify_source(
         self, path: str, environment: AppEnvironmentModel

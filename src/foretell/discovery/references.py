@@ -29,6 +29,7 @@ _GITOPS_KIND = re.compile(
     r"kind\"?: *[\"']?(Application(?:Set)?|Kustomization|HelmRelease|GitRepository"
     r"|ArtifactGenerator|FluxInstance|ResourceSet)\b"
 )
+_SOURCE_KEY = re.compile(r"(?:repoURL|sourceRef|chartRef)[\"']?:")
 _TOP_LEVEL_KIND = re.compile(r"(?m)^kind: *[\"']?(\w+)")
 # The target of a JSON patch, as in `{op: replace, path: /spec/path, value: ./apps/prod}`.
 _PATH_PATCH = re.compile(r"/spec/(?:source/|sources/\d+/)?path\b")
@@ -101,9 +102,14 @@ def find_gitops_objects(text: str) -> Iterator[GitOpsObject]:
             yield _add_git_directories(obj, document) if "directories" in document else obj
 
 
+def names_deployer_source(text: str) -> bool:
+    """Return whether YAML has a key for the source of a Flux or Argo CD object."""
+    return bool(_SOURCE_KEY.search(text) and _SOURCE_KEY.search(_COMMENT.sub("", text)))
+
+
 def may_render_deployer(text: str) -> bool:
-    """Return whether a template or a values file has a Flux or Argo CD object, at any depth."""
-    if not any(field in text for field in ("repoURL", "sourceRef", "chartRef")):
+    """Return whether a template has a Flux or Argo CD object, at any depth."""
+    if not names_deployer_source(text):
         return False
     code = _COMMENT.sub("", text)
     return bool(_GITOPS_API.search(code) and _GITOPS_KIND.search(code))
