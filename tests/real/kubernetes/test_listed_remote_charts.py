@@ -14,6 +14,7 @@ from tests.support.everyday.sources import OVERLAY
 from tests.support.helm.remote import CONFIG_MAP, FakeRemote
 
 VALUES = {"k8s/web-values.yaml": "a: red"}
+BEHIND_LOOKUP = '{{ if lookup "v1" "Secret" "shop" "db" }}%s: {{ .Values.b }}{{ end }}'
 LOCAL = {"apps/web/prod": ["staging"]}
 
 
@@ -28,6 +29,7 @@ def chart_repository(remote: FakeRemote, tmp_path: Path, monkeypatch: pytest.Mon
     for version in ("1.0.0", "2.0.0"):
         chart = {"apiVersion": "v2", "name": "web", "version": version}
         (directory / "Chart.yaml").write_text(json.dumps(chart))
+        (directory / "templates/b.yaml").write_text(BEHIND_LOOKUP % version)
         archive = tmp_path / f"web-{version}.tgz"
         with tarfile.open(archive, "w:gz") as tar:
             tar.add(directory, "web")
@@ -87,3 +89,12 @@ async def test_a_server_pulls_only_what_the_workspace_allows(
 
     assert (remote.paths, run.risk) == ([], "unknown")
     assert Reason.NOT_ALLOWED in run.reasons
+
+
+@pytest.mark.parametrize("values", ["a: red", "{a: red, b: red}"])
+async def test_an_update_does_not_hide_a_value_behind_lookup(
+    shop: Shop, remote: FakeRemote, values: str
+) -> None:
+    edits = {"k8s/web-values.yaml": values} | list_chart(remote, "2.0.0")
+    run = await shop.plan(OVERLAY | VALUES | list_chart(remote), edits, "--no-validate")
+    assert (Reason.UNSEEN_EDIT in run.reasons) == ("b:" in values)

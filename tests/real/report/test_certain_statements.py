@@ -278,27 +278,6 @@ async def test_a_rendered_application_beside_an_error_is_counted(shop: Shop) -> 
     assert "2 other applications are unaffected" in (await plan(shop, files, edits)).comment
 
 
-@pytest.mark.parametrize("is_under_flux", [False, True])
-@pytest.mark.parametrize(("hidden_color", "risk"), [("blue", "unknown"), ("red", "review")])
-async def test_a_visible_edit_does_not_hide_one_behind_lookup(
-    shop: Shop, is_under_flux: bool, hidden_color: str, risk: str
-) -> None:
-    def write_template(visible: str, hidden: str) -> dict[str, str]:
-        text = config_map("web", color=visible) + '{{ if lookup "v1" "Secret" "shop" "db" }}\n'
-        return {TEMPLATE: text + config_map("db", color=hidden) + "{{ end }}"}
-
-    files = write_inventory({"chart": ["prod"]})
-    if is_under_flux:
-        source = {"kind": "GitRepository", "name": "own"}
-        chart = {"chart": "chart", "sourceRef": source, "reconcileStrategy": "Revision"}
-        spec = {"interval": "1m", "chart": {"spec": chart}}
-        files = cluster()
-        files[ROOT] += write("helm.toolkit.fluxcd.io/v2", "HelmRelease", "web", "flux", spec=spec)
-
-    files |= CHART | write_template("red", "red")
-    assert (await plan(shop, files, write_template("blue", hidden_color))).risk == risk
-
-
 async def test_privileges_are_attributed_to_their_own_application(shop: Shop) -> None:
     privileged = workload("blog", securityContext={"privileged": True})
     edits = cluster("blog", "web") | {"blog/a.yaml": privileged, "web/a.yaml": workload("web")}

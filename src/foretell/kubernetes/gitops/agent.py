@@ -9,7 +9,7 @@ both sides of a plan. `ComparisonMode` defines where the sides come from:
 
 import asyncio
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 from typing import TypeVar
@@ -26,6 +26,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
+from foretell.kubernetes.diff.chart_versions import ClusterRead
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
 from foretell.kubernetes.gitops.checkout import diagnose_revision, find_checkout, is_in_pull_request
 from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
@@ -46,7 +47,7 @@ from foretell.kubernetes.gitops.peers import OpenPeer, needs_peers, walk_with_pe
 from foretell.kubernetes.gitops.walk.loop import walk_sources
 from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.kubernetes.releases.unseen_edits import (
-    diagnose_edits_behind_lookup,
+    diagnose_edits_behind_queries,
     diagnose_unseen_edits,
 )
 from foretell.kubernetes.renderers import list_renderers
@@ -54,6 +55,7 @@ from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.shared_state import SharedRenderState
+from foretell.kubernetes.sources.specs import DeploySpec, Directory, Release
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import Checkout, ClusterPeer, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic, is_unknown
@@ -186,7 +188,7 @@ class SourceAgent(KubernetesAgent[C]):
         diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
         diagnostics += peer_diagnostics
         if dispatch.mode is ComparisonMode.REVISIONS:
-            diagnostics += await _diagnose_lookups(pairs, contexts, context)
+            diagnostics += await _diagnose_cluster_queries(pairs, contexts, context)
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
@@ -414,25 +416,40 @@ def _with_facts_of(walked: RenderContext, cluster: str, context: RenderContext) 
     return replace(context, assumed_values=walked.assumed_values, cluster_apis=apis)
 
 
-async def _diagnose_lookups(
+async def _diagnose_cluster_queries(
     pairs: SourcePairs, contexts: Sides[RenderContext], walked: RenderContext
 ) -> list[Diagnostic]:
-    """Report the edits behind `lookup` in local charts, which another edit's diff would hide."""
+    """Report the edits behind `lookup` or `.Capabilities`, which another edit's diff would hide."""
     diagnostics = []
     for pair in pairs.affected:
-        base, head = pair.base, pair.head
-        if base is None or head is None or base.objects == head.objects:
-            continue  # `diff/chart_updates.py` explains an empty diff
-
-        old, new = base.source.helm_release, head.source.helm_release
-        calls_lookup = any("lookup" in chart.cluster_reads for chart in head.charts)
-        if not (calls_lookup and old and new and walked.is_local(new.chart)):
-            continue
-
         with_facts = contexts.map(partial(_with_facts_of, walked, pair.source.cluster))
-        if diagnostic := await diagnose_edits_behind_lookup(with_facts, Sides(old, new)):
-            diagnostics.append(diagnostic.with_subject(pair.source.deployed_by))
+        for release, reads in _list_querying_releases(pair):
+            if diagnostic := await diagnose_edits_behind_queries(with_facts, release, reads):
+                diagnostics.append(diagnostic.with_subject(pair.source.deployed_by))
     return diagnostics
+
+
+def _list_querying_releases(pair: SourcePair) -> Iterator[tuple[Sides[Release], list[ClusterRead]]]:
+    """Yield the releases of a changed source whose real deployment queries the cluster."""
+    base, head, spec = pair.base, pair.head, pair.source.spec
+    if base is None or head is None or base.objects == head.objects:
+        return  # `diff/chart_updates.py` explains an empty diff
+    if isinstance(spec, DeploySpec) and any(isinstance(part, Directory) for part in spec.sources):
+        return  # outside of Argo CD, kustomize renders its charts without a cluster
+
+    in_base = {
+        (release.name, chart.name): (release, chart)
+        for release, chart in zip(base.releases, base.charts, strict=True)
+    }
+    for new, chart in zip(head.releases, head.charts, strict=True):
+        if (new.name, chart.name) not in in_base:
+            continue
+        old, old_chart = in_base[new.name, chart.name]
+        reads = {*old_chart.cluster_reads, *chart.cluster_reads}
+        if not pair.source.helm_release:  # only Helm itself runs `lookup`
+            reads.discard("lookup")
+        if reads:
+            yield Sides(old, new), sorted(reads)
 
 
 async def _add_unseen_edits(

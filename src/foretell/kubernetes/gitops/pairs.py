@@ -113,6 +113,7 @@ class Render(Frozen):
         values: Its Helm values and Flux variables, which are searched for secrets to mask.
             A skipped or failed source also has the documents of its files here. The order matters:
             `merged_values` expects the values of the source's own release first.
+        releases: The settings with which each of the `charts` was rendered.
         generators: The names of Kustomize's ConfigMap and Secret generators.
         variable_sources: For each Flux variable in use, the unreadable objects that may set it, or
             "" if its value is known.
@@ -131,6 +132,7 @@ class Render(Frozen):
     notes: tuple[Diagnostic, ...] = ()
     values: NoRepr[tuple[Mapping[str, Any], ...]] = ()
     charts: tuple[ChartVersion, ...] = ()
+    releases: tuple[Release, ...] = ()
     remotes: frozenset[RemoteVersion] = frozenset()
     generators: tuple[str, ...] = ()
     variable_sources: Mapping[str, str] = msgspec.field(default_factory=dict)

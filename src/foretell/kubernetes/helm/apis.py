@@ -8,6 +8,7 @@ Helm's own list is `DefaultVersionSet` in pkg/chartutil/capabilities.go (Helm 3.
 import re
 from collections.abc import Iterable
 
+from foretell.kubernetes.helm.actions import ACTION
 from foretell.text.versions import read_minor_version
 
 APIS_NOTE = "the chart checks which APIs the cluster has. List them in `apiVersions`"
@@ -43,6 +44,11 @@ _CAPABILITIES = re.compile(
     rb"(?!\.(?:KubeVersion|HelmVersion)\b)"
     rb'(?:\.APIVersions\.Has\s++"([\w./-]++)")?'
 )
+_QUOTED_API = re.compile(rb'["`]([\w-]++\.[\w.-]++/v\d\w*+(?:/\w++)?)["`]')
+_VERSION_CHECK = re.compile(rb"semverCompare|\.Minor\b|\$minor")
+_MINOR_VERSION = re.compile(rb"(?<![\d.])(?:1\.)?(\d\d)\b")
+_OLDEST_MINOR_VERSION = 28
+"""Many charts have branches for much older versions of Kubernetes, which hardly anyone runs."""
 
 
 def list_built_in_apis(kube_version: str | None) -> tuple[str, ...]:
@@ -62,3 +68,24 @@ def list_asked_apis(texts: Iterable[bytes]) -> frozenset[str] | None:
             names.update(_CAPABILITIES.findall(text))
     # A use without a literal name, such as `.Capabilities.APIVersions.Has $api`, captures b"".
     return None if b"" in names else frozenset(map(bytes.decode, names))
+
+
+def list_quoted_apis(code: bytes) -> list[str]:
+    """Return the APIs that template code names, even if it passes them to a helper.
+
+    >>> list_quoted_apis(b'{{ if include "has" (list . "keda.sh/v1alpha1") }}')
+    ['keda.sh/v1alpha1']
+    """
+    return sorted({api.decode() for api in _QUOTED_API.findall(code)})
+
+
+def list_compared_versions(code: bytes) -> list[str]:
+    """Return the versions of Kubernetes on both sides of each comparison in template code.
+
+    >>> list_compared_versions(b'{{ if semverCompare ">=1.31-0" $version }}')
+    ['1.30.0', '1.31.0']
+    """
+    checks = b" ".join(filter(_VERSION_CHECK.search, ACTION.findall(code)))
+    limits = set(map(int, _MINOR_VERSION.findall(checks)))
+    minors = limits | {limit - 1 for limit in limits}
+    return [f"1.{minor}.0" for minor in sorted(minors) if minor >= _OLDEST_MINOR_VERSION]

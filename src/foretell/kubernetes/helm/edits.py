@@ -18,7 +18,7 @@ from foretell.kubernetes.helm.metadata import Definitions, find_chart_directory,
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.template_edits import list_template_edits
 from foretell.kubernetes.helm.value_reads import HELM_KEYS, ValuePath, list_value_references
-from foretell.kubernetes.helm.value_uses import MANIFEST_TEMPLATE, LookupUses, Switches
+from foretell.kubernetes.helm.value_uses import MANIFEST_TEMPLATE, FeatureUses, Switches
 from foretell.kubernetes.helm.values import encode_values, merge_values, nest_value
 from foretell.model.config_merge import merge_config
 from foretell.model.sides import Sides
@@ -59,9 +59,15 @@ class FileEdit(Frozen):
         """Return whether a switch may decide if the edit takes effect."""
         return bool(switches.keys) and self.name not in switches.independent_templates
 
-    def is_near(self, lookups: LookupUses) -> bool:
-        """Return whether the edited file calls `lookup`."""
-        return self.name in lookups.files
+    def is_near(self, uses: Sides[FeatureUses]) -> bool:
+        """Return whether the file may be one of these templates, or one of their inputs."""
+        old, new = uses.earliest.templates, uses.latest.templates
+        if MANIFEST_TEMPLATE.search(self.name):
+            return self.name in old or self.name in new
+        if _is_in(self.name, "templates/"):  # helpers
+            return old != new
+        is_data = self.patches.base is not None  # unlike an edit of Chart.yaml
+        return is_data and any(b".Files" in code for code in new.values())
 
 
 class ValueEdit(Frozen):
@@ -80,9 +86,9 @@ class ValueEdit(Frozen):
         """Return whether a switch may decide if the edit takes effect."""
         return _overlaps(_list_keys(self.path), switches.dependent_values)
 
-    def is_near(self, lookups: LookupUses) -> bool:
-        """Return whether a file that calls `lookup` reads the value."""
-        return _overlaps(_list_keys(self.path), lookups.values)
+    def is_near(self, uses: Sides[FeatureUses]) -> bool:
+        """Return whether one of these templates reads the value."""
+        return any(_overlaps(_list_keys(self.path), side.values) for side in uses)
 
     def applies_to(self, base: HelmInputs, head: HelmInputs) -> bool:
         """Return whether a release has this edit, and doesn't override the value."""

@@ -80,7 +80,7 @@ _PATTERNS = {
         rb"|\.Capabilities\b(?!\.)"
     ),
     TemplateFeature.KUBE_VERSION: re.compile(rb"\.KubeVersion\b"),
-    TemplateFeature.LOOKUP: _in_action(rb"\blookup\b"),
+    TemplateFeature.LOOKUP: _in_action(rb"(?<![.$\w])lookup\b"),
     TemplateFeature.RELEASE_REVISION: re.compile(rb"[.\"`]Revision\b"),
     TemplateFeature.INSTALL_OR_UPGRADE: re.compile(rb"Is(?:Upgrade|Install)\b"),
 }

@@ -19,11 +19,12 @@ from collections.abc import Mapping, Sequence
 from itertools import product
 from typing import Any
 
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.helm.actions import ACTION, remove_comments
 from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.metadata import read_definitions
+from foretell.kubernetes.helm.template_features import TemplateFeature
 from foretell.kubernetes.helm.value_reads import VALUES_REFERENCE, ValuePath
 from foretell.text.go_template import find_actions
 from foretell.text.nested import get_field, get_maps
@@ -37,7 +38,6 @@ _PASSES_ON = re.compile(
     rb"%b(?:%b|%b)\b|\.Files\b|%b" % (_WORD_START, _BRANCHES, _FUNCTIONS, _ASSIGNMENT)
 )
 _CHOOSES = re.compile(rb"%b(?:include|template|tpl|index|get|dig)\b|\.Files\b" % _WORD_START)
-_LOOKUP = re.compile(_WORD_START + rb"lookup\b")
 _DECLARATION = re.compile(rb"\{\{-?\s*+(\$\w++) *+:=")
 _TESTS_PRESENCE = re.compile(rb"\{\{-?\s*+if [$.\w]++\s*+-?")
 _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
@@ -76,16 +76,21 @@ def read_switches(chart: Chart, paths: Sequence[ValuePath]) -> Switches:
     return ChartTemplates(read_loaded_files(chart.path)).find_switches(paths, chart.info.values)
 
 
-class LookupUses(Frozen):
-    """The files of a chart that call `lookup`, also through a helper, and the values they read."""
+class FeatureUses(Frozen):
+    """The templates with objects that use a feature such as `lookup`, also through a helper.
 
-    files: frozenset[str]
+    Attributes:
+        templates: The code of each, followed by that of its helpers.
+        values: The values that this code reads.
+    """
+
+    templates: NoRepr[Mapping[str, bytes]]
     values: frozenset[ValuePath]
 
 
-def read_lookups(chart: Chart) -> LookupUses:
-    """Read a chart's files, and return the uses of `lookup` outside of its subcharts."""
-    return ChartTemplates(read_loaded_files(chart.path)).find_lookups()
+def read_feature_uses(chart: Chart, feature: TemplateFeature) -> FeatureUses:
+    """Read the files of a chart and its subcharts, and return their uses of a feature."""
+    return ChartTemplates(read_loaded_files(chart.path)).find_uses(feature)
 
 
 class ChartTemplates:
@@ -130,18 +135,16 @@ class ChartTemplates:
         read = (path for name in dependent for path in self._list_references(code[name], name))
         return Switches(frozenset(keys), frozenset(code.keys() - dependent), frozenset(read))
 
-    def find_lookups(self) -> LookupUses:
-        """Return the uses of `lookup` in the chart's own templates and helpers."""
-        files = set()
+    def find_uses(self, feature: TemplateFeature) -> FeatureUses:
+        """Return the templates that use a feature."""
+        templates = {}
         values = set[ValuePath]()
-        for name in self._files:
-            if not name.startswith("templates/") or name.endswith("/NOTES.txt"):
-                continue
+        for name in filter(MANIFEST_TEMPLATE.search, self._files):
             code = self._read_with_includes(name)
-            if any(map(_LOOKUP.search, ACTION.findall(code))):
-                files.add(name)
+            if feature.is_used_in(code):
+                templates[name] = code
                 values |= self._list_references(code, name)
-        return LookupUses(frozenset(files), frozenset(values))
+        return FeatureUses(templates, frozenset(values))
 
     def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that one line of a template reads, also through a helper."""

@@ -120,6 +120,7 @@ class ReleaseRenderer(Renderer[Release]):
             values=(*attempt.inputs.values_to_mask, *result.values),
             notes=tuple(_list_notes(source, attempt.inputs, attempt.output)),
             charts=(await _describe(context, source, attempt, result),),
+            releases=(source,),
         )
 
 

@@ -8,20 +8,25 @@ report which lines it has run, so each edit is tested: the chart is rendered wit
 if the output stays the same in all of the chart's releases, the edit is *unseen* (ADR 71).
 
 The plan lacks values if discovery has guessed them, or if CI passes `--set` keys that the inventory
-doesn't account for. A placeholder accounts for a key, unless that key is a *switch*. A plan also
-lacks the results of `lookup`, so the edits of a template that calls it get the same test.
+doesn't account for. A placeholder accounts for a key, unless that key is a *switch*.
+
+A plan also lacks the cluster, so the edits of a template that queries it get the same test. For
+`.Capabilities`, an edit only counts if it shows in a render with other APIs or another version.
 """
 
 import tempfile
 from collections import Counter
-from collections.abc import Sequence, Set
+from collections.abc import AsyncIterator, Mapping, Sequence, Set
 from functools import partial
 from itertools import islice
 from pathlib import Path
+from typing import Any, Self
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
+from foretell.kubernetes.diff.chart_versions import ClusterRead
 from foretell.kubernetes.helm.actions import blank_yaml_comments
+from foretell.kubernetes.helm.apis import list_compared_versions, list_quoted_apis
 from foretell.kubernetes.helm.archives import pack_patched_chart
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.edits import (
@@ -35,8 +40,14 @@ from foretell.kubernetes.helm.edits import (
 )
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
+from foretell.kubernetes.helm.template_features import TemplateFeature
 from foretell.kubernetes.helm.value_reads import ValuePath
-from foretell.kubernetes.helm.value_uses import Switches, read_lookups, read_switches
+from foretell.kubernetes.helm.value_uses import (
+    FeatureUses,
+    Switches,
+    read_feature_uses,
+    read_switches,
+)
 from foretell.kubernetes.releases.placeholders import list_stated_placeholders
 from foretell.kubernetes.releases.renderer import run_release
 from foretell.kubernetes.sources.rendering import RenderContext
@@ -49,6 +60,22 @@ from foretell.reasons import Reason
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.text.wording import join_names
 
+_CLUSTER_READS: Mapping[ClusterRead, tuple[TemplateFeature, str]] = {
+    "lookup": (
+        TemplateFeature.LOOKUP,
+        "It may depend on `lookup`, which returns nothing in a plan",
+    ),
+    "APIs": (
+        TemplateFeature.CAPABILITIES,
+        "The chart checks the cluster's APIs: list them in `apiVersions`",
+    ),
+    "version": (
+        TemplateFeature.KUBE_VERSION,
+        "The chart checks the Kubernetes version: set `kubeVersion`",
+    ),
+}
+"""The feature behind each kind of query, and the advice for an edit that it hides."""
+
 
 class _Render(Frozen):
     """A release in one revision, which can be rendered again with a difference."""
@@ -57,6 +84,19 @@ class _Render(Frozen):
     inputs: HelmInputs
     output: HelmOutput
     ci_keys: Sequence[ValuePath]
+
+    async def repeat(self, **settings: Any) -> Self:
+        """Render the release with other fields in its `HelmInputs`. Raises ChartError."""
+        inputs = replace(self.inputs, **settings)
+        return replace(self, inputs=inputs, output=await self.context.run_helm(inputs))
+
+    async def find_uses(self, feature: TemplateFeature) -> FeatureUses:
+        tools = self.context.tools
+        chart = self.inputs.chart
+        return await tools.cache.get_or_create(
+            digest("feature-uses", chart.info.content_digest, feature.name),
+            partial(tools.isolation.run, read_feature_uses, chart, feature),
+        )
 
     async def changes_with(self, inputs: HelmInputs, patch: FilePatch | None = None) -> bool:
         """Return whether other values or patched files change the output."""
@@ -163,28 +203,76 @@ async def diagnose_unseen_edits(
     return [Diagnostic(Reason.UNSEEN_EDIT, f"{problem}. {advice}")]
 
 
-async def diagnose_edits_behind_lookup(
-    contexts: Sides[RenderContext], release: Sides[Release]
+async def diagnose_edits_behind_queries(
+    contexts: Sides[RenderContext], release: Sides[Release], reads: Sequence[ClusterRead]
 ) -> Diagnostic | None:
-    """Report the edits that a template may only use if `lookup` finds an object."""
+    """Report the edits that a template may only use with the real results of these queries."""
     pair = await _render_pair(contexts, release)
     if pair is None:
         return None
     chart = pair.head.inputs.chart
-    lookups = await pair.head.context.tools.isolation.run(read_lookups, chart)
-    if not lookups.files:
+    if not contexts.latest.is_local(release.latest.chart):
+        # Only the values are the author's edits, and not the changes of a new chart version.
+        try:
+            pair = replace(pair, base=await pair.base.repeat(chart=chart))
+        except ChartError:
+            return None
+
+    edits = await _list_edits(pair)
+    if not edits:
+        return None
+    for read in reads:
+        feature, advice = _CLUSTER_READS[read]
+        if problem := await _describe_edits_behind(feature, pair, edits):
+            return Diagnostic(Reason.UNSEEN_EDIT, f"{problem}. {advice}")
+    return None
+
+
+async def _describe_edits_behind(
+    feature: TemplateFeature, pair: _RenderPair, all_edits: Sequence[FileEdit | ValueEdit]
+) -> str | None:
+    uses = Sides(await pair.base.find_uses(feature), await pair.head.find_uses(feature))
+    code = b"\n".join(text for side in uses for text in side.templates.values())
+    edits = [edit for edit in all_edits if edit.is_near(uses)]
+    has_too_many = len(all_edits) > MAX_EDITS
+    if not (code and (edits or has_too_many)):
         return None
 
-    all_edits = await _list_edits(pair)
-    edits = (edit for edit in all_edits if edit.is_near(lookups))
-    if len(all_edits) > MAX_EDITS:
-        problem = _describe_too_many(chart.info.name)
-    elif names := {edit.name for edit in edits if not await pair.shows(edit)}:
-        problem = _describe_unseen(sorted(names), chart.info.name)
-    else:
-        return None
-    advice = "It may depend on `lookup`, which returns nothing in a plan"
-    return Diagnostic(Reason.UNSEEN_EDIT, f"{problem}. {advice}")
+    chart = pair.head.inputs.chart.info.name
+    async for other in _render_for_other_clusters(feature, pair, code):
+        if has_too_many:
+            return _describe_too_many(chart)
+        names = {
+            edit.name
+            for edit in edits
+            if not await pair.shows(edit) and (other is None or await other.shows(edit))
+        }
+        if names:
+            return _describe_unseen(sorted(names), chart)
+    return None
+
+
+async def _render_for_other_clusters(
+    feature: TemplateFeature, pair: _RenderPair, code: bytes
+) -> AsyncIterator[_RenderPair | None]:
+    """Yield the renders that differ if a query has another result, or None if it can have any."""
+    run_isolated = pair.head.context.tools.isolation.run
+    clusters: list[dict[str, object]] = []
+    if feature is TemplateFeature.LOOKUP:
+        yield None
+    elif feature is TemplateFeature.KUBE_VERSION:
+        versions = await run_isolated(list_compared_versions, code)
+        clusters = [{"kube_version": version} for version in versions]
+    elif apis := await run_isolated(list_quoted_apis, code):
+        clusters = [{"api_versions": tuple(apis)}]
+
+    for settings in clusters:
+        try:
+            base, head = await pair.base.repeat(**settings), await pair.head.repeat(**settings)
+        except ChartError:
+            continue  # the release can't be deployed to such a cluster
+        if (base.output.text, head.output.text) != (pair.base.output.text, pair.head.output.text):
+            yield _RenderPair(base, head)
 
 
 def _describe_too_many(chart: str) -> str:
