@@ -16,7 +16,6 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
-from foretell.kubernetes.helm.actions import blank_yaml_comments
 from foretell.model.result import UNRENDERED, KindResult
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.inputs import find_input_secrets
@@ -48,6 +47,7 @@ _SECRETS_PATH = re.compile(
     re.VERBOSE | re.IGNORECASE,
 )
 """Matches `secrets.yaml`, `secrets-prod.yaml` and `secrets/db`, but not `external-secrets/`."""
+_STRING_OR_COMMENT = re.compile(r"""(?<!\w)(?P<string>"[^"\n]*+"|'[^'\n]*+')|(?<!\S)#.*""")
 _GENERATED_SECRETS: SensitiveFlags = {"secretGenerator": {"*": {"literals": {"*": True}}}}
 
 
@@ -290,8 +290,7 @@ def _as_text(file: _File, secrets: Secrets) -> _File:
 
 
 def _strip_comments(text: str) -> str:
-    lines = blank_yaml_comments(text.encode()).decode().split("\n")
-    return "\n".join(map(str.rstrip, lines))
+    return _STRING_OR_COMMENT.sub(r"\g<string>", text)
 
 
 def _has_documents(content: list[Any] | str) -> bool:
