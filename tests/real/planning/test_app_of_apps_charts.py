@@ -8,7 +8,7 @@ from tests.support.everyday.lists import freeze, list_changes, write_inventory
 from tests.support.everyday.manifests import config_map, write
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
-from tests.support.everyday.sources import CHART, TEMPLATE
+from tests.support.everyday.sources import BLUE, CHART, TEMPLATE
 from tests.support.helm.remote import pack_chart
 
 WEB = {"web/web.yaml": config_map("web")}
@@ -102,3 +102,12 @@ async def test_an_application_in_a_packed_dependency_is_followed(shop: Shop) -> 
     run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
 
     assert "prod: modify ConfigMap/web" in list_changes(run)
+
+
+async def test_the_values_of_a_disabled_application_are_not_shown(shop: Shop) -> None:
+    files = CHART | write_inventory({"chart": ["prod"]})
+    files["chart/templates/app.yaml"] = "{{ if false }}\n" + write_application() + "{{ end }}"
+    edits = {"chart/values.yaml": f"motto: {CANARY}", TEMPLATE: BLUE}
+    run = await shop.plan(files, edits, "--no-validate")
+    assert run.changes
+    assert CANARY not in run.text

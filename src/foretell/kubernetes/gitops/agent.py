@@ -98,6 +98,8 @@ class SourceAgent(KubernetesAgent[C]):
     """Renders and compares the sources that a subclass derives from its config."""
 
     shares_renders = True
+    shows_values = False
+    """Whether reports show a chart's Helm values. Policy rules always get them."""
     source_keys = ("repoURL", "revision", "chart")
 
     def __init__(self, tools: AgentTools) -> None:
@@ -211,7 +213,9 @@ class SourceAgent(KubernetesAgent[C]):
             walked = contexts.map(partial(_with_facts_of, context, pairs.root.source.cluster))
             diff = await _add_unseen_edits(diff, pairs.root, walked, sides.earliest.raw.guesses)
         if not is_live:
-            diff = await add_values_diff(diff, target, pairs, self.tools)
+            diff = await add_values_diff(
+                diff, target, pairs, self.tools, is_shown=self.shows_values
+            )
         return self.add_diagnostics(diff, pairs.root.latest)
 
     async def _open_peers(self, dispatch: DispatchContext, finder: InputFinder) -> list[OpenPeer]:

@@ -1,7 +1,8 @@
 """The `helm` agent, which plans one release of a chart. See docs/guides/helm.md.
 
 If the current side is unknown and the config has a kubeconfig, the live release takes its place.
-Unlike the other agents, it doesn't follow Flux or Argo CD objects.
+Unlike the other agents, it also shows a diff of the merged values, and doesn't follow Flux or Argo
+CD objects.
 
 The chart never gets a secret from the inventory, only a *placeholder* string in its place.
 """
@@ -82,6 +83,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
     config_reader = CONFIG
     subject = "the chart"
     shares_results = True
+    shows_values = True
     unknown_current_hint = (
         "record the current version, compare with a base revision, or set a kubeconfig"
     )

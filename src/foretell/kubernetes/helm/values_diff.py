@@ -29,7 +29,7 @@ class ComparedValues:
         related: Other values that may contain secrets, such as the defaults of dependencies.
         secrets: Other strings to mask, such as the placeholders for secret references.
         outside_git: The values that don't come from git, or None if that is unknown.
-        omits_unchanged: Any value may be secret, as a chart that gets it may not be rendered.
+        has_failed: A render has failed, so any value may be secret, and unchanged ones are omitted.
     """
 
     current: Values | None
@@ -38,7 +38,7 @@ class ComparedValues:
     related: Sequence[Values]
     secrets: Sequence[str]
     outside_git: Sequence[str] | None
-    omits_unchanged: bool
+    has_failed: bool
 
 
 def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: Key) -> KindResult:
@@ -50,7 +50,7 @@ def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: 
     for document in values.related:
         secrets.collect(document)
     return compare_values(
-        values.current, values.proposed, secrets, hmac_key, omits_unchanged=values.omits_unchanged
+        values.current, values.proposed, secrets, hmac_key, omits_unchanged=values.has_failed
     )
 
 

@@ -1,7 +1,7 @@
 """Compare the Helm values of a target whose config names a chart.
 
-The chart may be an app of apps, which passes values on to other charts. So this masks every secret
-that the diff of the objects has found, which includes those of nested applications.
+An app of apps passes its values on to other charts, which may be skipped or disabled. No render
+then proves which values are secret, so only policy rules get them.
 """
 
 from functools import partial
@@ -20,9 +20,11 @@ from foretell.model.digest import derive_key_with_id, digest
 from foretell.model.result import Done
 from foretell.secrets.names import get_name_patterns
 
+_NOT_SHOWN = "# not shown, because the chart may pass secrets on to other charts\n"
+
 
 async def add_values_diff(
-    diff: Done, target: ComparedTarget, pairs: SourcePairs, tools: AgentTools
+    diff: Done, target: ComparedTarget, pairs: SourcePairs, tools: AgentTools, *, is_shown: bool
 ) -> Done:
     """Add the masked diff of the merged values, if `diff` compares the objects of a chart."""
     root = pairs.root
@@ -31,7 +33,6 @@ async def add_values_diff(
         return diff
 
     of_peers = list_secret_manifests(pairs) if pairs.peers else []
-    is_app_of_apps = any(not pair.source.is_of_peer for pair in pairs.pairs[1:])
     values = ComparedValues(
         current=root.base.merged_values if root.base else None,
         proposed=root.head.merged_values if root.head else None,
@@ -39,7 +40,7 @@ async def add_values_diff(
         related=[*of_peers, *(layer for render in root for layer in render.other_values)],
         secrets=sorted(objects.secrets | target.placeholders),
         outside_git=target.outside_git,
-        omits_unchanged=has_failed(root) or is_app_of_apps,
+        has_failed=has_failed(root),
     )
 
     names = get_name_patterns(target.context.compare)
@@ -48,4 +49,14 @@ async def add_values_diff(
         digest("helm-values", vars(values), asdict(names)),
         partial(tools.isolation.run, compare_masked_values, values, names, hmac_key),
     )
+    if not is_shown:
+        result = replace(
+            result,
+            current=_NOT_SHOWN,
+            proposed=_NOT_SHOWN,
+            diff="",
+            additions=0,
+            deletions=0,
+            fields=(),
+        )
     return replace(diff, results=(*diff.results, result))
