@@ -194,9 +194,13 @@ class AppList:
         values = {file for file in in_chart if posixpath.basename(file) == "values.yaml"}
         values.update(file for target in targets for file in target.files)
 
+        # The templates of a packed or downloaded dependency can't be searched, but its values can.
+        is_packed = any(file.endswith(".tgz") for file in in_chart)
+        has_dependencies = is_packed or "dependencies" in self._layout.charts[targets[0].path]
+        search_values = names_deployer_source if has_dependencies else may_render_deployer
+
         in_templates = any(may_render_deployer(files.read(file)) for file in templates)
-        # The template that uses such values may be in a packed or downloaded dependency.
-        if in_templates or any(names_deployer_source(files.read(file)) for file in values):
+        if in_templates or any(search_values(files.read(file)) for file in values):
             return [replace(target, tool=Tool.APP_OF_APPS) for target in targets]
         return targets
 

@@ -8,6 +8,9 @@ from foretell.engine.targets.authority import has_own_credentials
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.model.config_merge import merge_config
 from foretell.model.plan import JsonObject
+from foretell.text.nested import get_map
+
+_RELEASE_KEYS = ("releaseName", "values", "valuesFiles")
 
 
 def merge_overrides(target: DiscoveredTarget, settings: DiscoveryModel) -> dict[str, Any]:
@@ -24,12 +27,28 @@ def merge_overrides(target: DiscoveredTarget, settings: DiscoveryModel) -> dict[
 
     for pattern, override in settings.overrides.items():
         if matches_override(target, pattern):
-            layers.append(override.model_dump(mode="json", by_alias=True, exclude_unset=True))
+            layer = override.model_dump(mode="json", by_alias=True, exclude_unset=True)
+            if target.tool is Tool.APP_OF_APPS and layer.get("jobAgentConfig"):
+                layer["jobAgentConfig"] = _convert_helm_config(layer["jobAgentConfig"])
+            layers.append(layer)
     return merge_config(*layers)
+
+
+def _convert_helm_config(config: JsonObject) -> JsonObject:
+    """Convert keys of the `helm` agent, so that a chart keeps them if it becomes an app of apps.
+
+    >>> _convert_helm_config({"namespace": "shop", "values": {"a": 1}})
+    {'namespace': 'shop', 'helm': {'values': {'a': 1}}}
+    """
+    release = {key: config[key] for key in _RELEASE_KEYS if key in config}
+    others = {key: config[key] for key in config if key not in (*_RELEASE_KEYS, "kubeconfig")}
+    return {**others, "helm": get_map(config, "helm") | release} if release else others
 
 
 def matches_override(target: DiscoveredTarget, pattern: str) -> bool:
     """Return whether a key of `discovery.overrides` matches: `web-*`, or `agent:helm`."""
+    if pattern == f"agent:{Tool.HELM}" and target.tool is Tool.APP_OF_APPS:
+        return True
     return fnmatchcase(target.deployment, pattern) or pattern == f"agent:{target.tool}"
 
 

@@ -108,7 +108,7 @@ def names_deployer_source(text: str) -> bool:
 
 
 def may_render_deployer(text: str) -> bool:
-    """Return whether a template has a Flux or Argo CD object, at any depth."""
+    """Return whether a template or a values file has a Flux or Argo CD object, at any depth."""
     if not names_deployer_source(text):
         return False
     code = _COMMENT.sub("", text)

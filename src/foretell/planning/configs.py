@@ -116,7 +116,8 @@ def _discover_configs(
     in_both = discover_both_revisions(base.discovery)
 
     lost = None
-    if at_base := list(_find_lost_targets(in_base.targets, in_both.targets, files)):
+    at_base = list(_find_lost_targets(in_base.targets, in_both.targets, files, has_rules=has_rules))
+    if at_base:
         # Copy each lost target to the head, or the plan would show it as removed.
         at_head = [replace(target, revision=HEAD) for target in at_base]
         lost = make_config(replace(in_both, targets=[*at_base, *at_head]))
@@ -168,6 +169,8 @@ def _find_lost_targets(
     in_base: Iterable[DiscoveredTarget],
     in_both: Sequence[DiscoveredTarget],
     files: RepositoryFiles,
+    *,
+    has_rules: bool,
 ) -> Iterator[DiscoveredTarget]:
     """Yield the base's targets that the head's files would hide, rename or give other values."""
     base_tree, head_tree = files.revisions
@@ -190,6 +193,8 @@ def _find_lost_targets(
             counterpart is None
             or not set(secret_files).issubset(counterpart.cluster_secrets)
             or _loses_listed_paths(target, counterpart, base_tree.paths)
+            # For an app of apps, rules get another `agent_type`.
+            or (has_rules and target.tool is Tool.HELM and counterpart.tool is not Tool.HELM)
         ):
             yield replace(target, cluster_secrets=secret_files)
 

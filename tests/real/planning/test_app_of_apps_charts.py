@@ -43,10 +43,24 @@ async def test_a_rule_gets_a_value_that_only_changes_an_application(shop: Shop) 
     assert "no extras" in run.comment
 
 
-async def test_a_rule_does_not_block_the_first_application(shop: Shop) -> None:
-    files = CHART | WEB | write_inventory({"chart": ["prod"]}, POLICY)
-    run = await shop.plan(files, APPLICATION, "--no-validate")
-    assert run.risk == "review"
+UNUSED = {"chart/templates/app.yaml": "{{ if false }}\n" + write_application() + "{{ end }}"}
+
+
+async def test_becoming_an_app_of_apps_does_not_evade_a_rule_for_helm(shop: Shop) -> None:
+    rego = 'package helm\ndeny contains "no charts" if input.agent_type == "helm"'
+    policy = {"name": "helm", "rules": [{"planValidationOpa": {"name": "helm", "rego": rego}}]}
+    files = CHART | write_inventory({"chart": ["prod"]}, policy)
+    run = await shop.plan(files, UNUSED | {TEMPLATE: BLUE}, "--no-validate")
+    assert "no charts" in run.comment
+
+
+@pytest.mark.parametrize("pattern", ["agent:helm", "*"])
+async def test_the_overrides_of_a_chart_still_apply(shop: Shop, pattern: str) -> None:
+    overrides = {pattern: {"jobAgentConfig": {"values": {"extra": True}}}}
+    files = CHART | UNUSED | write_inventory({"chart": ["prod"]}, overrides=overrides)
+    edit = {"chart/templates/b.yaml": "{{ if .Values.extra }}\n" + config_map("b") + "{{ end }}"}
+    run = await shop.plan(files, edit, "--no-validate")
+    assert list_changes(run) == {"prod: add ConfigMap/b"}
 
 
 @pytest.mark.parametrize(
@@ -105,8 +119,7 @@ async def test_an_application_in_a_packed_dependency_is_followed(shop: Shop) -> 
 
 
 async def test_the_values_of_a_disabled_application_are_not_shown(shop: Shop) -> None:
-    files = CHART | write_inventory({"chart": ["prod"]})
-    files["chart/templates/app.yaml"] = "{{ if false }}\n" + write_application() + "{{ end }}"
+    files = CHART | UNUSED | write_inventory({"chart": ["prod"]})
     edits = {"chart/values.yaml": f"motto: {CANARY}", TEMPLATE: BLUE}
     run = await shop.plan(files, edits, "--no-validate")
     assert run.changes
