@@ -109,3 +109,20 @@ async def test_an_edit_that_no_cluster_gets_stays_certain(shop: Shop, query: str
     assert not await is_unseen(
         shop, {GUARDED: guard(query, "red")}, {GUARDED: guard(query, "blue")}
     )
+
+
+async def test_an_edit_that_needs_one_api_but_not_another(shop: Shop) -> None:
+    query = f"and ({HAS_API}) (not ({HAS_API.replace('keda.sh', 'openshift.io')}))"
+    assert await is_unseen(shop, {GUARDED: guard(query, "red")}, {GUARDED: guard(query, "blue")})
+
+
+async def test_a_subcharts_helper_does_not_make_a_disabled_feature_unknown(shop: Shop) -> None:
+    template = '{{ include "password" . }}' + guard("false", "{{ .Values.color }}")
+    files = {
+        "chart/charts/db/Chart.yaml": "{apiVersion: v2, name: db, version: 1.0.0}",
+        "chart/charts/db/templates/_a.tpl": '{{ define "password" }}{{ $_ := '
+        + LOOKUP
+        + " }}{{ end }}",
+        "chart/charts/db/templates/db.yaml": template,
+    }
+    assert not await is_unseen(shop, files, {"chart/values.yaml": "db: {color: blue}"})

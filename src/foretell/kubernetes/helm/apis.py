@@ -7,6 +7,7 @@ Helm's own list is `DefaultVersionSet` in pkg/chartutil/capabilities.go (Helm 3.
 
 import re
 from collections.abc import Iterable
+from itertools import groupby
 
 from foretell.kubernetes.helm.actions import ACTION
 from foretell.text.versions import read_minor_version
@@ -70,13 +71,15 @@ def list_asked_apis(texts: Iterable[bytes]) -> frozenset[str] | None:
     return None if b"" in names else frozenset(map(bytes.decode, names))
 
 
-def list_quoted_apis(code: bytes) -> list[str]:
-    """Return the APIs that template code names, even if it passes them to a helper.
+def list_api_sets(code: bytes) -> list[tuple[str, ...]]:
+    """Return the APIs that template code names in strings: each group alone, and all together.
 
-    >>> list_quoted_apis(b'{{ if include "has" (list . "keda.sh/v1alpha1") }}')
-    ['keda.sh/v1alpha1']
+    >>> list_api_sets(b'{{ if and (.Has "a.io/v1") (include "has" (list . "b.io/v1/B")) }}')
+    [('a.io/v1',), ('b.io/v1/B',), ('a.io/v1', 'b.io/v1/B')]
     """
-    return sorted({api.decode() for api in _QUOTED_API.findall(code)})
+    apis = tuple(sorted({api.decode() for api in _QUOTED_API.findall(code)}))
+    groups = [tuple(group) for _, group in groupby(apis, key=lambda api: api.partition("/")[0])]
+    return [*groups, apis] if len(groups) > 1 else groups
 
 
 def list_compared_versions(code: bytes) -> list[str]:

@@ -60,7 +60,7 @@ class FileEdit(Frozen):
         return bool(switches.keys) and self.name not in switches.independent_templates
 
     def is_near(self, uses: Sides[FeatureUses]) -> bool:
-        """Return whether the file may be one of these templates, or one of their inputs."""
+        """Return whether the file is a template that uses the feature, or may be its input."""
         old, new = uses.earliest.templates, uses.latest.templates
         if MANIFEST_TEMPLATE.search(self.name):
             return self.name in old or self.name in new
@@ -87,7 +87,7 @@ class ValueEdit(Frozen):
         return _overlaps(_list_keys(self.path), switches.dependent_values)
 
     def is_near(self, uses: Sides[FeatureUses]) -> bool:
-        """Return whether one of these templates reads the value."""
+        """Return whether a template that uses the feature reads the value."""
         return any(_overlaps(_list_keys(self.path), side.values) for side in uses)
 
     def applies_to(self, base: HelmInputs, head: HelmInputs) -> bool:

@@ -90,7 +90,9 @@ class FeatureUses(Frozen):
 
 def read_feature_uses(chart: Chart, feature: TemplateFeature) -> FeatureUses:
     """Read the files of a chart and its subcharts, and return their uses of a feature."""
-    return ChartTemplates(read_loaded_files(chart.path)).find_uses(feature)
+    return ChartTemplates(read_loaded_files(chart.path)).find_uses(
+        feature, is_downloaded=chart.root is None
+    )
 
 
 class ChartTemplates:
@@ -135,12 +137,17 @@ class ChartTemplates:
         read = (path for name in dependent for path in self._list_references(code[name], name))
         return Switches(frozenset(keys), frozenset(code.keys() - dependent), frozenset(read))
 
-    def find_uses(self, feature: TemplateFeature) -> FeatureUses:
+    def find_uses(self, feature: TemplateFeature, *, is_downloaded: bool) -> FeatureUses:
         """Return the templates that use a feature."""
         templates = {}
         values = set[ValuePath]()
         for name in filter(MANIFEST_TEMPLATE.search, self._files):
-            code = self._read_with_includes(name)
+            # In published charts, most workloads reach `lookup` through a helper for passwords, and
+            # most values through other helpers. Counting those would flag any disabled feature.
+            if feature is TemplateFeature.LOOKUP and (is_downloaded or list_subcharts(name)):
+                code = remove_comments(self._files[name])
+            else:
+                code = self._read_with_includes(name)
             if feature.is_used_in(code):
                 templates[name] = code
                 values |= self._list_references(code, name)

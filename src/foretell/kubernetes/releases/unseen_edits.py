@@ -16,9 +16,9 @@ A plan also lacks the cluster, so the edits of a template that queries it get th
 
 import tempfile
 from collections import Counter
-from collections.abc import AsyncIterator, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Self
 
@@ -26,7 +26,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.chart_versions import ClusterRead
 from foretell.kubernetes.helm.actions import blank_yaml_comments
-from foretell.kubernetes.helm.apis import list_compared_versions, list_quoted_apis
+from foretell.kubernetes.helm.apis import list_api_sets, list_compared_versions
 from foretell.kubernetes.helm.archives import pack_patched_chart
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.edits import (
@@ -155,6 +155,10 @@ class _RenderPair(Frozen):
     base: _Render
     head: _Render
 
+    @property
+    def texts(self) -> Sides[str]:
+        return Sides(self.base.output.text, self.head.output.text)
+
     async def shows(self, edit: FileEdit | ValueEdit) -> bool:
         base, head = self.base, self.head
         if isinstance(edit, FileEdit):
@@ -218,61 +222,71 @@ async def diagnose_edits_behind_queries(
         except ChartError:
             return None
 
-    edits = await _list_edits(pair)
-    if not edits:
+    if not await _list_edits(pair):
         return None
     for read in reads:
         feature, advice = _CLUSTER_READS[read]
-        if problem := await _describe_edits_behind(feature, pair, edits):
+        if problem := await _describe_edits_behind(feature, pair):
             return Diagnostic(Reason.UNSEEN_EDIT, f"{problem}. {advice}")
     return None
 
 
-async def _describe_edits_behind(
-    feature: TemplateFeature, pair: _RenderPair, all_edits: Sequence[FileEdit | ValueEdit]
-) -> str | None:
+async def _describe_edits_behind(feature: TemplateFeature, pair: _RenderPair) -> str | None:
+    """Name the edits that a feature hides from the render, or return None if it hides none."""
     uses = Sides(await pair.base.find_uses(feature), await pair.head.find_uses(feature))
-    code = b"\n".join(text for side in uses for text in side.templates.values())
-    edits = [edit for edit in all_edits if edit.is_near(uses)]
-    has_too_many = len(all_edits) > MAX_EDITS
-    if not (code and (edits or has_too_many)):
+    file_edits = await _list_file_edits(pair)
+    all_edits: Iterable[FileEdit | ValueEdit] = chain(
+        file_edits, list_value_edits(pair.base.inputs, pair.head.inputs)
+    )
+    edits = list(islice((edit for edit in all_edits if edit.is_near(uses)), MAX_EDITS + 1))
+    may_lack_edits = len(file_edits) > MAX_EDITS and uses.base != uses.head
+    if not (edits or may_lack_edits):
         return None
 
+    others = []
+    if feature is not TemplateFeature.LOOKUP:  # whose possible results can't be tried
+        others = await _render_for_other_clusters(feature, pair, uses)
+        if not others:
+            return None
+
     chart = pair.head.inputs.chart.info.name
-    async for other in _render_for_other_clusters(feature, pair, code):
-        if has_too_many:
-            return _describe_too_many(chart)
-        names = {
-            edit.name
-            for edit in edits
-            if not await pair.shows(edit) and (other is None or await other.shows(edit))
-        }
-        if names:
-            return _describe_unseen(sorted(names), chart)
-    return None
+    if may_lack_edits or len(edits) > MAX_EDITS:
+        return _describe_too_many(chart)
+    unseen = [edit for edit in edits if not await pair.shows(edit)]
+    if others:
+        unseen = [edit for edit in unseen for other in others if await other.shows(edit)]
+    return _describe_unseen(sorted({edit.name for edit in unseen}), chart) if unseen else None
 
 
 async def _render_for_other_clusters(
-    feature: TemplateFeature, pair: _RenderPair, code: bytes
-) -> AsyncIterator[_RenderPair | None]:
-    """Yield the renders that differ if a query has another result, or None if it can have any."""
+    feature: TemplateFeature, pair: _RenderPair, uses: Sides[FeatureUses]
+) -> list[_RenderPair]:
+    """Render with other APIs or versions, and return the pairs in which further lines change."""
     run_isolated = pair.head.context.tools.isolation.run
-    clusters: list[dict[str, object]] = []
-    if feature is TemplateFeature.LOOKUP:
-        yield None
-    elif feature is TemplateFeature.KUBE_VERSION:
+    code = b"\n".join(text for side in uses for text in side.templates.values())
+    clusters: list[dict[str, object]]
+    if feature is TemplateFeature.KUBE_VERSION:
         versions = await run_isolated(list_compared_versions, code)
         clusters = [{"kube_version": version} for version in versions]
-    elif apis := await run_isolated(list_quoted_apis, code):
-        clusters = [{"api_versions": tuple(apis)}]
+    else:
+        clusters = [{"api_versions": apis} for apis in await run_isolated(list_api_sets, code)]
 
+    others = []
     for settings in clusters:
         try:
-            base, head = await pair.base.repeat(**settings), await pair.head.repeat(**settings)
+            other = _RenderPair(
+                await pair.base.repeat(**settings), await pair.head.repeat(**settings)
+            )
         except ChartError:
             continue  # the release can't be deployed to such a cluster
-        if (base.output.text, head.output.text) != (pair.base.output.text, pair.head.output.text):
-            yield _RenderPair(base, head)
+        if await run_isolated(_changes_more_lines, other.texts, pair.texts):
+            others.append(other)
+    return others
+
+
+def _changes_more_lines(texts: Sides[str], shown: Sides[str]) -> bool:
+    old, new, shown_old, shown_new = (Counter(text.splitlines()) for text in (*texts, *shown))
+    return not (new - old <= shown_new - shown_old and old - new <= shown_old - shown_new)
 
 
 def _describe_too_many(chart: str) -> str:
@@ -338,13 +352,17 @@ async def _find_switches(render: _Render, keys: Sequence[ValuePath]) -> Switches
 
 
 async def _list_edits(pair: _RenderPair) -> list[FileEdit | ValueEdit]:
+    value_edits = list_value_edits(pair.base.inputs, pair.head.inputs)
+    return [*await _list_file_edits(pair), *islice(value_edits, MAX_EDITS + 1)]
+
+
+async def _list_file_edits(pair: _RenderPair) -> list[FileEdit]:
     tools = pair.head.context.tools
-    base, head = pair.base.inputs, pair.head.inputs
-    file_edits = await tools.cache.get_or_create(
-        digest("file-edits", base.chart.info.content_digest, head.chart.info.content_digest),
-        partial(tools.isolation.run, list_file_edits, base.chart, head.chart),
+    old, new = pair.base.inputs.chart, pair.head.inputs.chart
+    return await tools.cache.get_or_create(
+        digest("file-edits", old.info.content_digest, new.info.content_digest),
+        partial(tools.isolation.run, list_file_edits, old, new),
     )
-    return [*file_edits, *islice(list_value_edits(base, head), MAX_EDITS + 1)]
 
 
 class _ChartReleases:
