@@ -442,3 +442,10 @@ async def test_a_hook_may_generate_a_values_file(planner: Planner, event: str, f
     )
     assert bool(done.failure) is fails
     assert fails or done.results[0].has_changes is None
+
+
+@pytest.mark.parametrize("url", ["https://a.invalid/a.yaml", "git::https://a.invalid/a.git@a.yaml"])
+async def test_new_remote_values_are_unknown(planner: Planner, url: str) -> None:
+    done = await plan(planner, helmfile(release()), helmfile(release(values=[url])))
+    assert not done.failure
+    assert "a remote file" in join_details(done, Reason.UNSUPPORTED)

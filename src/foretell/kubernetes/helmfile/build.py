@@ -44,6 +44,7 @@ from foretell.kubernetes.helmfile.values_files import (
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.system.checkout_provider import CheckoutTree
@@ -86,6 +87,8 @@ _CONFINED = re.compile(
     r"|fork/exec"
 )
 """Matches the errors that the confinement or the edits can cause."""
+_FAILED_DOWNLOAD = re.compile(rb"git must be available|helmfile/pkg/remote\.")
+"""The second is in a stack trace: without a network, `HttpFileExists` panics (helmfile 1.5.2)."""
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 """Matches the mistakes in a template that don't depend on the value of a variable."""
 _UNEVALUATED_TEMPLATE = re.compile(r'(?:matching|exec:) "[^"{]*+\{\{')
@@ -115,6 +118,7 @@ class Build(Frozen):
     edited: NoRepr[Mapping[str, EditedFile]] = field(default_factory=dict)
     missing_files: Mapping[str, RenderProblem] = field(default_factory=dict)
     failure: str | None = None
+    failure_reason: Reason = Reason.OLD_ERROR
     is_error: bool = False
     has_hidden_variable: bool = False
     is_version_0: bool = False
@@ -321,6 +325,9 @@ def _read_outputs(copy: Path, build: Build, runs: _Runs, secret_names: SecretNam
     if runs.last.returncode == _NO_RELEASES:
         return build
     if runs.last.returncode != 0:
+        if _FAILED_DOWNLOAD.search(runs.last.stderr):
+            failure = "the helmfile uses a remote file, which a plan doesn't download"
+            return replace(build, failure=failure, failure_reason=Reason.UNSUPPORTED)
         reason = _format_error(runs.last.stderr, copy, build.opened, secret_names)
         message = f"helmfile failed: {reason.replace(LINK_SUFFIX, '')}"
         if _UNEVALUATED_TEMPLATE.search(reason):

@@ -91,7 +91,7 @@ def read_releases(
         namespace: The namespace of the releases that name none.
     """
     if build.failure:
-        problem = RenderProblem(build.failure, Reason.OLD_ERROR, is_error=build.is_error)
+        problem = RenderProblem(build.failure, build.failure_reason, is_error=build.is_error)
         return ReleaseSet(opened=build.opened, failure=problem)
 
     reads = Reads(root.resolve())
