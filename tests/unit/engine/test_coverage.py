@@ -132,6 +132,7 @@ def account(
         ("environments/prod/main.jsonnet", "Jsonnet"),
         ("apps/web.cue", "CUE"),
         ("live/prod/disk/terragrunt.hcl", "Terragrunt"),
+        ("live/prod/disk/terragrunt.hcl.json", "Terragrunt"),
         ("main.tf.json", "Terraform"),
         ("stack/index.ts", "infrastructure code"),
         ("nas/compose.yaml", "Docker Compose"),

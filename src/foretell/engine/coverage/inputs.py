@@ -278,7 +278,7 @@ _TOOL_FILES = tuple(
         (InputType.CUE, r".*\.cue|cue\.mod"),
         (InputType.TERRAFORM, r".*\.(?:tf|tofu|tfvars)(?:\.json)?|.*\.tf(?:tpl|backend)"),
         (InputType.TERRAFORM, r"\.terraform\.lock\.hcl"),
-        (InputType.TERRAGRUNT, r"terragrunt.*\.hcl"),
+        (InputType.TERRAGRUNT, r"terragrunt.*\.hcl(?:\.json)?"),
         (InputType.COMPOSE, r"(?:docker-)?compose(?:\.\w+)?\.ya?ml"),
         (InputType.OTHER_TOOL, r".*\.(?:bicep|bicepparam|dhall|hcl|k|nomad|pkl)"),
         (InputType.OTHER_TOOL, r"Pulumi.*\.ya?ml|cdk\.json|cdktf\.json|cdk8s\.yaml"),
