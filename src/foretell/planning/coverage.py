@@ -23,7 +23,10 @@ from foretell.engine.coverage.unread import (
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.helm.metadata import parse_dependency_entries
-from foretell.kubernetes.releases.ci_commands import find_edited_assignments, find_passed_files
+from foretell.kubernetes.releases.ci_commands import (
+    find_edited_commands,
+    find_passed_files,
+)
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import EntryProblem
@@ -36,6 +39,13 @@ from foretell.text.wording import join_names
 
 _FILE_FROM_VARIABLE = re.compile(r'[eE]nv "[^\n]{0,80}?\.ya?ml')
 """Matches a helmfile's `{{ env "VALUES" | default "dev.yaml" }}`, which can select any file."""
+_EDITED_ASSIGNMENTS = (
+    "it changes helm's `--set` values, which the plan doesn't use: review it yourself"
+)
+_EDITED_COMMAND = (
+    "it changes a helm command, such as its `--set` values or `-f` files, but the plan uses "
+    "`discovery.apps`: update the chart's entry, or review it yourself"
+)
 _NEWLY_LISTED_NOTE = "only this pull request's inventory plans it: merge that change first"
 
 
@@ -106,7 +116,10 @@ def _mark_files_of_helm_commands(
 
     repository = open_checkouts(change.changes.base, change.changes.head)
     passed = find_passed_files(repository).intersection(dismissed)
-    edited = find_edited_assignments(repository).intersection(dismissed)
+    # Auto-detection follows an edit of `-f` or `--namespace`, but a list has to be edited with it.
+    is_followed = not change.lists_apps or change.list_review.is_edited
+    edited = find_edited_commands(repository, only_assignments=is_followed).intersection(dismissed)
+    edited_note = _EDITED_ASSIGNMENTS if is_followed else _EDITED_COMMAND
 
     marked = []
     for file in files:
@@ -115,10 +128,7 @@ def _mark_files_of_helm_commands(
             note = "your CI may pass it to helm, but no plan has that release: review it yourself"
             file = replace(uncovered, note=note, is_unread=True, input_type=str(InputType.HELM))
         elif file.path in edited and not matches_any(file.path, change.discovery.exclude):
-            note = (
-                "it changes helm's `--set` values, which the plan doesn't use: review it yourself"
-            )
-            file = replace(uncovered, note=note)
+            file = replace(uncovered, note=edited_note)
         marked.append(file)
     return tuple(marked)
 

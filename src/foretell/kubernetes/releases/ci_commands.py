@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -212,29 +212,57 @@ def _resolve_bare_names(command: HelmCommand, files: RepositoryFiles) -> Iterato
                 yield path
 
 
-def find_edited_assignments(files: RepositoryFiles) -> set[str]:
-    """Return the CI files in which a change edits the `--set` options of a release."""
+def find_edited_commands(files: RepositoryFiles, *, only_assignments: bool) -> set[str]:
+    """Return the CI files in which a change edits the settings of a release.
+
+    Args:
+        only_assignments: Compare only the `--set` options, because the plan follows the others.
+    """
     changed = list(filter(files.has_changed, _list_ci_files(files)))
     if not changed:
         return set()
 
-    base, head = (RepositoryFiles([tree]) for tree in files.revisions)
-    edited = set()
-    for path in changed:
-        old = _read_assignments(base, path)
-        new = _read_assignments(head, path)
-        if any(old[release] != new[release] for release in old.keys() & new.keys()):
-            edited.add(path)
-    return edited
+    revisions = [RepositoryFiles([tree]) for tree in files.revisions]
+    differ = _differ_in_assignments if only_assignments else _differ_in_settings
+    return {
+        path
+        for path in changed
+        if differ(*(_list_deploying_commands(revision, path) for revision in revisions))
+    }
 
 
-def _read_assignments(files: RepositoryFiles, path: str) -> dict[str, Counter[str]]:
-    """Return the `--set` options in one CI file, by release name."""
+def _list_deploying_commands(files: RepositoryFiles, path: str) -> list[HelmCommand]:
+    return [command for command in _read_commands(files, path) if not command.may_be_test]
+
+
+def _differ_in_assignments(base: Iterable[HelmCommand], head: Iterable[HelmCommand]) -> bool:
+    old, new = _count_assignments(base), _count_assignments(head)
+    return any(old[release] != new[release] for release in old.keys() & new.keys())
+
+
+def _count_assignments(commands: Iterable[HelmCommand]) -> dict[str, Counter[str]]:
+    """Return the `--set` options by release name."""
     assignments: dict[str, Counter[str]] = {}
-    for command in _read_commands(files, path):
-        if not command.may_be_test:
-            assignments.setdefault(command.release, Counter()).update(command.list_assignments())
+    for command in commands:
+        assignments.setdefault(command.release, Counter()).update(command.list_assignments())
     return assignments
+
+
+def _differ_in_settings(base: Sequence[HelmCommand], head: Sequence[HelmCommand]) -> bool:
+    """Return whether a command replaces one that deploys something else."""
+    old, new = set(map(_identify_release, base)), set(map(_identify_release, head))
+    return bool(old - new and new - old) or _differ_in_assignments(base, head)
+
+
+def _identify_release(command: HelmCommand) -> Hashable:
+    return (
+        command.release,
+        command.namespace or "default",
+        join(command.chart),
+        tuple(command.options.get("--version", ())),
+        tuple(map(join, command.options.get("--values", ()))),
+        frozenset(command.list_assignments()),
+    )
 
 
 def _resolve(pattern: str, files: RepositoryFiles) -> list[str]:
