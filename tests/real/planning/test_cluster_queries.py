@@ -3,7 +3,7 @@
 import pytest
 
 from foretell.reasons import Reason
-from tests.support.everyday.lists import write_inventory
+from tests.support.everyday.lists import freeze, write_inventory
 from tests.support.everyday.manifests import config_map, write
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
@@ -126,3 +126,20 @@ async def test_a_subcharts_helper_does_not_make_a_disabled_feature_unknown(shop:
         "chart/charts/db/templates/db.yaml": template,
     }
     assert not await is_unseen(shop, files, {"chart/values.yaml": "db: {color: blue}"})
+
+
+@pytest.mark.parametrize(
+    ("template", "is_blocked"),
+    [
+        (guard("gt (now | unixEpoch | int) 9999999999", "red"), True),
+        ("{{ $time := now }}" + guard("gt $time.Year 9999", "red"), True),
+        (guard('eq "now" "later"', "red"), False),
+        ('# rendered in {{ now | date "2006" }}', False),
+    ],
+)
+async def test_a_condition_on_the_time_does_not_evade_a_rule(
+    shop: Shop, template: str, is_blocked: bool
+) -> None:
+    files = CHART | write_inventory({"chart": ["prod"]}, freeze())
+    run = await shop.plan(files, {GUARDED: template}, "--no-validate")
+    assert (run.risk == "blocked") == is_blocked

@@ -1,7 +1,8 @@
 """Find the `{{ … }}` actions that query the cluster with `lookup` or `.Capabilities`.
 
 A plan renders without a cluster, so the diff may not show the effect of a new query.
-`has_new_queries` in diff/chart_versions.py detects that by comparing two revisions.
+`has_new_queries` in diff/chart_versions.py detects that by comparing two revisions. A condition
+on the time counts too, because it can be false in the plan and true in the deployment.
 """
 
 import re
@@ -14,6 +15,12 @@ from foretell.model.digest import digest
 from foretell.text.nested import find_strings
 
 _QUERY = re.compile(rb"(?<![.$\w])lookup\b|\bCapabilities\b")
+_CLOCK = re.compile(rb"(?<![.$\w])(?:now|ago)\b")
+_CONDITION = re.compile(
+    rb"(?<![.$\w])(?:if|with|range|ternary|eq|ne|[gl][te])\b|=|\.(?:After|Before)\b"
+)
+"""An assignment counts, because a later condition can read the variable."""
+_STRING = re.compile(rb'"[^"\n]*+"')
 _DEFINITION = re.compile(rb'\bdefine\s++"([^"\n]{1,200}+)"')
 _HELPER_CALL = re.compile(rb'\b(?:include|template)\s++"([^"\n]{1,200}+)"')
 
@@ -29,12 +36,17 @@ def find_queries(content: bytes, helpers: frozenset[bytes] = frozenset()) -> Ite
         return bool(_QUERY.search(code) or helpers.intersection(_HELPER_CALL.findall(code)))
 
     # The test for braces is much faster than the patterns, which matters for megabytes of CRDs.
-    if b"{{" not in content or not has_query(content):
+    if b"{{" not in content or not (has_query(content) or _CLOCK.search(content)):
         return
     for action in ACTION.findall(content):
         code = action.strip(b"{- \t\r\n")
-        if has_query(code) and not code.startswith(b"/*"):
+        if (has_query(code) or _tests_time(code)) and not code.startswith(b"/*"):
             yield " ".join(code.decode(errors="replace").split())
+
+
+def _tests_time(action: bytes) -> bool:
+    code = _STRING.sub(b"", action)
+    return bool(_CLOCK.search(code) and _CONDITION.search(code))
 
 
 def find_value_queries(values: Mapping[str, Any]) -> tuple[str, ...]:

@@ -134,8 +134,8 @@ def _diagnose_new_cluster_queries(
 
     if has_new_queries(old_charts, head.charts):
         detail = (
-            "the chart has a new use of `lookup` or `.Capabilities`, whose result policy rules "
-            "can't check"
+            "the chart has a new use of `lookup`, `.Capabilities` or the time, whose result "
+            "policy rules can't check"
         )
         yield Diagnostic.of(Reason.NEW_USE, detail, head.source.deployed_by)
 
