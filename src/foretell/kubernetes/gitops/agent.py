@@ -9,7 +9,7 @@ both sides of a plan. `ComparisonMode` defines where the sides come from:
 
 import asyncio
 from abc import abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 from typing import TypeVar
@@ -26,13 +26,16 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
-from foretell.kubernetes.diff.chart_versions import ClusterRead
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
 from foretell.kubernetes.gitops.checkout import diagnose_revision, find_checkout, is_in_pull_request
 from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.compare.values import add_values_diff
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
+from foretell.kubernetes.gitops.diagnostics.chart_edits import (
+    add_unseen_edits,
+    diagnose_cluster_queries,
+)
 from foretell.kubernetes.gitops.diagnostics.find import find_diagnostics
 from foretell.kubernetes.gitops.duplicates import (
     diagnose_duplicate_objects,
@@ -46,21 +49,15 @@ from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, S
 from foretell.kubernetes.gitops.peers import OpenPeer, needs_peers, walk_with_peers
 from foretell.kubernetes.gitops.walk.loop import walk_sources
 from foretell.kubernetes.inputs import InputFinder, encode
-from foretell.kubernetes.releases.unseen_edits import (
-    diagnose_edits_behind_queries,
-    diagnose_unseen_edits,
-)
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.shared_state import SharedRenderState
-from foretell.kubernetes.sources.specs import DeploySpec, Directory, Release
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import Checkout, ClusterPeer, ComparisonMode, DispatchContext, Revisions
-from foretell.model.diagnostic import Diagnostic, is_unknown
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.inventory import Guesses
 from foretell.model.result import Done
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
@@ -190,7 +187,7 @@ class SourceAgent(KubernetesAgent[C]):
         diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
         diagnostics += peer_diagnostics
         if dispatch.mode is ComparisonMode.REVISIONS:
-            diagnostics += await _diagnose_cluster_queries(pairs, contexts, context)
+            diagnostics += await diagnose_cluster_queries(pairs, contexts, context)
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
@@ -209,9 +206,8 @@ class SourceAgent(KubernetesAgent[C]):
         if not diff.is_affected:
             return diff
         if dispatch.mode is ComparisonMode.REVISIONS:
-            # Both sides need the placeholders and APIs that the walk has added to `context`.
-            walked = contexts.map(partial(_with_facts_of, context, pairs.root.source.cluster))
-            diff = await _add_unseen_edits(diff, pairs.root, walked, sides.earliest.raw.guesses)
+            guesses = sides.earliest.raw.guesses
+            diff = await add_unseen_edits(diff, pairs.root, contexts, context, guesses)
         if not is_live:
             diff = await add_values_diff(
                 diff, target, pairs, self.tools, is_shown=self.shows_values
@@ -413,65 +409,6 @@ def _diagnose_sources(
         if pair.is_affected or dispatch.plans_all:
             diagnostics += find_diagnostics(pair, change)
     return diagnostics
-
-
-def _with_facts_of(walked: RenderContext, cluster: str, context: RenderContext) -> RenderContext:
-    apis = walked.crd_apis.get(cluster, ())
-    return replace(context, assumed_values=walked.assumed_values, cluster_apis=apis)
-
-
-async def _diagnose_cluster_queries(
-    pairs: SourcePairs, contexts: Sides[RenderContext], walked: RenderContext
-) -> list[Diagnostic]:
-    """Report the edits behind `lookup` or `.Capabilities`, which another edit's diff would hide."""
-    diagnostics = []
-    for pair in pairs.affected:
-        with_facts = contexts.map(partial(_with_facts_of, walked, pair.source.cluster))
-        for release, reads in _list_querying_releases(pair):
-            if diagnostic := await diagnose_edits_behind_queries(with_facts, release, reads):
-                diagnostics.append(diagnostic.with_subject(pair.source.deployed_by))
-    return diagnostics
-
-
-def _list_querying_releases(pair: SourcePair) -> Iterator[tuple[Sides[Release], list[ClusterRead]]]:
-    """Yield the releases of a changed source whose real deployment queries the cluster."""
-    base, head, spec = pair.base, pair.head, pair.source.spec
-    if base is None or head is None or base.objects == head.objects:
-        return  # `diff/chart_updates.py` explains an empty diff
-    if isinstance(spec, DeploySpec) and any(isinstance(part, Directory) for part in spec.sources):
-        return  # outside of Argo CD, kustomize renders its charts without a cluster
-
-    in_base = {
-        (release.name, chart.name): (release, chart)
-        for release, chart in zip(base.releases, base.charts, strict=True)
-    }
-    for new, chart in zip(head.releases, head.charts, strict=True):
-        if (new.name, chart.name) not in in_base:
-            continue
-        old, old_chart = in_base[new.name, chart.name]
-        reads = {*old_chart.cluster_reads, *chart.cluster_reads}
-        if not pair.source.helm_release:  # only Helm itself runs `lookup`
-            reads.discard("lookup")
-        if reads:
-            yield Sides(old, new), sorted(reads)
-
-
-async def _add_unseen_edits(
-    diff: Done, root: SourcePair, contexts: Sides[RenderContext], guesses: Guesses
-) -> Done:
-    """Report the edits that may only show with values which the plan lacks."""
-    old = root.base.source.helm_release if root.base else None
-    new = root.head.source.helm_release if root.head else None
-    has_ci_keys = any(chart.overridden_values for render in root for chart in render.charts)
-    if not (old and new and root.is_affected and (guesses.has_guessed_values or has_ci_keys)):
-        return diff
-
-    added = await diagnose_unseen_edits(contexts, Sides(old, new), guesses)
-    return replace(
-        diff,
-        diagnostics=(*added, *diff.diagnostics),
-        lacks_only_deployers=diff.lacks_only_deployers and not is_unknown(added),
-    )
 
 
 def _list_commits(opened: Sides[OpenSide]) -> ComparedRevisions:
