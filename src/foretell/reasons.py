@@ -216,15 +216,15 @@ class Reason(StrEnum):
     UNSEEN_EDIT = "unseen-edit", _HIDDEN, "an edit doesn't show in the render"
     """You edited a template or a value of a chart, and none of the chart's renders shows that edit.
     The real deployment may use it, because Foretell has guessed the chart's values, your CI passes
-    `--set` keys that the inventory lacks, or the template queries the cluster with `lookup` or
-    `.Capabilities`.
+    `--set` keys that the inventory lacks, Flux adds values from a Secret, or the template queries
+    the cluster with `lookup` or `.Capabilities`.
 
     `an edit of templates/extra.yaml doesn't show in this render of the chart web`
 
     [List the chart](../guides/discovery.md) with its values files, and [account for each `--set`
     key](../guides/discovery.md#add-values-that-ci-passes-with---set). For `.Capabilities`,
     [set](../guides/discovery.md#change-a-deployments-config) `apiVersions` and `kubeVersion`.
-    Review an edit behind `lookup` yourself."""
+    Review an edit behind `lookup` or a Secret yourself."""
     NEW_USE = "new-use", _HIDDEN, "it uses a value that the plan lacks", _REVIEW
     """Your change starts to use a secret, a variable, `lookup`, `.Capabilities` or a condition
     on the time. Policy rules can't see the resulting values. This reason only matters if a

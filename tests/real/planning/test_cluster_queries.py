@@ -1,6 +1,7 @@
 """A visible edit of a chart doesn't hide one behind `lookup` or `.Capabilities`."""
 
 import pytest
+import yaml
 
 from foretell.reasons import Reason
 from tests.support.everyday.lists import freeze, write_inventory
@@ -143,3 +144,15 @@ async def test_a_condition_on_the_time_does_not_evade_a_rule(
     files = CHART | write_inventory({"chart": ["prod"]}, freeze())
     run = await shop.plan(files, {GUARDED: template}, "--no-validate")
     assert (run.risk == "blocked") == is_blocked
+
+
+@pytest.mark.parametrize("color", ["red", "blue"])
+async def test_an_edit_that_values_from_a_secret_may_turn_on(shop: Shop, color: str) -> None:
+    repository, release = filter(None, yaml.safe_load_all(DEPLOYERS["flux"]))
+    release["spec"]["valuesFrom"] = [{"kind": "Secret", "name": "settings"}]
+    files = {
+        "cluster/web.yaml": yaml.safe_dump_all([repository, release]),
+        GUARDED: guard(".Values.extra", "red"),
+    }
+    edits = {GUARDED: guard(".Values.extra", color)}
+    assert await is_unseen(shop, files, edits, "flux") == (color == "blue")

@@ -34,7 +34,7 @@ from foretell.kubernetes.gitops.compare.values import add_values_diff
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
 from foretell.kubernetes.gitops.diagnostics.chart_edits import (
     add_unseen_edits,
-    diagnose_cluster_queries,
+    diagnose_cluster_dependent_edits,
 )
 from foretell.kubernetes.gitops.diagnostics.find import find_diagnostics
 from foretell.kubernetes.gitops.duplicates import (
@@ -187,7 +187,7 @@ class SourceAgent(KubernetesAgent[C]):
         diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
         diagnostics += peer_diagnostics
         if dispatch.mode is ComparisonMode.REVISIONS:
-            diagnostics += await diagnose_cluster_queries(pairs, contexts, context)
+            diagnostics += await diagnose_cluster_dependent_edits(pairs, contexts, context)
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
@@ -207,7 +207,7 @@ class SourceAgent(KubernetesAgent[C]):
             return diff
         if dispatch.mode is ComparisonMode.REVISIONS:
             guesses = sides.earliest.raw.guesses
-            diff = await add_unseen_edits(diff, pairs.root, contexts, context, guesses)
+            diff = await add_unseen_edits(diff, pairs.root, contexts, context, guesses=guesses)
         if not is_live:
             diff = await add_values_diff(
                 diff, target, pairs, self.tools, is_shown=self.shows_values

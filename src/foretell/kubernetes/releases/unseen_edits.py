@@ -207,6 +207,25 @@ async def diagnose_unseen_edits(
     return [Diagnostic(Reason.UNSEEN_EDIT, f"{problem}. {advice}")]
 
 
+async def diagnose_edits_behind_values(
+    contexts: Sides[RenderContext], release: Sides[Release]
+) -> Diagnostic | None:
+    """Report all edits that don't show, for a release that lacks the values from a Secret."""
+    pair = await _render_pair(contexts, release)
+    if pair is None:
+        return None
+
+    chart = pair.head.inputs.chart.info.name
+    edits = await _list_edits(pair)
+    if len(edits) > MAX_EDITS:
+        problem = _describe_too_many(chart)
+    elif names := {edit.name for edit in edits if not await pair.shows(edit)}:
+        problem = _describe_unseen(sorted(names), chart)
+    else:
+        return None
+    return Diagnostic(Reason.UNSEEN_EDIT, f"{problem}. The values from a Secret may turn it on")
+
+
 async def diagnose_edits_behind_queries(
     contexts: Sides[RenderContext], release: Sides[Release], reads: Sequence[ClusterRead]
 ) -> Diagnostic | None:

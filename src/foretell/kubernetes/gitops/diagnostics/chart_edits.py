@@ -9,9 +9,10 @@ from functools import partial
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff.chart_versions import ClusterRead
-from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs
+from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs
 from foretell.kubernetes.releases.unseen_edits import (
     diagnose_edits_behind_queries,
+    diagnose_edits_behind_values,
     diagnose_unseen_edits,
 )
 from foretell.kubernetes.sources.rendering import RenderContext
@@ -22,24 +23,34 @@ from foretell.model.result import Done
 from foretell.model.sides import Sides
 
 
-async def diagnose_cluster_queries(
+async def diagnose_cluster_dependent_edits(
     pairs: SourcePairs, contexts: Sides[RenderContext], walked: RenderContext
 ) -> list[Diagnostic]:
-    """Report the edits behind `lookup` or `.Capabilities`, which another edit's diff would hide."""
+    """Report the edits that need something from the cluster, and that another edit's diff hides."""
     diagnostics = []
     for pair in pairs.affected:
+        base, head = pair.base, pair.head
+        if base is None or head is None or base.objects == head.objects:
+            continue  # `diff/chart_updates.py` and `hidden_values.py` explain an empty diff
+
         with_facts = contexts.map(partial(_with_facts_of, walked, pair.source.cluster))
-        for release, reads in _list_querying_releases(pair):
-            if diagnostic := await diagnose_edits_behind_queries(with_facts, release, reads):
+        omits_values = any(problem.omits_values for problem in head.problems)
+        for release, reads in _pair_releases(base, head):
+            diagnostic = None
+            if omits_values and walked.is_local(release.latest.chart):
+                diagnostic = await diagnose_edits_behind_values(with_facts, release)
+            elif reads:
+                diagnostic = await diagnose_edits_behind_queries(with_facts, release, reads)
+            if diagnostic:
                 diagnostics.append(diagnostic.with_subject(pair.source.deployed_by))
     return diagnostics
 
 
-def _list_querying_releases(pair: SourcePair) -> Iterator[tuple[Sides[Release], list[ClusterRead]]]:
-    """Yield the releases of a changed source whose real deployment queries the cluster."""
-    base, head, spec = pair.base, pair.head, pair.source.spec
-    if base is None or head is None or base.objects == head.objects:
-        return  # `diff/chart_updates.py` explains an empty diff
+def _pair_releases(
+    base: Render, head: Render
+) -> Iterator[tuple[Sides[Release], list[ClusterRead]]]:
+    """Yield the releases that both renders have, each with the queries that its deployment runs."""
+    spec = head.source.spec
     if isinstance(spec, DeploySpec) and any(isinstance(part, Directory) for part in spec.sources):
         return  # outside of Argo CD, kustomize renders its charts without a cluster
 
@@ -52,10 +63,9 @@ def _list_querying_releases(pair: SourcePair) -> Iterator[tuple[Sides[Release], 
             continue
         old, old_chart = in_base[new.name, chart.name]
         reads = {*old_chart.cluster_reads, *chart.cluster_reads}
-        if not pair.source.helm_release:  # only Helm itself runs `lookup`
+        if not head.source.helm_release:  # only Helm itself runs `lookup`
             reads.discard("lookup")
-        if reads:
-            yield Sides(old, new), sorted(reads)
+        yield Sides(old, new), sorted(reads)
 
 
 async def add_unseen_edits(
@@ -63,6 +73,7 @@ async def add_unseen_edits(
     root: SourcePair,
     contexts: Sides[RenderContext],
     walked: RenderContext,
+    *,
     guesses: Guesses,
 ) -> Done:
     """Report the edits that may only show with values which the plan lacks."""
