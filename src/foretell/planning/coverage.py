@@ -43,8 +43,7 @@ _EDITED_ASSIGNMENTS = (
     "it changes helm's `--set` values, which the plan doesn't use: review it yourself"
 )
 _EDITED_COMMAND = (
-    "it changes a helm command, such as its `--set` values or `-f` files, but the plan uses "
-    "`discovery.apps`: update the chart's entry, or review it yourself"
+    "it changes a helm command, but the plan uses `discovery.apps`: check that they still agree"
 )
 _NEWLY_LISTED_NOTE = "only this pull request's inventory plans it: merge that change first"
 
@@ -106,20 +105,19 @@ def _mark_files_of_helm_commands(
     files: Sequence[ChangedFile], change: PlannedChange
 ) -> tuple[ChangedFile, ...]:
     """Count an unread file as input if it gives values to a helm command in CI."""
-    dismissed = [
+    dismissed = {
         file.path
         for file in files
         if file.coverage is Coverage.NO_INPUT or file.input_type in UNLIKELY_INPUTS
-    ]
+    }
     if not dismissed or not change.is_discovered:
         return tuple(files)
 
     repository = open_checkouts(change.changes.base, change.changes.head)
     passed = find_passed_files(repository).intersection(dismissed)
-    # Auto-detection follows an edit of `-f` or `--namespace`, but a list has to be edited with it.
-    is_followed = not change.lists_apps or change.list_review.is_edited
-    edited = find_edited_commands(repository, only_assignments=is_followed).intersection(dismissed)
-    edited_note = _EDITED_ASSIGNMENTS if is_followed else _EDITED_COMMAND
+    edited = find_edited_commands(repository)
+    # Auto-detection reads options such as `-f` from the command, but a list has its own copy.
+    may_be_outdated = change.lists_apps and not change.list_review.is_edited
 
     marked = []
     for file in files:
@@ -127,8 +125,12 @@ def _mark_files_of_helm_commands(
         if file.path in passed:
             note = "your CI may pass it to helm, but no plan has that release: review it yourself"
             file = replace(uncovered, note=note, is_unread=True, input_type=str(InputType.HELM))
-        elif file.path in edited and not matches_any(file.path, change.discovery.exclude):
-            file = replace(uncovered, note=edited_note)
+        elif file.path in dismissed and not matches_any(file.path, change.discovery.exclude):
+            if file.path in edited.assignments:
+                file = replace(uncovered, note=_EDITED_ASSIGNMENTS)
+            elif file.path in edited.settings and may_be_outdated:
+                # This doesn't block, because the command may only catch up with the list.
+                file = replace(uncovered, note=_EDITED_COMMAND, may_have_objects=False)
         marked.append(file)
     return tuple(marked)
 

@@ -6,7 +6,7 @@ import pytest
 
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
-from tests.support.everyday.lists import write_inventory
+from tests.support.everyday.lists import freeze, write_inventory
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
@@ -620,6 +620,7 @@ async def test_a_condition_may_hide_a_new_app_version(shop: Shop) -> None:
     ("command", "is_covered"),
     [
         ("web ./chart --wait -f chart/values-prod.yaml", True),
+        ("web $GITHUB_WORKSPACE/chart -f chart/values-prod.yaml", True),
         ("web chart", False),
         ("web chart -f chart/values-prod.yaml -n shop", False),
         ("shop chart -f chart/values-prod.yaml --set a=canary-Zq81", False),
@@ -629,12 +630,13 @@ async def test_a_list_does_not_cover_an_edited_command(
     shop: Shop, command: str, is_covered: bool
 ) -> None:
     entry = {"environments": ["prod"], "valuesFiles": ["values-prod.yaml"]}
-    files = write_inventory({"chart": entry}) | {TEMPLATE: CONFIG_MAP}
+    files = write_inventory({"chart": entry}, freeze()) | {TEMPLATE: CONFIG_MAP}
     files |= run_in_ci("helm upgrade web chart -f chart/values-prod.yaml")
 
     result = await plan(shop, files, run_in_ci(f"helm upgrade {command}"))
 
     assert result.uncovered_paths == ([] if is_covered else [WORKFLOW])
+    assert result.code == 0
 
 
 async def test_a_command_can_change_together_with_its_entry(shop: Shop) -> None:

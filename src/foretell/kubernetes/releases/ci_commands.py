@@ -212,23 +212,34 @@ def _resolve_bare_names(command: HelmCommand, files: RepositoryFiles) -> Iterato
                 yield path
 
 
-def find_edited_commands(files: RepositoryFiles, *, only_assignments: bool) -> set[str]:
-    """Return the CI files in which a change edits the settings of a release.
+class EditedCommands(Frozen):
+    """The CI files in which a change edits a helm command.
 
-    Args:
-        only_assignments: Compare only the `--set` options, because the plan follows the others.
+    Attributes:
+        assignments: Those in which a release gets other `--set` options.
+        settings: Those with any other edit that affects the objects, such as one of `-f`.
     """
+
+    assignments: set[str]
+    settings: set[str]
+
+
+def find_edited_commands(files: RepositoryFiles) -> EditedCommands:
+    """Compare the commands of the base and the head in each changed CI file."""
+    edited = EditedCommands(assignments=set(), settings=set())
     changed = list(filter(files.has_changed, _list_ci_files(files)))
     if not changed:
-        return set()
+        return edited
 
-    revisions = [RepositoryFiles([tree]) for tree in files.revisions]
-    differ = _differ_in_assignments if only_assignments else _differ_in_settings
-    return {
-        path
-        for path in changed
-        if differ(*(_list_deploying_commands(revision, path) for revision in revisions))
-    }
+    base, head = (RepositoryFiles([tree]) for tree in files.revisions)
+    for path in changed:
+        old = _list_deploying_commands(base, path)
+        new = _list_deploying_commands(head, path)
+        if _differ_in_assignments(old, new):
+            edited.assignments.add(path)
+        elif _differ_in_settings(old, new):
+            edited.settings.add(path)
+    return edited
 
 
 def _list_deploying_commands(files: RepositoryFiles, path: str) -> list[HelmCommand]:
@@ -251,16 +262,18 @@ def _count_assignments(commands: Iterable[HelmCommand]) -> dict[str, Counter[str
 def _differ_in_settings(base: Sequence[HelmCommand], head: Sequence[HelmCommand]) -> bool:
     """Return whether a command replaces one that deploys something else."""
     old, new = set(map(_identify_release, base)), set(map(_identify_release, head))
-    return bool(old - new and new - old) or _differ_in_assignments(base, head)
+    # A command that is only added or only removed may have moved between files.
+    return bool(old - new and new - old)
 
 
 def _identify_release(command: HelmCommand) -> Hashable:
+    paths = command.chart, *command.options.get("--values", ())
     return (
         command.release,
         command.namespace or "default",
-        join(command.chart),
         tuple(command.options.get("--version", ())),
-        tuple(map(join, command.options.get("--values", ()))),
+        # A leading variable is usually the top of the repository.
+        tuple(join(path).removeprefix("*/") for path in paths),
         frozenset(command.list_assignments()),
     )
 
