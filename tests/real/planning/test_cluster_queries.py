@@ -135,7 +135,8 @@ async def test_a_subcharts_helper_does_not_make_a_disabled_feature_unknown(shop:
         (guard("gt (now | unixEpoch | int) 9999999999", "red"), True),
         ("{{ $time := now }}" + guard("gt $time.Year 9999", "red"), True),
         (guard('eq "now" "later"', "red"), False),
-        ('# rendered in {{ now | date "2006" }}', False),
+        (guard('and `"` (gt now.Year 9999) `"`', "red"), True),
+        ('{{ $year := now | date "2006" }}# rendered in {{ $year }}', False),
     ],
 )
 async def test_a_condition_on_the_time_does_not_evade_a_rule(

@@ -104,7 +104,7 @@ class ChartVersion:
 
 
 def has_new_queries(current: Iterable[ChartVersion], proposed: Iterable[ChartVersion]) -> bool:
-    """Return whether charts or their values have a new use of `lookup` or `.Capabilities`."""
+    """Return whether charts or their values have a new query of the cluster or of the time."""
     return bool(_count_queries(proposed) - _count_queries(current))
 
 

@@ -7,7 +7,7 @@ on the time counts too, because it can be false in the plan and true in the depl
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from foretell.kubernetes.helm.actions import ACTION
@@ -16,17 +16,15 @@ from foretell.text.nested import find_strings
 
 _QUERY = re.compile(rb"(?<![.$\w])lookup\b|\bCapabilities\b")
 _CLOCK = re.compile(rb"(?<![.$\w])(?:now|ago)\b")
-_CONDITION = re.compile(
-    rb"(?<![.$\w])(?:if|with|range|ternary|eq|ne|[gl][te])\b|=|\.(?:After|Before)\b"
-)
-"""An assignment counts, because a later condition can read the variable."""
-_STRING = re.compile(rb'"[^"\n]*+"')
+_CONDITION = re.compile(rb"(?<![.$\w])(?:if|ternary|eq|ne|[gl][te])\b|\.(?:After|Before)\b")
+_VARIABLE = re.compile(rb"\$\w++")
+_STRING = re.compile(rb'"(?>[^"\\\n]|\\.)*+"|`[^`]*+`')
 _DEFINITION = re.compile(rb'\bdefine\s++"([^"\n]{1,200}+)"')
 _HELPER_CALL = re.compile(rb'\b(?:include|template)\s++"([^"\n]{1,200}+)"')
 
 
 def find_queries(content: bytes, helpers: frozenset[bytes] = frozenset()) -> Iterator[str]:
-    """Yield each action that queries the cluster or calls one of `helpers`, in normalized form.
+    """Yield each action that queries the cluster, tests the time or calls one of `helpers`.
 
     >>> list(find_queries(b'{{- if  lookup "v1" "Secret" "shop" "db" }}'))
     ['if lookup "v1" "Secret" "shop" "db"']
@@ -38,15 +36,25 @@ def find_queries(content: bytes, helpers: frozenset[bytes] = frozenset()) -> Ite
     # The test for braces is much faster than the patterns, which matters for megabytes of CRDs.
     if b"{{" not in content or not (has_query(content) or _CLOCK.search(content)):
         return
-    for action in ACTION.findall(content):
-        code = action.strip(b"{- \t\r\n")
-        if (has_query(code) or _tests_time(code)) and not code.startswith(b"/*"):
+
+    actions = [action.strip(b"{- \t\r\n") for action in ACTION.findall(content)]
+    time_conditions = set(_find_time_conditions(actions))
+    for code in actions:
+        if (has_query(code) or code in time_conditions) and not code.startswith(b"/*"):
             yield " ".join(code.decode(errors="replace").split())
 
 
-def _tests_time(action: bytes) -> bool:
-    code = _STRING.sub(b"", action)
-    return bool(_CLOCK.search(code) and _CONDITION.search(code))
+def _find_time_conditions(actions: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the conditions on the time, or on a variable that an earlier action derives from it."""
+    time_variables = set[bytes]()
+    for action in actions:
+        code = _STRING.sub(b"", action)
+        if not (_CLOCK.search(code) or time_variables.intersection(_VARIABLE.findall(code))):
+            continue
+        if _CONDITION.search(code):
+            yield action
+        elif assigned := _VARIABLE.match(code):
+            time_variables.add(assigned[0])
 
 
 def find_value_queries(values: Mapping[str, Any]) -> tuple[str, ...]:
