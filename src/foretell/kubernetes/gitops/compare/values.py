@@ -18,6 +18,7 @@ from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_
 from foretell.kubernetes.sources.objects import join_documents
 from foretell.model.digest import derive_key_with_id, digest
 from foretell.model.result import Done
+from foretell.secrets.inputs import find_transformed_secrets
 from foretell.secrets.names import get_name_patterns
 
 _NOT_SHOWN = "# not shown, because the chart may pass secrets on to other charts\n"
@@ -32,13 +33,18 @@ async def add_values_diff(
     if root.latest.merged_values is None or objects is None or target.context.application:
         return diff
 
+    secrets = objects.secrets | target.placeholders
+    if not is_shown:  # a rule can still print the values
+        layers = [layer for render in root for layer in render.values]
+        secrets |= await tools.isolation.run(find_transformed_secrets, [], layers)
+
     of_peers = list_secret_manifests(pairs) if pairs.peers else []
     values = ComparedValues(
         current=root.base.merged_values if root.base else None,
         proposed=root.head.merged_values if root.head else None,
         manifests=[join_documents(render.objects) for render in root],
         related=[*of_peers, *(layer for render in root for layer in render.other_values)],
-        secrets=sorted(objects.secrets | target.placeholders),
+        secrets=sorted(secrets),
         outside_git=target.outside_git,
         has_failed=has_failed(root),
     )
