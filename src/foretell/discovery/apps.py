@@ -36,7 +36,10 @@ from foretell.discovery.names import (
     make_template_variables,
 )
 from foretell.discovery.path_targets import build_path_targets, make_target
-from foretell.discovery.references import may_render_deployer, names_deployer_source
+from foretell.discovery.references import (
+    may_render_deployer,
+    passes_deployer_source,
+)
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
@@ -195,12 +198,11 @@ class AppList:
         values.update(file for target in targets for file in target.files)
 
         # The templates of a packed or downloaded dependency can't be searched, but its values can.
-        is_packed = any(file.endswith(".tgz") for file in in_chart)
-        has_dependencies = is_packed or "dependencies" in self._layout.charts[targets[0].path]
-        search_values = names_deployer_source if has_dependencies else may_render_deployer
-
-        in_templates = any(may_render_deployer(files.read(file)) for file in templates)
-        if in_templates or any(search_values(files.read(file)) for file in values):
+        definition = self._layout.charts[targets[0].path]
+        in_dependency = any(passes_deployer_source(files.read(file), definition) for file in values)
+        if in_dependency or any(
+            may_render_deployer(files.read(file)) for file in {*templates, *values}
+        ):
             return [replace(target, tool=Tool.APP_OF_APPS) for target in targets]
         return targets
 

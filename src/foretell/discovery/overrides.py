@@ -11,6 +11,8 @@ from foretell.model.plan import JsonObject
 from foretell.text.nested import get_map
 
 _RELEASE_KEYS = ("releaseName", "values", "valuesFiles")
+_HELM_ONLY_KEYS = ("chart", "kubeconfig")
+"""The `manifests` agent would reject these."""
 
 
 def merge_overrides(target: DiscoveredTarget, settings: DiscoveryModel) -> dict[str, Any]:
@@ -41,7 +43,7 @@ def _convert_helm_config(config: JsonObject) -> JsonObject:
     {'namespace': 'shop', 'helm': {'values': {'a': 1}}}
     """
     release = {key: config[key] for key in _RELEASE_KEYS if key in config}
-    others = {key: config[key] for key in config if key not in (*_RELEASE_KEYS, "kubeconfig")}
+    others = {key: config[key] for key in config if key not in (*_RELEASE_KEYS, *_HELM_ONLY_KEYS)}
     return {**others, "helm": get_map(config, "helm") | release} if release else others
 
 

@@ -30,6 +30,7 @@ _GITOPS_KIND = re.compile(
     r"|ArtifactGenerator|FluxInstance|ResourceSet)\b"
 )
 _SOURCE_KEY = re.compile(r"(?:repoURL|sourceRef|chartRef)[\"']?:")
+_TOP_LEVEL_KEY = re.compile(r"\n(?=\w)")
 _TOP_LEVEL_KIND = re.compile(r"(?m)^kind: *[\"']?(\w+)")
 # The target of a JSON patch, as in `{op: replace, path: /spec/path, value: ./apps/prod}`.
 _PATH_PATCH = re.compile(r"/spec/(?:source/|sources/\d+/)?path\b")
@@ -102,14 +103,24 @@ def find_gitops_objects(text: str) -> Iterator[GitOpsObject]:
             yield _add_git_directories(obj, document) if "directories" in document else obj
 
 
-def names_deployer_source(text: str) -> bool:
-    """Return whether YAML has a key for the source of a Flux or Argo CD object."""
-    return bool(_SOURCE_KEY.search(text) and _SOURCE_KEY.search(_COMMENT.sub("", text)))
+def passes_deployer_source(values: str, chart_yaml: str) -> bool:
+    r"""Return whether Helm values give a dependency the source of a Flux or Argo CD object.
+
+    >>> chart_yaml = "dependencies: [{name: apps}]"
+    >>> [passes_deployer_source(f"{key}:\n  repoURL: a", chart_yaml) for key in ("apps", "git")]
+    [True, False]
+    """
+    if not _SOURCE_KEY.search(values):
+        return False
+    dependencies = chart_yaml.partition("dependencies")[2]
+    names = {*find_values("name", dependencies), *find_values("alias", dependencies)}
+    sections = _TOP_LEVEL_KEY.split(_COMMENT.sub("", values))
+    return any(text.partition(":")[0] in names and _SOURCE_KEY.search(text) for text in sections)
 
 
 def may_render_deployer(text: str) -> bool:
     """Return whether a template or a values file has a Flux or Argo CD object, at any depth."""
-    if not names_deployer_source(text):
+    if not _SOURCE_KEY.search(text):
         return False
     code = _COMMENT.sub("", text)
     return bool(_GITOPS_API.search(code) and _GITOPS_KIND.search(code))

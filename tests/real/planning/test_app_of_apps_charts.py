@@ -12,9 +12,12 @@ from tests.support.everyday.sources import BLUE, CHART, TEMPLATE
 from tests.support.helm.remote import pack_chart
 
 WEB = {"web/web.yaml": config_map("web")}
-NO_EXTRAS = 'package extras\ndeny contains "no extras" if input.values.proposed[_].extra'
-POLICY = {"name": "extras", "rules": [{"planValidationOpa": {"name": "extras", "rego": NO_EXTRAS}}]}
 CANARY = "Xk29fQ7mLp04ZtRw"
+
+
+def make_policy(rule: str) -> dict[str, Any]:
+    rego = f"package shop\n{rule}"
+    return {"name": "shop", "rules": [{"planValidationOpa": {"name": "shop", "rego": rego}}]}
 
 
 def write_application(**source: Any) -> str:
@@ -22,6 +25,8 @@ def write_application(**source: Any) -> str:
     return write("argoproj.io/v1alpha1", "Application", "web", spec=spec)
 
 
+POLICY = make_policy('deny contains "no extras" if input.values.proposed[_].extra')
+UNUSED = {"chart/templates/app.yaml": "{{ if false }}\n" + write_application() + "{{ end }}"}
 APPLICATION = {"chart/templates/app.yaml": write_application()}
 
 
@@ -43,12 +48,8 @@ async def test_a_rule_gets_a_value_that_only_changes_an_application(shop: Shop) 
     assert "no extras" in run.comment
 
 
-UNUSED = {"chart/templates/app.yaml": "{{ if false }}\n" + write_application() + "{{ end }}"}
-
-
 async def test_becoming_an_app_of_apps_does_not_evade_a_rule_for_helm(shop: Shop) -> None:
-    rego = 'package helm\ndeny contains "no charts" if input.agent_type == "helm"'
-    policy = {"name": "helm", "rules": [{"planValidationOpa": {"name": "helm", "rego": rego}}]}
+    policy = make_policy('deny contains "no charts" if input.agent_type == "helm"')
     files = CHART | write_inventory({"chart": ["prod"]}, policy)
     run = await shop.plan(files, UNUSED | {TEMPLATE: BLUE}, "--no-validate")
     assert "no charts" in run.comment
@@ -111,6 +112,7 @@ async def test_an_application_in_a_packed_dependency_is_followed(shop: Shop) -> 
     archive.rename(dependencies / archive.name)
     files = CHART | WEB | write_inventory({"chart": ["prod"], "web": ["staging"]})
     files["chart/values.yaml"] = f"web: {{repoURL: '{URL}'}}"
+    files["chart/Chart.yaml"] += "\ndependencies: [{name: web, version: 1.2.3}]"
     files[TEMPLATE] = config_map("flags")
 
     run = await shop.plan(files, {"web/web.yaml": config_map("web", color="blue")}, "--no-validate")
@@ -119,8 +121,9 @@ async def test_an_application_in_a_packed_dependency_is_followed(shop: Shop) -> 
 
 
 async def test_the_values_of_a_disabled_application_are_not_shown(shop: Shop) -> None:
-    files = CHART | UNUSED | write_inventory({"chart": ["prod"]})
+    policy = make_policy('warn contains sprintf("it has %v", [input.values.proposed])')
+    files = CHART | UNUSED | write_inventory({"chart": ["prod"]}, policy)
     edits = {"chart/values.yaml": f"motto: {CANARY}", TEMPLATE: BLUE}
     run = await shop.plan(files, edits, "--no-validate")
-    assert run.changes
+    assert "it has" in run.comment
     assert CANARY not in run.text
