@@ -47,7 +47,7 @@ _SECRETS_PATH = re.compile(
     re.VERBOSE | re.IGNORECASE,
 )
 """Matches `secrets.yaml`, `secrets-prod.yaml` and `secrets/db`, but not `external-secrets/`."""
-_STRING_OR_COMMENT = re.compile(r"""(?<!\w)(?P<string>"[^"\n]*+"|'[^'\n]*+')|(?<!\S)#.*""")
+_STRING_OR_COMMENT = re.compile(r"""(?<![\w}])(?P<string>"[^"\n]*+"|'[^'\n]*+')|(?<!\S)#.*""")
 _GENERATED_SECRETS: SensitiveFlags = {"secretGenerator": {"*": {"literals": {"*": True}}}}
 
 
