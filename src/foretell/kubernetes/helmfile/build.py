@@ -88,7 +88,7 @@ _CONFINED = re.compile(
 )
 """Matches the errors that the confinement or the edits can cause."""
 _FAILED_DOWNLOAD = re.compile(rb"git must be available|helmfile/pkg/remote\.")
-"""The second is in a stack trace: without a network, `HttpFileExists` panics (helmfile 1.5.2)."""
+"""Matches a failed download in the sandbox, where `HttpFileExists` panics (helmfile 1.5.2)."""
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 """Matches the mistakes in a template that don't depend on the value of a variable."""
 _UNEVALUATED_TEMPLATE = re.compile(r'(?:matching|exec:) "[^"{]*+\{\{')
