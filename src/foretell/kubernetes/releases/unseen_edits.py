@@ -94,7 +94,7 @@ class _Render(Frozen):
         tools = self.context.tools
         chart = self.inputs.chart
         return await tools.cache.get_or_create(
-            digest("feature-uses", chart.info.content_digest, feature.name),
+            digest("feature-uses", chart.info.content_digest, feature.name, chart.root is None),
             partial(tools.isolation.run, read_feature_uses, chart, feature),
         )
 
