@@ -23,11 +23,7 @@ from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
-from foretell.discovery.helmfiles import (
-    DEFAULT_ENVIRONMENT,
-    Helmfiles,
-    read_helmfile_names,
-)
+from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, Helmfiles, read_helmfile_names
 from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.names import (
     UNNAMED_ENVIRONMENT,
@@ -36,10 +32,7 @@ from foretell.discovery.names import (
     make_template_variables,
 )
 from foretell.discovery.path_targets import build_path_targets, make_target
-from foretell.discovery.references import (
-    may_render_deployer,
-    passes_deployer_source,
-)
+from foretell.discovery.references import may_render_deployer, passes_deployer_source
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
@@ -200,9 +193,8 @@ class AppList:
         # The templates of a packed or downloaded dependency can't be searched, but its values can.
         definition = self._layout.charts[targets[0].path]
         in_dependency = any(passes_deployer_source(files.read(file), definition) for file in values)
-        if in_dependency or any(
-            may_render_deployer(files.read(file)) for file in {*templates, *values}
-        ):
+        in_own_files = any(may_render_deployer(files.read(file)) for file in {*templates, *values})
+        if in_dependency or in_own_files:
             return [replace(target, tool=Tool.APP_OF_APPS) for target in targets]
         return targets
 

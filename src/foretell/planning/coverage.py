@@ -23,10 +23,7 @@ from foretell.engine.coverage.unread import (
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.helm.metadata import parse_dependency_entries
-from foretell.kubernetes.releases.ci_commands import (
-    find_edited_commands,
-    find_passed_files,
-)
+from foretell.kubernetes.releases.ci_commands import find_edited_commands, find_passed_files
 from foretell.kubernetes.sources.files import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import EntryProblem

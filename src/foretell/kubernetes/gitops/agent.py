@@ -96,7 +96,7 @@ class SourceAgent(KubernetesAgent[C]):
 
     shares_renders = True
     shows_values = False
-    """Whether reports show a chart's Helm values. Policy rules always get them."""
+    """Whether reports show a chart's Helm values. Otherwise, only policy rules get them."""
     source_keys = ("repoURL", "revision", "chart")
 
     def __init__(self, tools: AgentTools) -> None:

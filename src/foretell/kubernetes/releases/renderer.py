@@ -44,12 +44,7 @@ from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.specs import (
-    EncryptedValues,
-    GitPath,
-    Release,
-    RemoteChart,
-)
+from foretell.kubernetes.sources.specs import EncryptedValues, GitPath, Release, RemoteChart
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.prose import compose

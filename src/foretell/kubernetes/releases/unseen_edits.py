@@ -262,8 +262,9 @@ async def _describe_edits_behind(feature: TemplateFeature, pair: _RenderPair) ->
     if not (edits or may_lack_edits):
         return None
 
+    # `lookup` can return anything, so no other render can confirm that it hides an edit.
     others = []
-    if feature is not TemplateFeature.LOOKUP:  # whose possible results can't be tried
+    if feature is not TemplateFeature.LOOKUP:
         others = await _render_for_other_clusters(feature, pair, uses)
         if not others:
             return None
@@ -304,6 +305,7 @@ async def _render_for_other_clusters(
 
 
 def _changes_more_lines(texts: Sides[str], shown: Sides[str]) -> bool:
+    """Return whether `texts` add or remove a line that the `shown` renders don't."""
     old, new, shown_old, shown_new = (Counter(text.splitlines()) for text in (*texts, *shown))
     return not (new - old <= shown_new - shown_old and old - new <= shown_old - shown_new)
 

@@ -9,9 +9,7 @@ from functools import partial
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import asdict, replace
 from foretell.kubernetes.gitops.compare.failed_sources import has_failed
-from foretell.kubernetes.gitops.compare.shared_secrets import (
-    list_secret_manifests,
-)
+from foretell.kubernetes.gitops.compare.shared_secrets import list_secret_manifests
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.pairs import SourcePairs
 from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
