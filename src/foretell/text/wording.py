@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-_HASH = re.compile(r"\b(?!\d{20})([0-9a-f]{7})[0-9a-f]{13,57}\b…?")
+_HASH = re.compile(r"\b(?!\d++\b)([0-9a-f]{7})[0-9a-f]{13,57}\b…?")
 
 
 def pluralize(count: int, singular: str, plural: str = "") -> str:
@@ -45,6 +45,8 @@ def abbreviate_hashes(text: str) -> str:
 
     >>> abbreviate_hashes("web:04e7f92c5b1d8a3e6f70")
     'web:04e7f92'
+    >>> abbreviate_hashes("4500300236494241298744b6 isn't 4500300236494241298744")
+    "4500300 isn't 4500300236494241298744"
     """
     return _HASH.sub(r"\1", text)
 
