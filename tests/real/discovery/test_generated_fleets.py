@@ -21,6 +21,8 @@ from tests.support.kubernetes.generated_fleets import (
 )
 
 FIRST_SEED, COUNT = map(int, os.environ.get("FLEET_SEEDS", "0:24").split(":"))
+EQUAL_APPLICATIONS_DIVERGE = 1798904410139
+"""In this seed's fleet, two roots have the same Application, and one copy loses an object."""
 
 
 class Change(NamedTuple):
@@ -68,7 +70,9 @@ def check_merged_clusters(result: Run, expected: list[Change], reported: list[Ch
         assert not result.document["headline"].startswith("No changes")
 
 
-@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + COUNT))
+@pytest.mark.parametrize(
+    "seed", [EQUAL_APPLICATIONS_DIVERGE, *range(FIRST_SEED, FIRST_SEED + COUNT)]
+)
 async def test_each_cluster_gets_its_rendered_changes(shop: Shop, seed: int) -> None:
     random = Random(seed)
     base = generate_fleet(random)

@@ -13,6 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
@@ -113,8 +114,8 @@ def diagnose_shared_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[D
     """Yield a note for the objects that one deployer gains, loses or changes, and another has."""
     if not (pairs.has_base and pairs.has_head):
         return
-    base = _group_definitions(list_objects(pairs.base))
-    head = _group_definitions(list_objects(pairs.head))
+    base = _group_definitions(_list_with_copies(pairs.base, pairs.head))
+    head = _group_definitions(_list_with_copies(pairs.head, pairs.base))
     incomparable = {obj.key for obj in left_out.base | left_out.head}
     namesakes = _find_namesakes(pairs.base) | _find_namesakes(pairs.head)
 
@@ -133,6 +134,31 @@ def diagnose_shared_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator[D
         )
         first_chain = min(edits.old or edits.new, key=_list_titles)
         yield Diagnostic.of(Reason.SHARED_OBJECT, detail, first_chain[-1])
+
+
+def _list_with_copies(
+    renders: Sequence[Render], other_revision: Sequence[Render]
+) -> list[RenderedObject]:
+    """Return a revision's objects, also below the deployers that only the other one follows.
+
+    The walk follows only one of two equal deployers. If a change edits the second, all its objects
+    would seem to be new, and the removal of one would go unnoticed.
+    """
+    unfollowed = {render.source.deployers for render in other_revision}
+    objects_by_deployer = {}
+    for render in renders:
+        unfollowed.discard(render.source.deployers)
+        if deployer := render.source.deployer:
+            objects_by_deployer[deployer.cluster, deployer.text] = render.objects
+
+    objects = list_objects(renders)
+    for obj in objects:  # this also reaches the copies, which may be deployers themselves
+        chain = (*obj.deployers, obj.object_key)
+        if chain in unfollowed:
+            unfollowed.remove(chain)
+            originals = objects_by_deployer.get((obj.cluster, obj.text), ())
+            objects += (replace(original, deployers=chain) for original in originals)
+    return objects
 
 
 class _Edits(NamedTuple):
