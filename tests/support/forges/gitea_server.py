@@ -230,8 +230,15 @@ class GiteaPullRequest:
 
     def wait_until_mergeable(self) -> None:
         """After a push, Gitea refuses every merge until it has looked for conflicts."""
-        gitea, path = self.repository.gitea, f"{self.repository.path}/pulls/{self.number}"
-        gitea.processes.wait_until("gitea", lambda: gitea.call("GET", path)["mergeable"])
+        gitea = self.repository.gitea
+
+        # Requesting the pull request itself queues another check, and Gitea then discards the
+        # result of the running one. So polling it can go on forever, unlike polling the list.
+        def is_mergeable() -> bool:
+            pulls = gitea.call("GET", f"{self.repository.path}/pulls")
+            return any(pull["number"] == self.number and pull["mergeable"] for pull in pulls)
+
+        gitea.processes.wait_until("gitea", is_mergeable)
 
     def merge(self) -> str:
         """Try to merge as the owner. Return the reason if Gitea refuses, otherwise ""."""
