@@ -157,3 +157,16 @@ async def test_an_edit_that_values_from_a_secret_may_turn_on(shop: Shop, color: 
     }
     edits = {GUARDED: guard(".Values.extra", color)}
     assert await is_unseen(shop, files, edits, "flux") == (color == "blue")
+
+
+async def test_an_edit_for_versions_above_a_limit(shop: Shop) -> None:
+    query = "gt (int .Capabilities.KubeVersion.Minor) 90"
+    assert await is_unseen(shop, {GUARDED: guard(query, "red")}, {GUARDED: guard(query, "blue")})
+
+
+@pytest.mark.parametrize("deployer", ["ci", "flux"])
+async def test_an_edit_behind_a_local_charts_helper(shop: Shop, deployer: str) -> None:
+    query = 'include "exists" .'
+    helper = '{{ define "exists" }}{{ if ' + LOOKUP + " }}yes{{ end }}{{ end }}"
+    files = {GUARDED: guard(query, "red"), "chart/templates/_a.tpl": helper}
+    assert await is_unseen(shop, files, {GUARDED: guard(query, "blue")}, deployer)

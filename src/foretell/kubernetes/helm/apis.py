@@ -83,12 +83,12 @@ def list_api_sets(code: bytes) -> list[tuple[str, ...]]:
 
 
 def list_compared_versions(code: bytes) -> list[str]:
-    """Return the versions of Kubernetes on both sides of each comparison in template code.
+    """Return the versions of Kubernetes below, at and above each limit in template code.
 
     >>> list_compared_versions(b'{{ if semverCompare ">=1.31-0" $version }}')
-    ['1.30.0', '1.31.0']
+    ['1.30.0', '1.31.0', '1.32.0']
     """
     checks = b" ".join(filter(_VERSION_CHECK.search, ACTION.findall(code)))
     limits = set(map(int, _MINOR_VERSION.findall(checks)))
-    minors = limits | {limit - 1 for limit in limits}
+    minors = {limit + offset for limit in limits for offset in (-1, 0, 1)}
     return [f"1.{minor}.0" for minor in sorted(minors) if minor >= _OLDEST_MINOR_VERSION]
