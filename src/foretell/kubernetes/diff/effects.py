@@ -173,6 +173,10 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
 
     base = deployer.old
     assert base is not None
+    is_moved = new_deployers and deployer not in new_deployers
+    if is_moved and (base.is_one_sided or case.deployer.latest.is_one_sided):
+        return Prediction(Effect.NONE)  # it may not move at all: see gitops/incomparable.py
+
     if deployer.is_deleted:
         removal = _decide_cascade(claim, base, live)
     elif deployer.is_reinstalled:
@@ -180,7 +184,6 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
     else:
         removal = _decide_prune(claim, live, case.helm_move)
 
-    is_moved = new_deployers and deployer not in new_deployers
     if is_moved and removal.effect is Effect.DELETED:
         # A finding has this text as a fact, so rewording it voids signed overrides.
         reason = f"its old owner {format_title(base.deployer)}".rstrip() + " can delete it first"

@@ -155,6 +155,7 @@ class ReleaseObjects(Frozen):
         is_empty: It renders no objects, except for hooks.
         has_changed_files: Its files may change, so it may apply them with its old settings.
         has_other_changes: Some of its objects change, but are compared in another application.
+        is_one_sided: It wasn't followed at the other revision, where it may have any object.
     """
 
     deployer_rules: DeployerRules
@@ -174,6 +175,7 @@ class ReleaseObjects(Frozen):
     is_empty: bool = False
     has_changed_files: bool = True
     has_other_changes: bool = False
+    is_one_sided: bool = False
 
     @property
     def name(self) -> str:

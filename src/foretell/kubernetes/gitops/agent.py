@@ -41,7 +41,11 @@ from foretell.kubernetes.gitops.duplicates import (
     diagnose_duplicate_objects,
     diagnose_shared_objects,
 )
-from foretell.kubernetes.gitops.incomparable import diagnose_left_out_objects, find_left_out_objects
+from foretell.kubernetes.gitops.incomparable import (
+    diagnose_left_out_objects,
+    diagnose_uncertain_moves,
+    find_left_out_objects,
+)
 from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
@@ -257,6 +261,7 @@ class SourceAgent(KubernetesAgent[C]):
         diagnostics = [*diagnostics, *diagnose_duplicate_objects(pairs)]
         diagnostics += diagnose_shared_objects(pairs, left_out)
         diagnostics += diagnose_left_out_objects(pairs, left_out)
+        diagnostics += diagnose_uncertain_moves(pairs, left_out)
 
         # A left-out Secret `db-7h2k5m9c4t` is just `db` in the other side's references to it.
         if left_out.base or left_out.head:

@@ -31,11 +31,13 @@ from foretell.kubernetes.gitops.changed_objects import (
     get_deployer_key,
     is_flux_source,
 )
+from foretell.kubernetes.gitops.incomparable import find_unfollowed
 from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import RemoteChart
 from foretell.model.change import Effect
+from foretell.prose import ObjectKey
 from foretell.system.isolation.sandbox import Isolation
 
 _MAX_ROUNDS = 5
@@ -137,13 +139,14 @@ def _read_deployers(
         if pair.changed_files or not pairs.tracks_files
     }
 
+    unfollowed = find_unfollowed(pairs)
     deployers = {}
     for key in base | head:
-        old = _read_release(base[key]) if key in base else None
+        old = _read_release(base[key], unfollowed.head) if key in base else None
         new = None
         if render := head.get(key):
             new = replace(
-                _read_release(render),
+                _read_release(render, unfollowed.base),
                 is_empty=key not in non_empty and not render.problems,
                 has_changed_files=render.source.deployed_by in with_changed_files,
                 has_other_changes=key in with_other_changes,
@@ -152,10 +155,11 @@ def _read_deployers(
     return deployers
 
 
-def _read_release(render: Render) -> ReleaseObjects:
+def _read_release(render: Render, one_sided: Collection[ObjectKey | None]) -> ReleaseObjects:
     """Return a deployer's release with the rendered chart, or else the chart name in its spec."""
     assert render.source.rules
-    release = replace(render.source.rules, charts=render.charts)
+    is_one_sided = render.source.deployed_by in one_sided
+    release = replace(render.source.rules, charts=render.charts, is_one_sided=is_one_sided)
     spec = render.source.helm_release
     if spec and render.charts:
         return replace(release, chart=render.charts[0])

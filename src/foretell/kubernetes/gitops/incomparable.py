@@ -3,6 +3,9 @@
 Suppose that a pull request bumps the chart of `HelmRelease/shop/web` to a version that can't be
 downloaded. The head then has none of the chart's objects, and a plain diff would show them all as
 deleted. So they're left out, and a diagnostic makes the result Unknown.
+
+An object that both revisions render stays in the diff. But it may only seem to move from or to a
+deployer that one revision couldn't follow, so it isn't predicted to be pruned and created again.
 """
 
 from collections import Counter
@@ -21,7 +24,7 @@ from foretell.kubernetes.gitops.problem_changes import (
     only_repairs_yaml,
 )
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.problems import SkippedGenerator
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem, SkippedGenerator
 from foretell.model.diagnostic import Diagnostic
 from foretell.prose import ObjectKey
 from foretell.reasons import Reason
@@ -32,6 +35,13 @@ class LeftOut(Frozen):
 
     base: frozenset[RenderedObject] = frozenset()
     head: frozenset[RenderedObject] = frozenset()
+
+
+class Unfollowed(Frozen):
+    """The deployers whose source a revision couldn't read, and those hidden below them."""
+
+    base: set[ObjectKey | None]
+    head: set[ObjectKey | None]
 
 
 class _Generator(NamedTuple):
@@ -76,12 +86,68 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
     select = partial(_select_incomparable, refused_by_flux=refused_by_flux, generators=generators)
     old_objects = select(pairs.base, pairs.head, incomplete_in_other=incomplete_in_head)
     new_objects = select(pairs.head, pairs.base, incomplete_in_other=incomplete_in_base)
+    old_objects |= _find_apparent_root_deletions(pairs)
     failing = {deployer for deployer, problem in new_problems if problem.is_error}
     shared = _find_apparent_moves(pairs, failing & lacking_objects)
     return LeftOut(
         base=old_objects | shared.base | {old for old, _ in toggled},
         head=new_objects | shared.head | {new for _, new in toggled},
     )
+
+
+def find_unfollowed(pairs: SourcePairs) -> Unfollowed:
+    """Return the deployers that a change switches from or to a source such as another branch."""
+    base = set[ObjectKey | None]()
+    head = set[ObjectKey | None]()
+    for pair in pairs.affected:  # parents come first
+        source = pair.source
+        if source.deployer is None:
+            continue
+        is_unread = _hides_source(list_removed_problems(pair)) and not is_repaired(pair)
+        if is_unread or (pair.base is None and source.deployer.deployed_by in base):
+            base.add(source.deployed_by)
+        is_unread = _hides_source(list_new_problems(pair, pairs))
+        if is_unread or (pair.head is None and source.deployer.deployed_by in head):
+            head.add(source.deployed_by)
+    return Unfollowed(base, head)
+
+
+def _hides_source(problems: Sequence[RenderProblem]) -> bool:
+    return any(
+        problem.lacks_objects and problem.scope is ProblemScope.SOURCE for problem in problems
+    )
+
+
+def _find_apparent_root_deletions(pairs: SourcePairs) -> set[RenderedObject]:
+    """Return the objects that leave the root, if only one revision follows the root's deployer.
+
+    That deployer, such as `flux-system`, renders its own manifest. The root's files only stand in
+    for the branch that it really deploys.
+    """
+    old = list_objects(pairs.base, with_second_render=True)
+    new = list_objects(pairs.head, with_second_render=True)
+    unfollowed = find_unfollowed(pairs)
+    root_deployers = {
+        obj.deployed_by for obj in old + new if obj.deployers == (None, obj.object_key)
+    }
+    if root_deployers.isdisjoint(unfollowed.base | unfollowed.head):
+        return set()
+
+    new_keys = {obj.key for obj in new}
+    missing = [obj for obj in old if obj.key not in new_keys]
+    removed = {obj.object_key for obj in missing if obj.deployed_by is None}
+    return {obj for obj in missing if obj.deployed_by is None or obj.deployers[1] in removed}
+
+
+def diagnose_uncertain_moves(pairs: SourcePairs, left_out: LeftOut) -> Iterator[Diagnostic]:
+    """Yield a diagnostic for each object that may move from or to an unfollowed deployer."""
+    unfollowed = find_unfollowed(pairs)
+    old_deployers = {obj.key: obj.deployed_by for obj in list_objects(pairs.base)}
+    for obj in {obj.key: obj for obj in list_objects(pairs.head)}.values():
+        old = old_deployers.get(obj.key)
+        is_moved = old and obj.deployed_by not in (None, old) and obj not in left_out.head
+        if is_moved and (old in unfollowed.head or obj.deployed_by in unfollowed.base):
+            yield _describe_object(obj, Reason.ONE_SIDE, "recreated")
 
 
 def _find_apparent_moves(pairs: SourcePairs, failing: set[ObjectKey | None]) -> LeftOut:
@@ -147,10 +213,12 @@ def _describe_objects(
     other_keys = {obj.key for obj in list_objects(other_revision)}
     for obj in sorted(objects, key=lambda obj: obj.key):
         action = "modified" if obj.key in other_keys else action_if_missing
-        detail = (
-            f"the object may be {action}, but the old or the new version can't be fully rendered"
-        )
-        yield Diagnostic.of(reason, detail, obj.object_key)
+        yield _describe_object(obj, reason, action)
+
+
+def _describe_object(obj: RenderedObject, reason: Reason, action: str) -> Diagnostic:
+    detail = f"the object may be {action}, but the old or the new version can't be fully rendered"
+    return Diagnostic.of(reason, detail, obj.object_key)
 
 
 def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, RenderedObject]]:
