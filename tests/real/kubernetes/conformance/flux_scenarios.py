@@ -64,6 +64,14 @@ def suspended(edits: Files) -> Scenario:
     return replace(scenario, earlier={DEPLOYERS: kustomization()})
 
 
+def switch_branch(old: str, new: str) -> Scenario:
+    """Return a scenario in which the source of `root` gets another branch with the same files."""
+    root = kustomization("root", "cluster", targetNamespace=None) + config("a", namespace=NS)
+    return Scenario(
+        {ROOT: root.replace("main", old)}, {ROOT: root.replace("main", new)}, is_partly_unknown=True
+    )
+
+
 def marked(key: str, value: str, mode: str = "slow") -> Files:
     return {"app/b.yaml": config("b", mode, {f"{PREFIX}/{key}": value})}
 
@@ -184,6 +192,9 @@ SCENARIOS = {
         {**WEB, **overlay("configMapGenerator: [{name: env, literals: [mode=slow]}]")},
         overlay("configMapGenerator: [{name: env, literals: [mode=fast]}]"),
     ),
+    # Branches
+    "root-joins-branch": switch_branch("dev", "main"),
+    "root-leaves-branch": switch_branch("main", "dev"),
     # Refusals
     "unset-variable": edit(
         APP, {"app/a.yaml": config("a", "/data/${OLD}")}, postBuild=variables(ZONE="eu")

@@ -37,11 +37,13 @@ class Scenario:
     """The files of the first commit, and the edits of the second.
 
     `earlier` has other versions of some files, which are deployed before the first commit.
+    `is_partly_unknown` is for a commit that deploys a source which the plan can't read.
     """
 
     files: Files
     edits: Files
     earlier: Files = field(default_factory=dict)
+    is_partly_unknown: bool = False
 
 
 def document(kind: str, metadata: Json, **fields: Any) -> str:

@@ -194,6 +194,7 @@ async def test_the_controllers_do_what_the_plan_says(
         if change.effect is Effect.UPDATED and change.kind in ("ConfigMap", "Deployment"):
             new_values = {field.path: field.new for field in change.fields}
             assert new_values == observed.list_new_values(change.title), change.title
-    if not errors:
+    _, scenario = SCENARIOS[name]
+    if not (errors or scenario.is_partly_unknown):
         assert [target.message for target in report.targets if target.has_changes is None] == []
         assert UNRENDERED not in {item.kind for target in report.targets for item in target.results}
