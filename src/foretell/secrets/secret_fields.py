@@ -25,8 +25,6 @@ from foretell.secrets.names import (
 from foretell.secrets.randomness import resembles_name
 from foretell.secrets.readable import is_name
 
-# Maps in a Terraform plan whose keys aren't field names. A module named `secrets` isn't secret.
-_MAPS_WITH_USER_CHOSEN_KEYS: Final = ("module_calls", "output_changes")
 _JSON_SCHEMA_TYPES: Final = ("string", "object", "array", "integer", "number", "boolean")
 
 # The key of a variable's name: `name` or `ParameterKey`, but not `hostname`.
@@ -75,7 +73,7 @@ class SecretFieldFinder:
         # Many objects have the same keys, and usually none of them can be secret.
         self._candidates_by_keys: dict[tuple[str, ...], list[tuple[str, _Condition]]] = {}
 
-    def find_keys(self, fields: Mapping[str, Any], parent_key: str) -> set[str]:
+    def find_keys(self, fields: Mapping[str, Any]) -> set[str]:
         """Return the keys of the secret fields in an ordinary object."""
         keys = tuple(fields)
         candidates = self._candidates_by_keys.get(keys)
@@ -83,7 +81,7 @@ class SecretFieldFinder:
             candidates = self._list_candidates(keys, inherited=None)
             self._candidates_by_keys[keys] = candidates
 
-        if not candidates or parent_key in _MAPS_WITH_USER_CHOSEN_KEYS:
+        if not candidates:
             return set()
         return {key for key, condition in candidates if self._holds(condition, key, fields)}
 

@@ -42,6 +42,14 @@ SensitiveFlags: TypeAlias = (
 WILDCARD: Final = "*"
 
 
+class RecordFlags(dict[str, SensitiveFlags]):
+    """Flags for an object of the plan format itself, whose fields are never secret by name.
+
+    For example, the resource `{name: secret, values: …}` isn't a variable, and the key `secrets`
+    in `module_calls` is only a label. The rules for names apply again inside each field.
+    """
+
+
 def merge_flags(first: SensitiveFlags, second: SensitiveFlags) -> SensitiveFlags:
     """Return flags that cover everything that `first` or `second` covers.
 
@@ -80,7 +88,7 @@ def get_field_flags(flags: SensitiveFlags, keys: Iterable[str]) -> Mapping[str, 
     """Return the flags by field name. The result may omit fields that have no flags."""
     if not flags:
         return {}
-    if type(flags) is dict and WILDCARD not in flags:
+    if isinstance(flags, dict) and WILDCARD not in flags:
         return flags  # the most common case
     return {key: get_child_flags(flags, key) for key in keys}
 

@@ -20,6 +20,7 @@ from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.secret_manifests import make_manifest_flags
 from foretell.secrets.sensitivity import (
+    RecordFlags,
     SensitiveFlags,
     SpecialFlag,
     get_child_flags,
@@ -149,8 +150,10 @@ class Walker(ABC):
         field_flags = get_field_flags(flags, fields)
         if is_under_secret_name:
             secret_keys = self._secret_fields.find_keys_below_secret_name(fields, parent_key)
+        elif isinstance(flags, RecordFlags):
+            secret_keys = set()
         else:
-            secret_keys = self._secret_fields.find_keys(fields, parent_key)
+            secret_keys = self._secret_fields.find_keys(fields)
 
         replacements = {}
         for key, value in fields.items():

@@ -159,7 +159,8 @@ def _collect_document_secrets(
     object_names = [name for flagged in documents for name in _find_object_names(flagged)]
     known = rules.secrets | _find_secret_parts(rules, object_names)
     rotated = {value for flagged in documents for value in _find_old_secrets(flagged, known)}
-    secrets = Secrets(rules.names, known | rotated, rules.patterns)
+    labeled = _find_labeled_credentials(documents, rules.names, object_names)
+    secrets = Secrets(rules.names, known | rotated | labeled, rules.patterns)
 
     # `Secrets` requires all object names before the first call of `collect`.
     secrets.add_object_names(object_names)
@@ -184,6 +185,22 @@ def _find_secret_parts(rules: MaskingRules, object_names: Sequence[Any]) -> froz
     # Any structured `TF_VAR_…` counts as a secret, even a map of tags, so filter the other parts.
     parts.collect(list(rules.secrets), True)
     return recognized.union(filter(may_be_secret, parts.list_values()))
+
+
+def _find_labeled_credentials(
+    documents: Sequence[_FlaggedDocument], names: SecretNames, object_names: Sequence[Any]
+) -> set[str]:
+    """Return the possible credentials of blocks with a secret label, such as `random_id.token`."""
+    labeled = Secrets(names)
+    labeled.add_object_names(object_names)
+    for flagged in documents:
+        sections = _select_other_sections(flagged.document)
+        labeled.collect(get_map(sections, "configuration", "provider_config"))
+        for state in (("prior_state", "values"), ("planned_values",)):
+            for resource in list_resources(get_map(sections, *state, "root_module")):
+                if names.is_secret(str(resource.get("name")), is_variable=True):
+                    labeled.collect(resource)  # without flags, it's a name and value pair
+    return set(filter(may_be_secret, labeled.list_values()))
 
 
 def _find_old_secrets(flagged: _FlaggedDocument, known: Collection[str]) -> set[str]:

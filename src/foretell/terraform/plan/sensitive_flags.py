@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from foretell.secrets.names import SecretNames
 from foretell.secrets.sensitivity import (
+    RecordFlags,
     SensitiveFlags,
     SpecialFlag,
     merge_flags,
@@ -49,7 +50,7 @@ _SECRET_RESOURCE_TYPE: Final = re.compile(
     r"(?:^|_)(?:password|credentials?|secret(?:_v\d+|_version)?|ssm_parameter|sensitive_file|token"
     r"|(?:api|access)_key)\Z"
 )
-_SECRET_ATTRIBUTES: Final[SensitiveFlags] = dict.fromkeys(
+_SECRET_ATTRIBUTES: Final[dict[str, SensitiveFlags]] = dict.fromkeys(
     (
         *("binary_data", "bcrypt_hash", "content", "data", "data_json", "plaintext_value"),
         *("result", "value", "value_wo", "key", "key_string"),
@@ -96,7 +97,10 @@ class PlanFlagsBuilder:
             "variables": {name: {"value": True} for name in sensitive_variables},
             "planned_values": self._make_state_flags(document.get("planned_values")),
             "prior_state": {"values": self._make_state_flags(prior_values)},
-            "configuration": {"root_module": _make_configuration_flags(root_module)},
+            "configuration": {
+                "provider_config": RecordFlags(),
+                "root_module": _make_configuration_flags(root_module),
+            },
             "action_invocations": _make_action_flags(document.get("action_invocations")),
             "deferred_action_invocations": _make_action_flags(
                 document.get("deferred_action_invocations")
@@ -116,11 +120,11 @@ class PlanFlagsBuilder:
         ]
 
     def _make_output_flags(self) -> SensitiveFlags:
-        return {
-            name: _SENSITIVE_CHANGE
+        return RecordFlags(
+            (name, _SENSITIVE_CHANGE)
             for name in self._document.get("output_changes") or ()
             if name in self._sensitive_outputs or self._names.is_secret(name)
-        }
+        )
 
     def _make_change_flags(self, entry: Mapping[str, Any]) -> SensitiveFlags:
         """Return which fields of one resource change are sensitive, and which are public."""
@@ -188,7 +192,12 @@ class PlanFlagsBuilder:
         sensitive = merge_flags(
             normalize_flags(resource.get("sensitive_values")), self._get_type_flags(resource)
         )
-        return {**_PUBLIC_FIELDS, "values": sensitive, "sensitive_values": SpecialFlag.CACHEABLE}
+        if self._names.is_secret(str(resource.get("name")), is_variable=True):
+            # Terraform doesn't mark the `result` of `random_string.password`.
+            for key, value in get_map(resource, "values").items():
+                if key in _SECRET_ATTRIBUTES and isinstance(value, str):
+                    sensitive = merge_flags(sensitive, {key: True})
+        return RecordFlags(_PUBLIC_FIELDS, values=sensitive, sensitive_values=SpecialFlag.CACHEABLE)
 
 
 def _stores_secret(resource_type: str) -> bool:
@@ -209,7 +218,7 @@ def _make_configuration_flags(module: Mapping[str, Any]) -> SensitiveFlags:
 
     These are the defaults of sensitive variables, and the constants that are passed to them.
     """
-    calls: dict[str, SensitiveFlags] = {}
+    calls = RecordFlags()
     for name, call in list_child_objects(module.get("module_calls")):
         called_module = get_map(call, "module")
         arguments = _list_sensitive_names(called_module.get("variables"))
@@ -218,7 +227,11 @@ def _make_configuration_flags(module: Mapping[str, Any]) -> SensitiveFlags:
             "module": _make_configuration_flags(called_module),
         }
     variables = _list_sensitive_names(module.get("variables"))
-    return {"variables": {name: {"default": True} for name in variables}, "module_calls": calls}
+    return {
+        "variables": {name: {"default": True} for name in variables},
+        "module_calls": calls,
+        "outputs": {"*": {"depends_on": SpecialFlag.PUBLIC}},
+    }
 
 
 def _make_action_flags(node: Any) -> SensitiveFlags:

@@ -491,3 +491,23 @@ def test_errors_contain_no_value_of_an_invalid_plan() -> None:
         parse(json.dumps(MARKED)[:-2].replace('"x"', json.dumps(SECRET)))
     assert SECRET not in str(caught.value)
     assert caught.value.__context__ is None or caught.value.__suppress_context__
+
+
+@pytest.mark.parametrize("label", ["secret", "deploy_key", "db_password"])
+def test_a_secret_label_masks_only_possible_credentials(label: str) -> None:
+    values = {"tags": {"team": "dock-hands"}, "hex": "e3b0c44298fc1c14", "result": "plum-harbor"}
+    resource = {"address": f"x.{label}", "type": "x", "name": label, "values": values}
+    provider = {"expressions": {"a": {"constant_value": ["dock-hands", SECRET]}}}
+    plan_document = document(
+        change("x.a", "create", None, values | {"t": SECRET, "origin": "module.pier"}),
+        prior_state={"values": {"root_module": {"child_modules": [{"resources": [resource]}]}}},
+        configuration={
+            "provider_config": {"module.db_secrets:x": provider},
+            "root_module": {"outputs": {label: {"depends_on": ["module.pier"]}}},
+        },
+    )
+    plan = parse(json.dumps(plan_document))
+
+    after = redact(plan).document["resource_changes"][0]["change"]["after"]
+    assert (after["tags"], after["origin"]) == (values["tags"], "module.pier")
+    assert_masked(render_all_outputs(plan), ["e3b0c44298fc1c14", "plum-harbor", SECRET])
