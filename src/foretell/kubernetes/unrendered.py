@@ -21,10 +21,12 @@ from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.inputs import find_input_secrets
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.secrets.sensitivity import SensitiveFlags
 from foretell.system.tree import safe_join
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
+from foretell.text.nested import find_maps
 from foretell.text.yaml import dump, load_documents, locate_fields
 from foretell.text.yaml.reading import YamlSyntaxError
 
@@ -125,7 +127,8 @@ class _ParsedYaml(NamedTuple):
 def diff_inputs(inputs: ChangedInputs) -> KindResult:
     """Return an Unknown result with the masked diff of the inputs."""
     files = _read_inputs(inputs)
-    secrets = _collect_known_secrets(inputs, files)
+    secrets = _collect_confirmed_secrets(inputs, files)
+    secrets.collect(inputs.values)
     secrets.collect(list(_find_possible_secrets(inputs, files)), flags=True)  # all are secret
 
     diffs = []
@@ -156,10 +159,14 @@ def list_input_secrets(inputs: ChangedInputs) -> frozenset[str]:
 
 
 def _find_possible_secrets(inputs: ChangedInputs, files: Mapping[str, _FilePair]) -> frozenset[str]:
-    known = _collect_known_secrets(inputs, files).list_values()
+    secrets = _collect_confirmed_secrets(inputs, files)
+    confirmed = secrets.list_values()
+    secrets.collect(inputs.values)
+    known = secrets.list_values()
+
     contents = [(old.content, new.content) for old, new in files.values()]
     related = [inputs.values, _parse_yaml(inputs.related).maps]
-    return frozenset(find_input_secrets(contents, related, known))
+    return frozenset(find_input_secrets(contents, related, known, unconfirmed=known - confirmed))
 
 
 def _read_inputs(inputs: ChangedInputs) -> dict[str, _FilePair]:
@@ -176,11 +183,11 @@ def _make_settings_file(settings: Mapping[str, Any]) -> _File:
     return _File([settings]) if settings else _MISSING_FILE
 
 
-def _collect_known_secrets(inputs: ChangedInputs, files: Mapping[str, _FilePair]) -> Secrets:
+def _collect_confirmed_secrets(inputs: ChangedInputs, files: Mapping[str, _FilePair]) -> Secrets:
     secrets = Secrets(inputs.names, inputs.secrets)
     secrets.add_object_names(name for path in inputs.files for name in path.split("/"))
     secrets.set_inputs(inputs.values)
-    secrets.collect(inputs.values)
+    secrets.collect(list(filter(is_secret_manifest, find_maps(inputs.values))))
     collect_secrets(inputs.related, secrets)
     for pair in files.values():
         for file in pair:

@@ -68,7 +68,10 @@ class _Setting(NamedTuple):
 
 
 def find_input_secrets(
-    inputs: Iterable[tuple[Any, Any]], related: Any, known: Collection[str]
+    inputs: Iterable[tuple[Any, Any]],
+    related: Any,
+    known: Collection[str],
+    unconfirmed: Collection[str] = (),
 ) -> set[str]:
     """Return the values to mask in the diff of the inputs.
 
@@ -76,25 +79,36 @@ def find_input_secrets(
         inputs: The (old, new) content of each file, as parsed YAML or as text.
         related: Other Helm values and objects, which are searched for the keys of known secrets.
         known: The values that are already known to be secret.
+        unconfirmed: The `known` values that neither a Secret nor the inputs show to be secret,
+            but only a name elsewhere, such as in another release.
     """
     secrets: set[str] = set()
     changed: set[_Setting] = set()
+    removed: set[_Setting] = set()
     object_names: set[_Setting] = set()
     for old_content, new_content in inputs:
         old = set(_list_settings(old_content))
         new = set(_list_settings(new_content))
         secrets.update(setting.value for setting in old | new if setting.is_for_secret)
         changed |= old ^ new
+        removed |= old - new
         object_names.update(_list_object_names([old_content, new_content]))
 
     # `loginSecret: shop-login` makes the name of that Secret look secret, but not every `name`.
-    secret_keys = {setting.key for setting in changed - object_names if setting.value in known}
+    copies = {setting for setting in changed - object_names if setting.value in known}
     for setting in _list_settings(related):
         if not _is_public_by_key(setting) and setting.value in known:
-            secret_keys.add(setting.key)
+            copies.add(setting)
+
+    # An ordinary value can equal an unconfirmed secret by chance. That doesn't make its key secret.
+    secret_keys = {
+        setting.key
+        for setting in copies
+        if setting.value not in unconfirmed or setting in removed or _looks_like_credential(setting)
+    }
 
     for setting in changed:
-        if setting.key in secret_keys:
+        if setting.key in secret_keys or setting in copies:
             secrets.add(setting.value)
         elif "\n" not in setting.value and not _is_public_by_key(setting):
             secrets.update(_find_random_parts(setting.value))
