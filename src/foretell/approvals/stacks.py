@@ -104,21 +104,20 @@ class MergedRepository(Frozen):
     async def compare(self, base: str, head: str) -> ComparedStacks:
         """Return the stacks of both commits, without running Terraform. Raises ForetellError."""
         contexts, inventory = await self._list_contexts(base, head)
-        stacks = await read_stacks(contexts, self.stack_runner.tools, only_targets=True)
-        graph = stacks.graph
+        stacks = await read_stacks(contexts, self.stack_runner.tools)
+        graph = stacks.graph.select(set(stacks.names.values()))  # only targets are applied
 
         # The graph has its own keys. Records and receipts use names.
-        unique_names = name_stacks([_locate(stack.context) for stack in stacks.stacks.values()])
-        names = dict(zip(stacks.stacks, unique_names, strict=True))
+        unique_names = name_stacks([_locate(stacks.stacks[key].context) for key in graph.nodes])
+        names = dict(zip(graph.nodes, unique_names, strict=True))
 
         targets = {}
         readers: dict[str, list[str]] = {name: [] for name in unique_names}
         for key, name in names.items():
-            upstreams = [graph.nodes[link.upstream] for link in graph.list_all_links(key)]
-            sensitive = {output for node in upstreams for output in node.interface.sensitive}
-            targets[name] = _make_target(stacks.stacks[key], frozenset(sensitive), inventory)
-            for node in upstreams:
-                readers[names[node.name]].append(name)
+            sensitive = stacks.graph.list_sensitive_inputs(key)
+            targets[name] = _make_target(stacks.stacks[key], sensitive, inventory)
+            for link in graph.list_all_links(key):
+                readers[names[link.upstream]].append(name)
 
         order = {}
         for key, predecessors in graph.list_predecessors().items():

@@ -478,6 +478,24 @@ def test_a_stack_that_may_be_renamed_is_skipped_as_announced(
     assert "1 skipped" in shop.run("apply")
 
 
+def test_an_unlisted_upstream_neither_leaks_its_outputs_nor_changes_the_order(
+    shop: Shop, github: GithubShop
+) -> None:
+    stacks = shop.stacks
+    stacks.apply(shop.tool, "dev", ["network"])
+    database = "{name: database, jobAgentConfig: {dependsOn: [../network, ../dns]}}"
+    stacks.replace("foretell.yaml", "{name: network}, {name: database}, {name: app}", database)
+    github.push()
+    for stack in ("database", "dns"):
+        shop.append(f"live/dev/{stack}/main.tf", OLD_FIREWALL)
+    github.open(1, is_planned=False)
+    github.merge(1)
+
+    log = shop.run("apply", 2)
+    assert log.index("dns / dev / main: Needs approval") < log.index("database / dev / main")
+    assert "terraform_data.database will be created" in "".join(github.read(1))  # without canaries
+
+
 def use_server_workflow(shop: Shop, inventory: str) -> None:
     """Deploy a stack with a variable that only the Atlantis server sets."""
     use_only_dns(shop, inventory, REPLICAS)

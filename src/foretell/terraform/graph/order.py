@@ -121,6 +121,20 @@ class StackGraph:
         """Return a stack's links, including the unordered ones."""
         return self.links[name] + self.unordered[name]
 
+    def list_sensitive_inputs(self, name: str) -> frozenset[str]:
+        """Return the names of the sensitive outputs of a stack's upstreams."""
+        upstreams = (self.nodes[link.upstream] for link in self.list_all_links(name))
+        return frozenset(output for node in upstreams for output in node.interface.sensitive)
+
+    def select(self, names: Collection[str]) -> "StackGraph":
+        """Return the graph of only these stacks."""
+        nodes = []
+        for name, node in self.nodes.items():
+            if name in names:
+                declared = tuple(link for link in node.declared if link.upstream in names)
+                nodes.append(replace(node, declared=declared))
+        return StackGraph(nodes)
+
     def check_for_cycle(self, name: str) -> None:
         """Raise InvalidRequest if the stack is in a cycle, or reads a stack that is."""
         _sort({stack: self._list_upstreams(stack) for stack in self._list_ancestors(name)})

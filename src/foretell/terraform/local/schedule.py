@@ -183,14 +183,12 @@ class StackSchedule:
 
         stack = self.stacks.stacks[name]
         rules = MaskingRules(get_name_patterns(stack.context.compare), run.secrets)
-        upstreams = (self._graph.nodes[link.upstream] for link in self._graph.list_all_links(name))
-        sensitive = {output for node in upstreams for output in node.interface.sensitive}
         return await self._tools.isolation.run(
             _inspect_run,
             run,
             stack.directory or "",
             rules,
-            sensitive_outputs=sensitive,
+            sensitive_outputs=self._graph.list_sensitive_inputs(name),
             is_upstream=is_upstream,
         )
 
@@ -289,7 +287,7 @@ def _inspect_run(
     module: str,
     rules: MaskingRules,
     *,
-    sensitive_outputs: set[str],
+    sensitive_outputs: frozenset[str],
     is_upstream: bool,
 ) -> _RunFacts:
     try:

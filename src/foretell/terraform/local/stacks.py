@@ -80,16 +80,14 @@ class RepositoryStacks(Frozen):
         return heirs
 
 
-async def read_stacks(
-    contexts: Sequence[DispatchContext], tools: AgentTools, *, only_targets: bool = False
-) -> RepositoryStacks:
+async def read_stacks(contexts: Sequence[DispatchContext], tools: AgentTools) -> RepositoryStacks:
     """Return the stacks of the `terraform` agent's contexts, and others that they may read.
 
     Raises AgentUnavailable.
     """
     targets = await asyncio.gather(*(read_target_stack(context, tools) for context in contexts))
     stacks = [_check_state_is_unshared(target, targets) for target in targets]
-    if not only_targets and _reads_other_stacks(stacks):
+    if _reads_other_stacks(stacks):
         stacks += await _read_other_stacks(stacks, tools)
     return _link_stacks(dict(zip(_make_names(stacks), stacks, strict=True)))
 
