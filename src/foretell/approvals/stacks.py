@@ -125,9 +125,12 @@ class MergedRepository(Frozen):
 
         heirs = {}
         for key, name in names.items():
-            for heir, is_certain in stacks.find_heirs(key).items():
-                label = format_stack_name(names[heir], self.origin.name)
-                heirs[name] = f"{label} {'now has' if is_certain else 'may now have'} its state"
+            if heir := stacks.find_heir(key):
+                label = heir.name
+                if heir.is_target:
+                    label = format_stack_name(names[heir.name], self.origin.name)
+                verb = "now has" if heir.is_certain else "may now have"
+                heirs[name] = f"{label} {verb} its state"
 
         changed = frozenset(names[key] for key, node in graph.nodes.items() if node.is_changed)
         return ComparedStacks(

@@ -4,6 +4,7 @@ import fcntl
 import os
 import re
 import shlex
+import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, contextmanager
@@ -37,6 +38,7 @@ from tests.support.terraform.terragrunt_repository import create_units, list_uni
 KEY = "canary-plan-key-" + "k" * 16
 DNS = "live/dev/dns/main.tf"
 DISCOVERY = "discovery: {stacks: {workspace: blue, paths: {live/dev/dns: [dev]}}}"
+ONLY_DNS = "discovery: {stacks: {paths: {live/dev/dns: [dev]}}}"
 GUESSES = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}'
 BY_WORKSPACE = """\
 locals { sizes = { default = 1, live = 1, blue = 1 } }
@@ -476,6 +478,59 @@ def test_a_stack_that_may_be_renamed_is_skipped_as_announced(
     assert "The apply job will skip dns / dev." in github.read(1)[0]
     github.merge(1)
     assert "1 skipped" in shop.run("apply")
+
+
+def deploy_dns(shop: Shop, github: GithubShop, inventory: str) -> Path:
+    """Apply a single stack, and return its state file."""
+    use_only_dns(shop, inventory, OLD_FIREWALL)
+    shop.stacks.apply(shop.tool, "dev", ["dns"])
+    shutil.rmtree(shop.stacks.directory / "live/dev/dns/.terraform")
+    github.push()
+    return shop.stacks.states / "default"
+
+
+@pytest.mark.parametrize("form", ["listed", "unlisted", "excluded", "copied earlier"])
+def test_a_moved_stack_is_not_destroyed(shop: Shop, github: GithubShop, form: str) -> None:
+    stacks = shop.stacks
+    excluding = GUESSES.replace("{overrides", "{exclude: [live/dev/names], overrides")
+    state = deploy_dns(shop, github, excluding if form == "excluded" else ONLY_DNS)
+    stacks.write("live/dev/names/main.tf", (stacks.directory / DNS).read_text())
+    if form == "copied earlier":
+        github.open(1)
+        github.merge(1)
+    if form == "listed":
+        stacks.replace("foretell.yaml", "dns", "names")
+    stacks.git("rm", "-q", DNS)
+
+    github.open(2, is_planned=False)
+    comment = github.plan_again(2, {}, code=0 if form == "listed" else 1)
+    assert ("list live/dev/names in place of live/dev/dns" in comment) is (form != "listed")
+
+    github.merge(2)
+    shop.run("apply")
+    github.react(2)
+    shop.run("apply")
+    assert ("up to date" if form == "listed" else "now has its state") in github.read(2)[1]
+    assert '"old"' in state.read_text()
+
+
+@pytest.mark.parametrize(("path", "verb"), [(r"\1", "now has"), (r"strrev(\1)", "may now have")])
+def test_an_approved_destruction_stops_if_the_tip_uses_the_state(
+    shop: Shop, github: GithubShop, path: str, verb: str
+) -> None:
+    state = deploy_dns(shop, github, ONLY_DNS)
+    code = (shop.stacks.directory / DNS).read_text()
+    shop.stacks.git("rm", "-q", DNS)
+    github.open(1)
+    github.merge(1)
+    shop.run("apply", 2)
+    github.react(1)
+
+    shop.stacks.write("names/main.tf", re.sub(r'(?<=path = )(".*")', path, code))
+    github.push()
+    shop.run("apply")
+    assert f"removed, but names {verb} its state" in "".join(github.read(1))
+    assert '"old"' in state.read_text()
 
 
 def test_an_unlisted_upstream_neither_leaks_its_outputs_nor_changes_the_order(

@@ -107,6 +107,11 @@ class StackInterface:
     sensitive: frozenset[str] = frozenset()
     backend_settings: str = field(default="", repr=False, compare=False)
 
+    def changes_state(self, base: "StackInterface") -> bool:
+        """Return whether the address differs from the base's, or an unknown one is edited."""
+        is_edited = self.backend_settings != base.backend_settings
+        return self.address != base.address or (is_edited and not is_known(self.address))
+
 
 def read_interface(inputs: StackInputs, read_directory: DirectoryReader) -> StackInterface:
     """Return the interface of the stack that `inputs` select."""
@@ -168,6 +173,8 @@ class _StackReader:
 
         backend, config_in_code = _read_backend(root, scope)
         config = {**config_in_code, **inputs.backend_config}
+        blocks = (block for block in root.settings_blocks if block.type in ("backend", "cloud"))
+        code = [setting for block in blocks for setting in _list_settings(block, scope, prefix="")]
         outputs = root.select("output")
         return StackInterface(
             address=make_address(backend, config, inputs.workspace, inputs.module),
@@ -178,7 +185,7 @@ class _StackReader:
                 for name, block in outputs.items()
                 if scope.evaluate(block.attributes.get("sensitive"))  # true or UNKNOWN
             ),
-            backend_settings=repr((backend, config, inputs.workspace)),
+            backend_settings=repr((backend, config, inputs.workspace, code)),
         )
 
     def load(self, directory: str) -> ParsedModule:

@@ -13,7 +13,7 @@ Addresses may contain secrets, so messages never show them.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, convert_to_text
+from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, convert_to_text, may_be_equal
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_expression
 from foretell.terraform.hcl import format_literal
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
@@ -68,6 +68,12 @@ def make_address(backend: Any, config: Any, workspace: Any, module: str) -> str:
     scope = Evaluator(names, directory=f"{TREE}/{module}")
     location = scope.evaluate(parse_expression(_LOCATIONS[backend_type]))
     return f"{backend_type}:{convert_to_text(location)}"
+
+
+def may_take_over(old_address: str, new_address: str) -> bool:
+    """Return whether a new stack may have the state of a removed one."""
+    may_have_moved = TREE in old_address and TREE in new_address  # in git, with its directory
+    return may_have_moved or may_be_equal(old_address, new_address)
 
 
 def format_override(blocks: Mapping[str, HclBlock], files: Mapping[str, str], tree: str) -> str:

@@ -29,12 +29,14 @@ class UnitSettings(Frozen):
     Attributes:
         executable: `terraform_binary`, or "" if it isn't set.
         generated_files: The paths in `generate` blocks and in `remote_state.generate`.
+        generated_backends: The contents of the `generate` blocks that mention a backend.
     """
 
     executable: str
     inputs: NoRepr[dict[str, Any]]
     remote_state: NoRepr[dict[str, Any]]
     generated_files: set[str]
+    generated_backends: NoRepr[set[str]]
 
 
 class ModuleSource(Frozen):
@@ -57,6 +59,7 @@ def read_settings(configs: Iterable[UnitConfig]) -> UnitSettings:
     inputs: dict[str, Any] = {}
     remote_state: dict[str, Any] = {}
     generated_files: set[str] = set()
+    generated_backends: set[str] = set()
     for config in configs:
         attributes = config.body.attributes
         if binary := attributes.get("terraform_binary"):
@@ -66,10 +69,18 @@ def read_settings(configs: Iterable[UnitConfig]) -> UnitSettings:
                 inputs |= value
         for block in config.select("generate"):
             generated_files.update(config.list_strings(block.attributes.get("path")))
+            contents = config.list_strings(block.attributes.get("contents"))
+            generated_backends.update(text for text in contents if "backend" in text)
         for settings in _list_remote_states(config):
             remote_state = settings
             generated_files.update(find_strings(settings.get("generate")))
-    return UnitSettings(executable, inputs, remote_state, generated_files)
+    return UnitSettings(
+        executable=executable,
+        inputs=inputs,
+        remote_state=remote_state,
+        generated_files=generated_files,
+        generated_backends=generated_backends,
+    )
 
 
 def _list_remote_states(config: UnitConfig) -> list[dict[str, Any]]:

@@ -60,6 +60,7 @@ class Unit(Frozen):
         states: Its local state files.
         dependencies: The outputs that it reads, by the other unit's directory. None means any.
         generated_files: The paths of the files that Terragrunt generates, as configured.
+        generated_backends: The contents of those that may configure a backend.
         has_secret_inputs: An input may be decrypted, or come from a quiet `run_cmd`.
         public_inputs: The inputs whose expression is free of secrets, and isn't overridden by one.
         variables: The environment variables that it or its commands read. A name can have unknown
@@ -81,6 +82,7 @@ class Unit(Frozen):
     states: set[str] = field(default_factory=set)
     dependencies: dict[str, frozenset[str] | None] = field(default_factory=dict)
     generated_files: set[str] = field(default_factory=set)
+    generated_backends: NoRepr[set[str]] = field(default_factory=set)
     remote_state: NoRepr[dict[str, Any]] = field(default_factory=dict)
     inputs: NoRepr[dict[str, Any]] = field(default_factory=dict)
     has_secret_inputs: bool = False
@@ -161,6 +163,7 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
         states=named.states,
         dependencies=dependencies,
         generated_files=settings.generated_files,
+        generated_backends=settings.generated_backends,
         remote_state=settings.remote_state,
         inputs=settings.inputs,
         has_secret_inputs=secrecy.has_secrets,

@@ -15,7 +15,7 @@ and not "no changes".
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from msgspec import field
 
@@ -37,7 +37,7 @@ from foretell.terraform.graph.outputs import (
 )
 from foretell.terraform.graph.states import REMOTE_STATE, make_address
 from foretell.terraform.local.commands import locate_planned_state
-from foretell.terraform.local.stacks import RepositoryStacks
+from foretell.terraform.local.stacks import Heir, RepositoryStacks
 from foretell.terraform.local.target_stack import TargetStack
 from foretell.terraform.plan.approval import builds_from_nothing
 from foretell.terraform.plan.parse import parse
@@ -133,12 +133,18 @@ class StackSchedule:
             return _StackResult(StackOutcome())
 
         # A removed stack isn't destroyed if another one, its heir, takes over its state.
-        heirs = self.stacks.find_heirs(name)
-        certain_heirs = [heir for heir, is_certain in heirs.items() if is_certain]
-        if certain_heirs and not stack.problems:
-            note = f"{certain_heirs[0]} now has this state, so its plan shows what changes"
+        heir = self.stacks.find_heir(name)
+        if heir and heir.is_certain and not heir.is_target:
+            directory = stack.directory or "."
+            raise AgentRejected(
+                f"this stack is removed, but {heir.name} uses its state, and isn't planned. If the "
+                f"stack has moved, list {heir.name} in place of {directory} in the inventory, and "
+                f"don't exclude it. To destroy the stack, delete {heir.name} too"
+            )
+        if heir and heir.is_certain and not stack.problems:
+            note = f"{heir.name} now has this state, so its plan shows what changes"
             return _StackResult(StackOutcome(notes=(note,)))
-        if diagnostics := _diagnose_before_plan(stack, heirs, effect):
+        if diagnostics := _diagnose_before_plan(stack, heir, effect):
             return _StackResult(StackOutcome(diagnostics=diagnostics), _UNKNOWN_OUTPUTS)
 
         try:
@@ -258,21 +264,20 @@ class StackSchedule:
 
 
 def _diagnose_before_plan(
-    stack: TargetStack, heirs: Iterable[str], effect: UpstreamEffect
+    stack: TargetStack, heir: Heir | None, effect: UpstreamEffect
 ) -> tuple[Diagnostic, ...]:
     """Return the reasons why a plan of the stack would be misleading."""
     if stack.unit and stack.unit.problem:
         return (Diagnostic(Reason.UNSUPPORTED, stack.unit.problem),)
     if stack.problems:
         return tuple(Diagnostic(Reason.MISSING_SETTING, detail) for detail in stack.problems)
-
-    heir_problems = [
-        f"this stack is removed, and Foretell can't tell whether {heir} takes over this state. If "
-        "the two are unrelated, change them in separate pull requests"
-        for heir in heirs
-    ]
-    details = heir_problems or effect.problems
-    return tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in details)
+    if heir:
+        detail = (
+            f"this stack is removed, and Foretell can't tell whether {heir.name} takes over this "
+            "state. If the two are unrelated, change them in separate pull requests"
+        )
+        return (Diagnostic(Reason.OTHER_STACK, detail),)
+    return tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in effect.problems)
 
 
 def _has_no_state(document: bytes) -> bool:

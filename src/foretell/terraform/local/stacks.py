@@ -10,13 +10,11 @@ and its workspace (ADR 43). Parts of an address are UNKNOWN if they can't be eva
 
 import asyncio
 import posixpath
-import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
@@ -25,24 +23,31 @@ from foretell.model.context import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.sides import Sides
 from foretell.system.planned_checkouts import PlannedCheckouts
-from foretell.system.tree import list_entries
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
-from foretell.terraform.graph.expressions import UNKNOWN, is_known, may_be_equal
+from foretell.terraform.graph.expressions import UNKNOWN, is_known
 from foretell.terraform.graph.interface import StackInputs, StackInterface
 from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
-from foretell.terraform.graph.states import TREE
+from foretell.terraform.graph.states import may_take_over
 from foretell.terraform.local.target_stack import (
     TargetStack,
     add_base_outputs,
     read_interface,
     read_target_stack,
 )
-from foretell.terraform.stack import Stack, is_generated, read_module_files
+from foretell.terraform.local.unlisted import add_unlisted_users, find_root_modules
+from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
 
-_ROOT_FILES: Final = ("terragrunt.hcl", "terraform.tfstate")
-_HAS_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:" *+:|(?: ++"?\w++"?)? *+\{)')
-"""Matches `backend "s3" {` and `cloud {`, and `"backend":` in JSON."""
+
+class Heir(Frozen):
+    """A root module that may use the state of a removed stack, as after a rename.
+
+    Attributes:
+        name: A target's name in the graph, or else the module's directory.
+    """
+
+    name: str
+    is_certain: bool
+    is_target: bool
 
 
 class RepositoryStacks(Frozen):
@@ -57,27 +62,24 @@ class RepositoryStacks(Frozen):
     stacks: Mapping[str, TargetStack]
     names: Mapping[InvocationId, str]
 
-    def find_heirs(self, name: str) -> dict[str, bool]:
-        """Find the targets that may take over the state of a removed one, as after a rename.
-
-        Returns:
-            `{heir: True}` if one target certainly has the same state. Otherwise, each candidate
-            with the value False. Nothing if the stack isn't removed.
-        """
+    def find_heir(self, name: str) -> Heir | None:
+        """Return the likeliest heir of a removed stack. A stack with one must not be destroyed."""
         removed = self.stacks[name]
         if not removed.is_removed:
-            return {}
+            return None
 
         address = removed.interface.address
-        heirs = {}
+        heirs = []
         for candidate_name, candidate in self.stacks.items():
             if not candidate.is_target or candidate.is_removed:
                 continue
-            if candidate.interface.address == address and is_known(address):
-                return {candidate_name: True}
-            if _may_inherit_state(candidate, removed):
-                heirs[candidate_name] = False
-        return heirs
+            is_certain = candidate.interface.address == address and is_known(address)
+            if is_certain or _may_inherit_state(candidate, removed):
+                heirs.append(Heir(candidate_name, is_certain, is_target=True))
+
+        for directory, is_certain in removed.unlisted_users.items():
+            heirs.append(Heir(directory, is_certain, is_target=False))
+        return max(heirs, key=lambda heir: (heir.is_certain, heir.is_target), default=None)
 
 
 async def read_stacks(contexts: Sequence[DispatchContext], tools: AgentTools) -> RepositoryStacks:
@@ -86,10 +88,20 @@ async def read_stacks(contexts: Sequence[DispatchContext], tools: AgentTools) ->
     Raises AgentUnavailable.
     """
     targets = await asyncio.gather(*(read_target_stack(context, tools) for context in contexts))
+    changes_states = any(target.is_removed or target.has_new_address for target in targets)
+    if changes_states and (trees := await _check_out(contexts[0], tools)):
+        targets = await add_unlisted_users(targets, trees, tools)
+
     stacks = [_check_state_is_unshared(target, targets) for target in targets]
-    if _reads_other_stacks(stacks):
-        stacks += await _read_other_stacks(stacks, tools)
+    if _reads_other_stacks(stacks) and (trees := await _check_out(contexts[0], tools)):
+        stacks += await _read_other_stacks(stacks, trees, tools)
     return _link_stacks(dict(zip(_make_names(stacks), stacks, strict=True)))
+
+
+async def _check_out(context: DispatchContext, tools: AgentTools) -> Sides[Path] | None:
+    if context.revisions is None:
+        return None
+    return await Sides(*context.revisions).map_async(PlannedCheckouts(tools.settings).check_out)
 
 
 def _link_stacks(stacks: Mapping[str, TargetStack]) -> RepositoryStacks:
@@ -124,32 +136,37 @@ def _may_inherit_state(candidate: TargetStack, removed: TargetStack) -> bool:
     if candidate.problems and candidate.directory == removed.directory:
         return True
 
-    old = removed.interface.address
-    new = candidate.interface.address
-    may_have_moved = TREE in old and TREE in new  # a state in git moves with its directory
-    is_added = candidate.context.current is None
-    return is_added and (may_be_equal(old, new) or may_have_moved)
+    is_new = candidate.context.current is None or candidate.has_new_address
+    return is_new and may_take_over(removed.interface.address, candidate.interface.address)
 
 
 def _check_state_is_unshared(stack: TargetStack, targets: Sequence[TargetStack]) -> TargetStack:
-    """Return the stack, with a problem if it starts to use the state of another target.
+    """Return the stack, with a problem if it starts to use the state of another root module.
 
-    Otherwise, a change could plan production's state under the name and the rules of staging.
+    Otherwise, a change could plan production's state under the name and the rules of staging,
+    and delete the resources that only the other module declares.
     """
     address = stack.interface.address
     if not (stack.has_new_address and is_known(address)):
         return stack
 
-    for other in targets:
-        uses_state = other.interface.address == address and not other.is_removed
-        if uses_state and _identify_target(other) != _identify_target(stack):
-            name = f"{other.directory or '.'} in {other.context.side.environment['name']}"
-            problem = (
-                f"this stack would have the same state as {name}. Give it another backend key or "
-                "workspace"
-            )
-            return replace(stack, problems=(*stack.problems, problem))
-    return stack
+    sharing = [other for other in targets if other.interface.address == address]
+    users = [
+        f"{other.directory or '.'} in {other.context.side.environment['name']}"
+        for other in sharing
+        if not other.is_removed and _identify_target(other) != _identify_target(stack)
+    ]
+    is_moved = any(other.is_removed for other in sharing)  # so the state was its own before
+    if not is_moved:
+        users += (directory for directory, is_certain in stack.unlisted_users.items() if is_certain)
+    if not users:
+        return stack
+
+    problem = (
+        f"this stack would have the same state as {users[0]}. Give it another backend key or "
+        "workspace"
+    )
+    return replace(stack, problems=(*stack.problems, problem))
 
 
 def _identify_target(stack: TargetStack) -> tuple[object, ...]:
@@ -191,36 +208,16 @@ def _reads_other_stacks(targets: Sequence[TargetStack]) -> bool:
 
 
 async def _read_other_stacks(
-    targets: Sequence[TargetStack], tools: AgentTools
+    targets: Sequence[TargetStack], trees: Sides[Path], tools: AgentTools
 ) -> list[TargetStack]:
     """Return the repository's root modules that aren't among `targets`."""
     context = targets[0].context
-    if context.revisions is None:
-        return []
-
-    checkouts = PlannedCheckouts(tools.settings)
-    trees = await Sides(*context.revisions).map_async(checkouts.check_out)
-    root_modules = await tools.isolation.run(_find_root_modules, trees)
-    directories = root_modules - {stack.directory for stack in targets}
+    base, head = await trees.map_async(partial(tools.isolation.run, find_root_modules))
+    directories = (base | head) - {stack.directory for stack in targets}
 
     read_addresses = {read.address for stack in targets for read in stack.interface.reads}
     read_one = partial(tools.isolation.run, _read_other_stack, context, trees, read_addresses)
     return await asyncio.gather(*map(read_one, sorted(directories)))
-
-
-def _find_root_modules(trees: Sides[Path]) -> set[str]:
-    """Return the directories that have a backend, a state or a Terragrunt unit."""
-    directories = set()
-    for tree in trees:
-        paths = list(map(posixpath.split, list_entries(tree, "")))
-        directories |= {directory for directory, name in paths if name in _ROOT_FILES}
-        modules = {directory for directory, name in paths if name.endswith(CONFIGURATION_SUFFIXES)}
-        for directory in modules - directories:
-            if any(map(_HAS_BACKEND.search, read_module_files(tree, directory).values())):
-                directories.add(directory)
-    return {
-        directory for directory in directories if not any(map(is_generated, directory.split("/")))
-    }
 
 
 def _read_other_stack(

@@ -10,6 +10,7 @@ A stack's *interface* is the address of its state, the other states that it read
 
 import os
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -67,6 +68,9 @@ class TargetStack(Frozen):
         ambiguity_if_no_state: The diagnostic to report if the state turns out to be empty. It is
             set if discovery guessed the stack's settings and the change doesn't add the stack.
         has_new_address: Whether the change adds the stack, or gives it another state.
+        backend_files: The config's `backendFiles`, relative to `directory`.
+        unlisted_users: The root modules that aren't targets, but may use its state, and whether
+            that is certain. Only set if the stack is removed or has a new address.
     """
 
     context: DispatchContext
@@ -82,6 +86,9 @@ class TargetStack(Frozen):
     problems: tuple[str, ...] = ()
     ambiguity_if_no_state: str = ""
     has_new_address: bool = False
+    inputs: StackInputs | None = None
+    backend_files: tuple[str, ...] = ()
+    unlisted_users: Mapping[str, bool] = field(default_factory=dict)
 
     @property
     def is_removed(self) -> bool:
@@ -111,6 +118,8 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         interface=await tools.isolation.run(read_interface, stack, planned.inputs),
         depends_on=tuple(planned.config.depends_on),
         unit=stack.unit,
+        inputs=planned.inputs,
+        backend_files=tuple(planned.config.backend_files),
     )
     if context.revisions is None:
         return target
@@ -176,7 +185,7 @@ async def _compare_with_base(
         interface=add_base_outputs(interface, base_interface),
         is_changed=True,
         changed_files=changed_files,
-        has_new_address=base_interface.address != interface.address,
+        has_new_address=interface.changes_state(base_interface),
     )
 
 
@@ -229,12 +238,15 @@ def read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
         return read_module_interface(inputs, stack.read_directory)
 
     reads: list[StateRead] = []
+    backends_in_code = set(unit.generated_backends)
     for directory in sorted({unit.directory, *unit.sources}):
         # Set every variable: an input that can't be evaluated may replace any default.
         names = parse_module(stack.read_directory(directory)).select("variable")
         values = {name: convert_to_text(unit.inputs.get(name)) for name in names}
         module_inputs = replace(inputs, module=directory, variables={**values, **inputs.variables})
-        reads += read_module_interface(module_inputs, stack.read_directory).reads
+        module = read_module_interface(module_inputs, stack.read_directory)
+        reads += module.reads
+        backends_in_code.add(module.backend_settings)
 
     backend = unit.remote_state.get("backend", UNKNOWN)
     config = unit.remote_state.get("config", UNKNOWN)
@@ -242,7 +254,7 @@ def read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
     return StackInterface(
         make_address(backend, config, inputs.workspace, unit.directory),
         tuple(reads),
-        backend_settings=repr((backend, config, inputs.workspace)),
+        backend_settings=repr((backend, config, inputs.workspace, sorted(backends_in_code))),
     )
 
 
