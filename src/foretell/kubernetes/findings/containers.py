@@ -35,6 +35,7 @@ _INVALID_IMAGE = re.compile(
     r"|\+"  # `api:2+1`
     r"|:[^:/@]*+:[^:/]*+$"  # a second tag: `api:1:2`
 )
+_PLACEHOLDER = re.compile(r"\$\{[^{}]*+\}|\$[A-Z_]{2}|\{\{[^{}]*+\}\}|placeholder-")
 _VARIABLE = re.compile(r"(?<!\$)\$\(([\w.-]++)\)")
 """Matches `$(NAME)`, but not the escaped `$$(NAME)`."""
 
@@ -190,17 +191,24 @@ def check_image_names(cluster: Transition) -> Iterator[RawFinding]:
     """
     for old, new, _ in cluster.updates:
         old_images = find_strings(list_images(old.pod))
-        if new.is_idle or any(map(_INVALID_IMAGE.search, old_images)):
+        if new.is_idle or any(map(_is_invalid_image, old_images)):
             continue
 
         for path, container in list_containers(new.pod):
             image = container.get("image")
-            if isinstance(image, str) and _INVALID_IMAGE.search(image) and not is_unresolved(image):
+            if isinstance(image, str) and _is_invalid_image(image):
                 message = compose(
                     "{} can't start a container: `{}` isn't a valid image name", new, image
                 )
                 field = (*new.pod_path, *path, "image")
                 yield new.report(Severity.BREAKS, Check.REFUSED_PODS, field, message)
+
+
+def _is_invalid_image(image: str) -> bool:
+    """Return whether an image name is invalid, whatever the values of its placeholders are."""
+    # A value can span components, so the colons before and after it aren't two tags.
+    filled = _PLACEHOLDER.sub("x@x", image)
+    return bool(_INVALID_IMAGE.search(filled)) and not is_unresolved(filled)
 
 
 def find_shared_ports(state: ClusterState) -> Iterator[RawFinding]:

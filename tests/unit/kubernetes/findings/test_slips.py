@@ -194,6 +194,8 @@ def test_siblings_are_no_typos(ends: tuple[str, str]) -> None:
     [
         *((image, False) for image in ("api:", "/api:2", "api:<nil>", "api:2+1", "api:1:2")),
         *((image, True) for image in ("hub:5000/api:2@sha256:ab", "[::1]:5000/api", "api:${A:=1}")),
+        *((image, False) for image in (":placeholder-tag", "${REPO}:", "api:1:placeholder-tag")),
+        *((image, True) for image in ("placeholder-repo:placeholder-tag", "hub:${PORT}${PATH}:1")),
     ],
 )
 def test_image_name(image: str, is_valid: bool) -> None:
