@@ -52,7 +52,8 @@ class ObjectRules(Frozen):
 def keeps_external_resource(manifest: KubeObject) -> bool:
     """Return whether a volume, or a Config Connector, ACK or Crossplane resource, is retained."""
     if manifest.get("kind") == "PersistentVolume":
-        return get_map(manifest, "spec").get("persistentVolumeReclaimPolicy") == "Retain"
+        policy = get_map(manifest, "spec").get("persistentVolumeReclaimPolicy")
+        return not policy or policy == "Retain"  # the API server's default
 
     group = str(manifest.get("apiVersion")).partition("/")[0]
     annotations = get_map(manifest, "metadata", "annotations")

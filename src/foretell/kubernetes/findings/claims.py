@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from foretell.kubernetes.diff.object_rules import keeps_external_resource
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import Link, list_links
 from foretell.kubernetes.findings.pods import DEPLOYMENT, STATEFUL_SET
@@ -120,11 +121,9 @@ def check_lost_claims(cluster: Transition) -> Iterator[RawFinding]:
 
 
 def _is_retained(state: ClusterState, claim: ClusterObject) -> bool:
-    """Return whether the manifests give the claim's StorageClass or PersistentVolume `Retain`."""
-    for link in list_links(claim):
-        if storage := state.find(link.target):
-            class_policy = storage.value.get("reclaimPolicy")
-            volume_policy = get_field(storage.value, "spec", "persistentVolumeReclaimPolicy")
-            if (class_policy or volume_policy) == "Retain":
-                return True
-    return False
+    """Return whether the manifests retain the claim's PersistentVolume, or else its class does."""
+    storage = {link.target.kind: state.find(link.target) for link in list_links(claim)}
+    if volume := storage.get("PersistentVolume"):
+        return keeps_external_resource(volume.value)
+    storage_class = storage.get("StorageClass")
+    return storage_class is not None and storage_class.value.get("reclaimPolicy") == "Retain"
