@@ -32,6 +32,8 @@ DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository"
 
 INSTALL_ONLY = "the hook runs only at install"
 """The reason why an upgrade skips a Helm hook. A new release would still run it."""
+IF_PRUNED = "if your deployment prunes"
+"""The condition of a change with `needs_pruning`."""
 
 
 class Action(StrEnum):
@@ -117,6 +119,7 @@ class ResourceChange:
         leaves_nothing: It's deleted with its whole deployer, chart or namespace.
         emptied_directories: The names of the directories above its former file from which no
             object remains, innermost first.
+        needs_pruning: It's deleted only if the deployment prunes, which the manifests don't state.
     """
 
     kind: str
@@ -151,6 +154,7 @@ class ResourceChange:
     successor: ObjectKey | None = None
     leaves_nothing: bool = False
     emptied_directories: tuple[str, ...] = ()
+    needs_pruning: bool = False
 
     @property
     def effect(self) -> Effect:
@@ -201,6 +205,8 @@ class ResourceChange:
         # single note, instead of on every object.
         if self.reason and self.effect in (Effect.DELETED, Effect.KEPT, Effect.RECREATED):
             tags.append(self.reason)
+        if self.needs_pruning:
+            tags.append(IF_PRUNED)
         if not self.is_applied:
             tags.append(f"not applied: {self.reason}")
         if self.is_suppressed:

@@ -463,7 +463,7 @@ FIELDS = [
     "isForgotten",
     "isRegenerated",
     *("planText", "keepsExternalResource", "deployerKey", "cluster", "successor"),
-    *("leavesNothing", "emptiedDirectories"),
+    *("leavesNothing", "needsPruning", "emptiedDirectories"),
     "isSuppressed",
     *("isApplied", "effect", "reason", "deployer"),
 ]

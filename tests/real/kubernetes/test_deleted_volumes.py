@@ -1,16 +1,74 @@
-"""The reclaim policy of a deleted PersistentVolume decides whether its data is lost."""
+"""Reclaim policies and pruning decide whether a removed volume or claim loses its data."""
 
 import pytest
 
+from foretell.kubernetes.diff.object_rules import keeps_external_resource
 from tests.support.everyday.plans import Shop
+from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.kubernetes.gitops import manifest
 
+FLAGS = {"k8s/flags.yaml": manifest("ConfigMap", "flags")}
+CLAIM = manifest(
+    "PersistentVolumeClaim", "files", spec={"volumeName": "disk", "storageClassName": "ssd"}
+)
 
-@pytest.mark.parametrize(("policy", "label"), [("Retain", "Deletes"), ("Delete", "Loses data")])
-async def test_a_retained_volume_keeps_its_data(shop: Shop, policy: str, label: str) -> None:
+
+@pytest.mark.parametrize(
+    ("policy", "label"), [("Retain", "Deletes"), (None, "Deletes"), ("Delete", "Loses data")]
+)
+async def test_a_retained_volume_keeps_its_data(shop: Shop, policy: str | None, label: str) -> None:
     volume = manifest("PersistentVolume", "disk", spec={"persistentVolumeReclaimPolicy": policy})
-    files = {"k8s/disk.yaml": volume, "k8s/flags.yaml": manifest("ConfigMap", "flags")}
+    files = {"k8s/disk.yaml": volume, **FLAGS}
 
     result = await shop.plan(files, {"k8s/disk.yaml": None}, "--no-validate")
 
     assert f"**{label}**" in result.comment
+
+
+def test_the_default_policy_is_that_of_the_api_server(kubernetes: Kubernetes) -> None:
+    spec = {
+        "capacity": {"storage": "1Gi"},
+        "accessModes": ["ReadWriteOnce"],
+        "hostPath": {"path": "/a"},
+    }
+    volume = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {"name": "a"},
+        "spec": spec,
+    }
+
+    stored = kubernetes.http.post("/api/v1/persistentvolumes?dryRun=All", json=volume).json()
+
+    assert stored["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+    assert keeps_external_resource(volume)
+
+
+@pytest.mark.parametrize("policy", [None, "Delete"])
+async def test_a_claim_has_the_policy_of_its_volume(shop: Shop, policy: str | None) -> None:
+    volume = manifest("PersistentVolume", "disk", spec={"persistentVolumeReclaimPolicy": policy})
+    storage = "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {name: ssd}\n"
+    storage += f"reclaimPolicy: {'Retain' if policy else 'Delete'}"
+    files = {"k8s/disk.yaml": volume, "k8s/claim.yaml": CLAIM, "k8s/class.yaml": storage}
+
+    result = await shop.plan(files, {"k8s/claim.yaml": None}, "--no-validate")
+
+    assert ("Loses data" in result.comment) is (policy == "Delete")
+
+
+@pytest.mark.parametrize("removed", ["claim", "namespace"])
+async def test_a_loss_that_needs_pruning_is_conditional(shop: Shop, removed: str) -> None:
+    files = {
+        "k8s/claim.yaml": "apiVersion: v1\nkind: PersistentVolumeClaim\n"
+        "metadata: {name: files, namespace: lab}",
+        "k8s/namespace.yaml": manifest("Namespace", "lab"),
+    }
+
+    result = await shop.plan(files | FLAGS, {f"k8s/{removed}.yaml": None}, "--no-validate")
+
+    headline, *alerts = (line for line in result.comment.splitlines() if "loses" in line.lower())
+    assert alerts
+    assert all("if your deployment prunes" in line for line in (headline, *alerts))
+    assert "CAUTION" not in result.comment
+    assert result.risk == "review"
+    assert {change["action"] for change in result.changes} == {"delete"}

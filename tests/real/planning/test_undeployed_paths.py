@@ -60,23 +60,28 @@ async def test_an_object_that_moves_to_another_file_is_not_added(
 
 
 @pytest.mark.parametrize(
-    ("files", "path", "count"),
+    ("files", "path", "is_conditional"),
     [
-        (FLEET, "setup/a.yaml", 1),
-        ({"setup/kustomization.yaml": "resources: [a.yaml]"}, "setup/a.yaml", 1),
-        ({"db/Chart.yaml": "apiVersion: v2\nname: db\nversion: 1.0.0"}, "db/templates/a.yaml", 0),
-        (FLEET, "apps/db/a.yaml", 0),
+        (FLEET, "setup/a.yaml", True),
+        ({"setup/kustomization.yaml": "resources: [a.yaml]"}, "setup/a.yaml", True),
+        (
+            {"db/Chart.yaml": "apiVersion: v2\nname: db\nversion: 1.0.0"},
+            "db/templates/a.yaml",
+            False,
+        ),
+        (FLEET, "apps/db/a.yaml", False),
     ],
     ids=["manifests", "Kustomize", "Helm", "Argo CD"],
 )
-async def test_a_deletion_by_an_unknown_tool_states_its_condition_once(
-    shop: Shop, files: dict[str, str], path: str, count: int
+async def test_a_deletion_by_an_unknown_tool_states_its_condition(
+    shop: Shop, files: dict[str, str], path: str, is_conditional: bool
 ) -> None:
     result = await shop.plan(files | {path: LAB + WIKI + MAIL}, {path: LAB})
 
-    visible = result.comment.partition("<details>")[0]
-    assert visible.count("deleted only if") == count
-    assert "Loses data" in visible or not count
+    statements = [line for line in result.comment.splitlines() if line.startswith(("###", "> -"))]
+    losses = [line for line in statements if "loses" in line.lower()]
+    assert losses or not is_conditional
+    assert all(("if your deployment prunes" in line) is is_conditional for line in losses)
 
 
 def make_flux_sync(name: str, path: str) -> str:

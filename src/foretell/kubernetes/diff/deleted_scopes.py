@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from typing import Self
 
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.identity import (
     CLUSTER_SCOPED,
     CRD,
@@ -24,24 +24,26 @@ class DeletedScope(Frozen):
         namespace: The name of the Namespace, or "" for a CRD.
         kind: The kind that the CRD defines, or None for a Namespace.
         is_recreated: The Namespace or CRD comes back, so its objects can be created again.
+        needs_pruning: It's deleted only if an unknown tool prunes.
     """
 
     namespace: str = ""
     kind: GroupKind | None = None
     is_recreated: bool = False
+    needs_pruning: bool = False
 
     @classmethod
-    def find(cls, manifest: KubeObject, effect: Effect) -> Self | None:
+    def find(cls, manifest: KubeObject, effect: Effect, *, needs_pruning: bool) -> Self | None:
         """Return a scope if `manifest` is a Namespace or CRD, and `effect` deletes it."""
         if effect not in (Effect.DELETED, Effect.RECREATED):
             return None
 
         kind = read_group_kind(manifest)
-        is_recreated = effect is Effect.RECREATED
+        scope = cls(is_recreated=effect is Effect.RECREATED, needs_pruning=needs_pruning)
         if kind == NAMESPACE:
-            return cls(namespace=manifest["metadata"].get("name", ""), is_recreated=is_recreated)
+            return replace(scope, namespace=manifest["metadata"].get("name", ""))
         if kind == CRD and (kinds := read_crd_scopes([manifest])):
-            return cls(kind=next(iter(kinds)), is_recreated=is_recreated)
+            return replace(scope, kind=next(iter(kinds)))
         return None
 
     @property
@@ -61,4 +63,4 @@ class DeletedScope(Frozen):
 def find_scope(scopes: Collection[DeletedScope], identity: Identity) -> DeletedScope | None:
     """Return a scope that contains the object. Prefer one that stays deleted, as that is worse."""
     matches = (scope for scope in scopes if scope.contains(identity))
-    return min(matches, key=lambda scope: scope.is_recreated, default=None)
+    return min(matches, key=lambda scope: (scope.is_recreated, scope.needs_pruning), default=None)

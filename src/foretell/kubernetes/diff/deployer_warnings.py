@@ -16,7 +16,7 @@ from foretell.kubernetes.diff.identity import (
     summarize_titles,
 )
 from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, ReleaseSetting
-from foretell.model.change import DEPLOYER_KINDS, Effect, Impact
+from foretell.model.change import DEPLOYER_KINDS, Impact
 from foretell.prose import ObjectKey, Text, compose, join_facts
 
 
@@ -90,20 +90,6 @@ def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[Text | s
                 (deployer.latest.deployer or "") if is_parent else f"the {deployer.latest.kind}"
             )
             yield compose("{} applies its changes {}", subject, deployer.delay)
-
-
-def list_pruning_warnings(objects: Sequence[PredictedObject]) -> Iterator[Text | str]:
-    """Yield a warning for each deletion that depends on an unknown tool, such as kubectl in CI."""
-    for obj in objects:
-        # An object is deleted with its Namespace or CRD in any case, and that gets the warning.
-        if obj.prediction != Prediction(Effect.DELETED):
-            continue
-        deployer = obj.case.deployer
-        if deployer.is_direct and deployer.rules.tool is DeployTool.APPLY:
-            yield (
-                "removed objects are deleted only if the tool that applies these manifests prunes "
-                "them. A plain `kubectl apply` leaves them in the cluster"
-            )
 
 
 def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[Text | str]:

@@ -22,7 +22,6 @@ from foretell.kubernetes.diff.deployer_warnings import (
     list_delay_warnings,
     list_deployer_warnings,
     list_ownership_warnings,
-    list_pruning_warnings,
 )
 from foretell.kubernetes.diff.effects import ObjectCase, Prediction, decide_effect
 from foretell.kubernetes.diff.identity import CRD, NAMESPACE, read_hook_phases
@@ -218,8 +217,10 @@ class Deployers:
 
         for obj in objects:
             if obj.case.old and obj.diff.identity.group_kind in (NAMESPACE, CRD):
-                effect = _decide(obj, scopes, synced).effect
-                if scope := DeletedScope.find(obj.case.old, effect):
+                prediction = _decide(obj, scopes, synced)
+                if scope := DeletedScope.find(
+                    obj.case.old, prediction.effect, needs_pruning=prediction.needs_pruning
+                ):
                     scopes.append(scope)
         return scopes
 
@@ -231,7 +232,6 @@ class Deployers:
             if not deployer.blocker:
                 warnings += moves.make_warnings(deployer.rules)
         warnings += list_delay_warnings(objects)
-        warnings += list_pruning_warnings(objects)
         warnings += list_ownership_warnings(objects)
         return list(dict.fromkeys(warnings))
 
@@ -302,6 +302,7 @@ def _apply_prediction(
         deployer=mask(obj.case.deployer.title),
         deployer_key=deployer and deployer.masked(mask),
         leaves_nothing=prediction.leaves_nothing,
+        needs_pruning=prediction.needs_pruning,
     )
 
     # The impact depends on the action and the immutable fields, so assess those changes again.

@@ -42,6 +42,7 @@ class Prediction(Frozen):
         move: The move that causes the effect, if any.
         waits_for_prune: The object is kept only until a manual sync of Argo CD prunes it.
         leaves_nothing: It's deleted with its whole deployer or namespace.
+        needs_pruning: It's deleted only if an unknown tool, such as kubectl in CI, prunes.
     """
 
     effect: Effect
@@ -49,6 +50,7 @@ class Prediction(Frozen):
     move: DeployerMove | None = None
     waits_for_prune: bool = False
     leaves_nothing: bool = False
+    needs_pruning: bool = False
 
 
 class Claim(Frozen):
@@ -109,7 +111,7 @@ def decide_effect(case: ObjectCase) -> Prediction:
     # Deletion and replacement come first, because they also affect unchanged objects.
     if removal.effect is Effect.DELETED:
         if _is_created_again(case):
-            return Prediction(Effect.RECREATED, removal.reason, removal.move)
+            return replace(removal, effect=Effect.RECREATED, leaves_nothing=False)
         return replace(removal, move=None)
 
     exists = case.old is not None
@@ -148,14 +150,18 @@ def _decide_removal(case: ObjectCase, live: KubeObject) -> Prediction:
         subject = "its CRD" if scope.is_crd else "its Namespace"
         verb = "recreated" if scope.is_recreated else "deleted"
         removals.append(
-            Prediction(Effect.DELETED, f"{subject} is {verb}", leaves_nothing=not scope.is_crd)
+            Prediction(
+                Effect.DELETED,
+                f"{subject} is {verb}",
+                leaves_nothing=not scope.is_crd,
+                needs_pruning=scope.needs_pruning,
+            )
         )
 
     # The worst effect wins, with the first reason for it.
     for effect in (Effect.DELETED, Effect.NOT_APPLIED, Effect.KEPT):
-        for removal in removals:
-            if removal.effect is effect:
-                return removal
+        if matches := [removal for removal in removals if removal.effect is effect]:
+            return replace(matches[0], needs_pruning=all(match.needs_pruning for match in matches))
     return Prediction(Effect.NONE)
 
 
@@ -184,11 +190,16 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
     else:
         removal = _decide_prune(claim, live, case.helm_move)
 
-    if is_moved and removal.effect is Effect.DELETED:
+    if removal.effect is not Effect.DELETED:
+        return removal
+
+    has_unknown_tool = deployer.is_direct and deployer.rules.tool is DeployTool.APPLY
+    needs_pruning = has_unknown_tool or deployer.latest.needs_pruning
+    if is_moved:
         # A finding has this text as a fact, so rewording it voids signed overrides.
         reason = f"its old owner {format_title(base.deployer)}".rstrip() + " can delete it first"
-        return Prediction(Effect.DELETED, reason, DeployerMove(base.deployer))
-    return removal
+        removal = Prediction(Effect.DELETED, reason, DeployerMove(base.deployer))
+    return replace(removal, needs_pruning=needs_pruning)
 
 
 def _decide_cascade(claim: Claim, base: ReleaseObjects, live: KubeObject) -> Prediction:

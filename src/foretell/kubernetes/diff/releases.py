@@ -36,7 +36,7 @@ class DeployTool(StrEnum):
 
     UNKNOWN = "unknown"
     APPLY = "apply"
-    """Any tool that applies plain manifests and prunes them."""
+    """Any tool that applies plain manifests, and may prune them."""
     HELM = "helm"
     FLUX = "kustomize.toolkit.fluxcd.io"
     FLUX_OPERATOR = "fluxcd.controlplane.io"
@@ -156,6 +156,7 @@ class ReleaseObjects(Frozen):
         has_changed_files: Its files may change, so it may apply them with its old settings.
         has_other_changes: Some of its objects change, but are compared in another application.
         is_one_sided: It wasn't followed at the other revision, where it may have any object.
+        needs_pruning: Its manifest is deleted, but only if an unknown tool prunes.
     """
 
     deployer_rules: DeployerRules
@@ -176,6 +177,7 @@ class ReleaseObjects(Frozen):
     has_changed_files: bool = True
     has_other_changes: bool = False
     is_one_sided: bool = False
+    needs_pruning: bool = False
 
     @property
     def name(self) -> str:

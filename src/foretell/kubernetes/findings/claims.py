@@ -9,6 +9,7 @@ from foretell.kubernetes.findings.pods import DEPLOYMENT, STATEFUL_SET
 from foretell.kubernetes.findings.renames import find_successor
 from foretell.kubernetes.findings.rollouts import list_changed_templates, rolls_gradually
 from foretell.kubernetes.findings.transition import Transition
+from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
 from foretell.text.nested import get_field, get_maps
@@ -97,11 +98,18 @@ def check_lost_claims(cluster: Transition) -> Iterator[RawFinding]:
     The pods start without their data. Deleting the claim also deletes the data, unless its volume
     has the reclaim policy `Retain`.
     """
+    conditional = {
+        change.old.identity
+        for change in cluster.changes
+        if change.old and change.facts.needs_pruning
+    }
     for old in cluster.removed:
         if old.identity.kind == "PersistentVolumeClaim" and not _is_retained(cluster.base, old):
-            message = compose(
-                "Deleting {} deletes its data, unless its volume has the policy `Retain`", old
-            )
+            if old.identity in conditional:
+                message = compose("{} is deleted with its data {}", old, IF_PRUNED)
+            else:
+                message = compose("Deleting {} deletes its data", old)
+            message += compose(", unless its volume has the policy `Retain`")
             yield old.report(Severity.NOTE, Check.LOST_DATA, (), message)
 
     for old, new, _ in cluster.updates:

@@ -23,7 +23,7 @@ from foretell.kubernetes.findings.cluster import (
     RawFinding,
 )
 from foretell.kubernetes.findings.transition import Transition
-from foretell.model.change import Effect, Impact
+from foretell.model.change import IF_PRUNED, Effect, Impact
 from foretell.model.finding import Check, Severity
 from foretell.prose import ObjectKey, compose, join_facts
 
@@ -54,6 +54,8 @@ def check_recreated_data(cluster: Transition) -> Iterator[RawFinding]:
     for _, resource, facts in cluster.updates:
         if facts.effect is Effect.RECREATED and facts.impact is Impact.DATA_LOSS:
             reason = compose(": {}", facts.reason) if facts.reason else ""
+            if facts.needs_pruning:
+                reason = compose("{}, {}", reason, IF_PRUNED)
             message = compose(
                 "{} is deleted and created again, and can lose its data{}. To keep it, "
                 "first deploy a change that turns off its pruning",

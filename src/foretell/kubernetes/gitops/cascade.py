@@ -190,6 +190,7 @@ def _add_consequences(
 
     # A manifest that is still in git can be deleted too, for example with its Namespace.
     # `is_recreated` records the deletion, and a `hold` that the manifest isn't created again.
+    new = replace(new, needs_pruning=prediction.needs_pruning)
     if prediction.effect is Effect.DELETED:
         hold = f"its {new.kind} is deleted"
         return DeployerChange(old, replace(new, is_recreated=True, hold=hold))
@@ -222,7 +223,7 @@ def _qualify_removal(
     For example, a HelmRelease that is removed from git stays if its Kustomization doesn't prune.
     """
     if manifest.effect in (Effect.DELETED, Effect.RECREATED):
-        return release
+        return replace(release, needs_pruning=manifest.needs_pruning)
     if manifest.effect is Effect.NOT_APPLIED:
         return replace(release, hold=f"the change of its {release.kind} isn't applied")
     reason = "its destination changes" if is_in_head else f"its {release.kind} stays"

@@ -98,7 +98,10 @@ class ChangedObjects:
             obj = definitions[-1]
             if obj.identity.group_kind not in (NAMESPACE, CRD):
                 continue
-            if scope := DeletedScope.find(obj.value, self.predict(key, state).effect):
+            prediction = self.predict(key, state)
+            if scope := DeletedScope.find(
+                obj.value, prediction.effect, needs_pruning=prediction.needs_pruning
+            ):
                 scopes[obj.cluster] += (scope,)
         return dict(scopes)
 

@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Iterator, Sequence, Set
 from typing import NamedTuple
 
-from foretell.model.change import Action, Effect, Impact, ResourceChange
+from foretell.model.change import IF_PRUNED, Action, Effect, Impact, ResourceChange
 from foretell.model.finding import Check, Severity
 from foretell.model.impact import get_impact, is_destructive, rank_by_risk, scales_to_zero
 from foretell.model.rollup import TargetRollup
@@ -54,7 +54,7 @@ def list_deletion_lines(
     for rollup in targets:
         for alert, title in _list_object_alerts(rollup, destinations, removed_applications):
             # Each loss of data has its own line, which must have its own destinations.
-            is_loss = alert.template.severity is Severity.FAILS
+            is_loss = alert.template.label == LOSES_DATA
             key = alert.key if is_loss else destinations.generalize(rollup, alert.key)
             copies[alert.template, key].append((rollup, alert))
             links.setdefault(alert, DiffLink(rollup.target.id, title))
@@ -148,15 +148,16 @@ def _choose_template(
         return None
 
     is_replaced = change.action is Action.REPLACE
+    condition = f", {IF_PRUNED}" if change.needs_pruning else ""
     if loses_data(rollup, change):
         verb = "replaced" if is_replaced else "deleted"
-        text = f" is {verb}{_CASCADE_WARNINGS.get(change.kind, '')}"
-        return FindingLine(Severity.FAILS, LOSES_DATA, text, note)
+        text = f" is {verb}{_CASCADE_WARNINGS.get(change.kind, '')}{condition}"
+        return FindingLine(Severity.BREAKS if condition else Severity.FAILS, LOSES_DATA, text, note)
     if is_expected and not is_replaced:
         return None
 
     severity = Severity.NOTE if is_routine_deletion(change) else Severity.BREAKS
-    return FindingLine(severity, "Replaces" if is_replaced else "Deletes", text="", note=note)
+    return FindingLine(severity, "Replaces" if is_replaced else "Deletes", condition, note)
 
 
 def _join_names_per_line(template: FindingLine, names: Sequence[str]) -> dict[int, str]:
@@ -169,7 +170,7 @@ def _join_names_per_line(template: FindingLine, names: Sequence[str]) -> dict[in
 
     # A line that is too long would be cut, and its last objects would be lost.
     fitting_count = _MAX_LIST_LENGTH // (max(map(len, names)) + len(", "))
-    is_data_loss = template.severity is Severity.FAILS
+    is_data_loss = template.label == LOSES_DATA
     size = 1 if is_data_loss else max(fitting_count, 1)
     return {
         start: join_with_and(names[start : start + size]) for start in range(0, len(names), size)

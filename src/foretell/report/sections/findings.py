@@ -13,6 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from foretell.model.change import IF_PRUNED
 from foretell.model.changed_file import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity, is_preexisting_limit
 from foretell.model.impact import scales_to_zero
@@ -199,7 +200,8 @@ def _make_line(finding: Finding, note: str) -> FindingLine:
 
     # Lost data and new privileges must stand out, even if they don't block the change.
     if finding.check == Check.LOST_DATA and finding.severity is not Severity.FAILS:
-        return line._replace(severity=Severity.FAILS, label=LOSES_DATA, note="")
+        severity = Severity.BREAKS if IF_PRUNED in finding.text.facts else Severity.FAILS
+        return line._replace(severity=severity, label=LOSES_DATA, note="")
     if finding.check in PRIVILEGE_CHECKS and finding.severity is Severity.NOTE:
         return line._replace(severity=Severity.BREAKS, label=MORE_PRIVILEGES, note="")
 

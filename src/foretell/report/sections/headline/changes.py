@@ -93,7 +93,11 @@ def describe_removal(context: HeadlineContext, removed: Sequence[ApplicationChan
     # The alerts below list the clusters, so the headline names at most two.
     destination = context.destinations.locate(list_targets(removed), limit=2, preposition="from")
     text = _name_applications(removed).with_verb("is removed", "are removed") + destination
-    headline = Headline(text, DisplayStatus.DELETES, destination, names_removal=True)
+    changes = (change for rollup in list_targets(removed) for change in rollup.resources)
+    needs_pruning = any(change.needs_pruning for change in changes)
+    headline = Headline(
+        text, DisplayStatus.DELETES, destination, names_removal=True, needs_pruning=needs_pruning
+    )
     if destination:
         return headline
     return context.add_destination(headline, list_targets(removed), preposition="from")
@@ -136,7 +140,8 @@ def _describe_object(
         if _describe_fate(change) == _describe_fate(main.change)
     ]
     singular, plural = _describe_fate(main.change)
-    headline = Headline(context.name_subject(same).with_verb(singular, plural))
+    text = context.name_subject(same).with_verb(singular, plural)
+    headline = Headline(text, needs_pruning=main.change.needs_pruning)
     count = len(same)
     if main.change.successor:
         count += sum(map(_is_only_renamed, same))

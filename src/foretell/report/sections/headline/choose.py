@@ -13,6 +13,7 @@ docs/reference/reports.md lists all forms. Keep it in sync with the code.
 
 from collections.abc import Iterator, Sequence
 
+from foretell.model.change import IF_PRUNED
 from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
 from foretell.model.rollup import TargetRollup, fails_on_assumption
@@ -73,6 +74,8 @@ def _choose_form(context: HeadlineContext) -> Headline:
         return unknown or _describe_empty_result(context)
 
     qualifiers = list(_list_conditions(context))
+    if headline.needs_pruning:
+        qualifiers.append(IF_PRUNED)
     problem_count = sum(problem.problem_count for problem in problems)
     if problem_count > 1:
         qualifiers.append(f"and {format_count(problem_count - 1, 'other problem')}")

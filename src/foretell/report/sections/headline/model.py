@@ -37,6 +37,7 @@ class Headline(NamedTuple):
         new_value: The version or value after the arrow in "1.0 → 1.1", if there is one.
         names_removal: Whether the text reports the removed applications.
         problem_count: If the text names a problem, how many distinct ones it stands for.
+        needs_pruning: Whether the text names a deletion that depends on pruning.
     """
 
     text: str
@@ -46,6 +47,7 @@ class Headline(NamedTuple):
     new_value: str = ""
     names_removal: bool = False
     problem_count: int = 1
+    needs_pruning: bool = False
 
     def append(self, text: str) -> "Headline":
         """Return the headline with more text at its end."""

@@ -145,17 +145,18 @@ def _list_data_losses(context: HeadlineContext) -> Iterator[Headline]:
     if not losses:
         return
 
-    # Prefer an object that holds data itself, such as a volume, to the Namespace around it.
-    main_loss = next(
-        (loss for loss in losses if loss.change.kind not in _CONTAINER_KINDS), losses[0]
+    # Prefer a certain loss, and an object that holds data itself to the Namespace around it.
+    main_loss = min(
+        losses, key=lambda loss: (loss.change.needs_pruning, loss.change.kind in _CONTAINER_KINDS)
     )
     name = context.destinations.namer.name_change(main_loss.rollup, main_loss.change)
     removed = [application for application in context.applications if application.is_removed]
     if any(application.name == name for application in removed):
         removed.sort(key=lambda application: application.name != name)  # name this one first
-        yield _describe_removal_with_data(context, removed, main_loss.change, losses)
+        headline = _describe_removal_with_data(context, removed, main_loss.change, losses)
     else:
-        yield _describe_lost_object(context, name, main_loss.change, losses)
+        headline = _describe_lost_object(context, name, main_loss.change, losses)
+    yield headline._replace(needs_pruning=main_loss.change.needs_pruning)
 
 
 def _describe_removal_with_data(
@@ -192,7 +193,12 @@ def _describe_lost_object(
     _, _, object_name = change.name.rpartition(f"{change.kind}.")
     text = f"{quote_name(application)} loses {noun} {quote_name(object_name)}"
 
-    same = [Occurrence(*loss) for loss in losses if loss.change.short_title == change.short_title]
+    same = [
+        Occurrence(*loss)
+        for loss in losses
+        if loss.change.short_title == change.short_title
+        and loss.change.needs_pruning == change.needs_pruning
+    ]
     headline = context.add_location(Headline(text, DisplayStatus.DELETES), same)
     lost_objects = {loss.change.short_title for loss in losses}
     return headline._replace(problem_count=len(lost_objects))
