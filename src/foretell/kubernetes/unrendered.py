@@ -184,6 +184,7 @@ def _make_settings_file(settings: Mapping[str, Any]) -> _File:
 
 
 def _collect_confirmed_secrets(inputs: ChangedInputs, files: Mapping[str, _FilePair]) -> Secrets:
+    """Collect the secrets of the inputs and of Secrets, but not those of other Helm values."""
     secrets = Secrets(inputs.names, inputs.secrets)
     secrets.add_object_names(name for path in inputs.files for name in path.split("/"))
     secrets.set_inputs(inputs.values)

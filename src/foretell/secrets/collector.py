@@ -29,16 +29,12 @@ from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.names import SecretNames, is_non_secret_key
 from foretell.secrets.object_names import ObjectNames
 from foretell.secrets.randomness import UUID, find_random_words, find_tokens
-from foretell.secrets.readable import (
-    field_holds_name,
-    is_account_or_host_field,
-    is_ordinary_setting,
-)
+from foretell.secrets.readable import field_holds_name, is_account_or_host_field
 from foretell.secrets.scanner import scan_string
 from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.secret_set import SecretSet, is_url_or_multiline
 from foretell.secrets.sensitivity import SpecialFlag
-from foretell.secrets.tracing import RenderInputs, may_be_credential
+from foretell.secrets.tracing import RenderInputs
 from foretell.secrets.walker import Walker, list_descendants
 from foretell.text.encoded_text import decode_text, find_base64_blocks
 from foretell.text.exact_json import parse_json_container
@@ -143,11 +139,7 @@ class Collector(Walker):
     def visit_secret_by_name(self, value: Any, key: str) -> Any:
         """Collect a value such as the `abc` in `password: abc` or `passwords: {db: abc}`."""
         self.walk(value)
-        text = self._decode_and_collect_base64(value)
-        # A parent's key may only name a workload, as in `token-service: {env: {HOME: /srv-data}}`.
-        is_path = text.startswith("/") and is_ordinary_setting(text) and not may_be_credential(text)
-        if not is_path or key == "value" or self.names.is_secret(key):
-            self._collect_text(text, key, is_under_secret_name=True)
+        self._collect_text(self._decode_and_collect_base64(value), key, is_under_secret_name=True)
         return value
 
     def visit_string(self, text: str, key: str = "") -> str:

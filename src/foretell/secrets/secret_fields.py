@@ -23,7 +23,8 @@ from foretell.secrets.names import (
     normalize_name,
 )
 from foretell.secrets.randomness import resembles_name
-from foretell.secrets.readable import is_name
+from foretell.secrets.readable import is_name, is_ordinary_setting
+from foretell.secrets.tracing import may_be_credential
 
 _JSON_SCHEMA_TYPES: Final = ("string", "object", "array", "integer", "number", "boolean")
 
@@ -61,6 +62,7 @@ class _Condition(Enum):
 
     ALWAYS = auto()
     UNLESS_DESCRIPTIVE = auto()  # `token: abc`, but not `token_ttl: 1h` or `tlsSecret: web-tls`
+    UNLESS_PATH = auto()  # the same, but not `HOME: /srv` below a workload named `token-api`
     IF_TOKEN = auto()  # `primary_key: Zk7qP2vX9mW4tR8s`, but not `primary_key: id`
     IF_SECRET_VARIABLE = auto()  # `value: abc` next to `name: TOKEN`
 
@@ -94,7 +96,7 @@ class SecretFieldFinder:
 
         # Below `passwords`, even `user` and `database` are secret: each key names an account.
         lists_accounts = parent_key.lower().endswith("passwords")
-        inherited = _Condition.ALWAYS if lists_accounts else _Condition.UNLESS_DESCRIPTIVE
+        inherited = _Condition.ALWAYS if lists_accounts else _Condition.UNLESS_PATH
         candidates = self._list_candidates(fields, inherited)
         return {key for key, condition in candidates if self._holds(condition, key, fields)}
 
@@ -134,6 +136,8 @@ class SecretFieldFinder:
                 return self._is_secret_variable(fields)
             case _Condition.UNLESS_DESCRIPTIVE:
                 return not _only_describes_secret(key, fields)
+            case _Condition.UNLESS_PATH:
+                return not (_only_describes_secret(key, fields) or _is_plain_path(fields[key]))
             case _Condition.IF_TOKEN:
                 return _looks_like_token(fields[key])
             case _Condition.ALWAYS:
@@ -174,6 +178,11 @@ def _is_reference_key(key: str, fields: Mapping[str, Any]) -> bool:
 
     siblings = ("secretName", *_SECRET_REF_SIBLINGS.get(key, ()))
     return not fields.keys().isdisjoint(siblings)
+
+
+def _is_plain_path(value: Any) -> bool:
+    is_path = isinstance(value, str) and value.startswith(("/", "./"))
+    return is_path and is_ordinary_setting(value) and not may_be_credential(value)
 
 
 def _is_name_or_path(value: Any) -> bool:

@@ -35,6 +35,8 @@ def test_files_named_after_secrets(tmp_path: Path, path: str, header: str, is_sh
         ({"token-mill": {"env": {"HOME": "/srv-data"}}}, "/srv-data", set()),
         ({"token-mill": {"env": {"CREW": "dock-hands"}}}, "dock-hands", {"dock-hands"}),
         ({"tokens": {"a": "/plum7Harbor"}}, "/plum7Harbor", {"/plum7Harbor", "/ready"}),
+        ({"token-mill": {"env": [{"name": "HOME", "value": "/srv-data"}]}}, "/srv-data", set()),
+        ({"args": ["--password", "/srv-data"]}, "/srv-data", {"/srv-data"}),
         ({"password": "/srv-data"}, "/srv-data", {"/srv-data"}),
         ({"kind": "Secret", "stringData": {"a": "/my-hook"}}, "/my-hook", {"/my-hook", "/ready"}),
     ],
