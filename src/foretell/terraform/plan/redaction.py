@@ -24,6 +24,7 @@ from foretell.frozen import Frozen, NoRepr
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
+from foretell.secrets.randomness import find_tokens
 from foretell.secrets.readable import looks_non_secret
 from foretell.secrets.rotation import find_rotated_secrets, may_be_secret
 from foretell.secrets.sensitivity import (
@@ -190,17 +191,32 @@ def _find_secret_parts(rules: MaskingRules, object_names: Sequence[Any]) -> froz
 def _find_labeled_credentials(
     documents: Sequence[_FlaggedDocument], names: SecretNames, object_names: Sequence[Any]
 ) -> set[str]:
-    """Return the possible credentials of blocks with a secret label, such as `random_id.token`."""
+    """Return the credentials of blocks with a secret label, such as `random_id.token`.
+
+    Terraform doesn't mark those. The label describes a resource's payload, and maybe another direct
+    attribute, but not its tags or nested blocks. Their values count only if they look random.
+    """
+    described: set[str] = set()
     labeled = Secrets(names)
     labeled.add_object_names(object_names)
     for flagged in documents:
         sections = _select_other_sections(flagged.document)
-        labeled.collect(get_map(sections, "configuration", "provider_config"))
+        providers = get_map(sections, "configuration", "provider_config")
+        labeled.collect(providers)
+        described.update(filter(may_be_secret, find_strings(providers)))
         for state in (("prior_state", "values"), ("planned_values",)):
             for resource in list_resources(get_map(sections, *state, "root_module")):
                 if names.is_secret(str(resource.get("name")), is_variable=True):
                     labeled.collect(resource)  # without flags, it's a name and value pair
-    return set(filter(may_be_secret, labeled.list_values()))
+                    described.update(_list_described_values(get_map(resource, "values")))
+    return {value for value in labeled.list_values() if value in described or find_tokens(value)}
+
+
+def _list_described_values(attributes: Mapping[str, Any]) -> Iterator[str]:
+    for name, value in attributes.items():
+        is_payload = name in ("content", "data", "result")
+        if is_payload or (isinstance(value, str) and may_be_secret(value)):
+            yield from map(str.strip, find_strings(value))
 
 
 def _find_old_secrets(flagged: _FlaggedDocument, known: Collection[str]) -> set[str]:

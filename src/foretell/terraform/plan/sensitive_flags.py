@@ -50,7 +50,7 @@ _SECRET_RESOURCE_TYPE: Final = re.compile(
     r"(?:^|_)(?:password|credentials?|secret(?:_v\d+|_version)?|ssm_parameter|sensitive_file|token"
     r"|(?:api|access)_key)\Z"
 )
-_SECRET_ATTRIBUTES: Final[dict[str, SensitiveFlags]] = dict.fromkeys(
+_SECRET_ATTRIBUTES: Final[SensitiveFlags] = dict.fromkeys(
     (
         *("binary_data", "bcrypt_hash", "content", "data", "data_json", "plaintext_value"),
         *("result", "value", "value_wo", "key", "key_string"),
@@ -192,11 +192,6 @@ class PlanFlagsBuilder:
         sensitive = merge_flags(
             normalize_flags(resource.get("sensitive_values")), self._get_type_flags(resource)
         )
-        if self._names.is_secret(str(resource.get("name")), is_variable=True):
-            # Terraform doesn't mark the `result` of `random_string.password`.
-            for key, value in get_map(resource, "values").items():
-                if key in _SECRET_ATTRIBUTES and isinstance(value, str):
-                    sensitive = merge_flags(sensitive, {key: True})
         return RecordFlags(_PUBLIC_FIELDS, values=sensitive, sensitive_values=SpecialFlag.CACHEABLE)
 
 

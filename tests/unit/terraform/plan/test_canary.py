@@ -495,7 +495,8 @@ def test_errors_contain_no_value_of_an_invalid_plan() -> None:
 
 @pytest.mark.parametrize("label", ["secret", "deploy_key", "db_password"])
 def test_a_secret_label_masks_only_possible_credentials(label: str) -> None:
-    values = {"tags": {"team": "dock-hands"}, "hex": "e3b0c44298fc1c14", "result": "plum-harbor"}
+    tags = {"team": "dock-hands", "ticket": "OPS-1234", "owner": "k8s-platform"}
+    values = {"tags": tags, "hex": "e3b0c44298fc1c14", "result": "plum-harbor"}
     resource = {"address": f"x.{label}", "type": "x", "name": label, "values": values}
     provider = {"expressions": {"a": {"constant_value": ["dock-hands", SECRET]}}}
     plan_document = document(
