@@ -533,6 +533,18 @@ def test_an_approved_destruction_stops_if_the_tip_uses_the_state(
     assert '"old"' in state.read_text()
 
 
+def test_a_move_that_forgets_an_environment_does_not_destroy_it(
+    shop: Shop, github: GithubShop
+) -> None:
+    inventory = DISCOVERY.replace("blue", '"{{ environment.name }}"')
+    use_only_dns(shop, inventory.replace("[dev]", "[dev, prod]"), OLD_FIREWALL)
+    github.push()
+    shop.stacks.git("mv", "live/dev/dns", "live/dev/names")
+    shop.stacks.write("foretell.yaml", inventory.replace("dns", "names"))
+    github.open(1)
+    assert "The apply job will skip dns / prod." in github.read(1)[0]
+
+
 def test_an_unlisted_upstream_neither_leaks_its_outputs_nor_changes_the_order(
     shop: Shop, github: GithubShop
 ) -> None:

@@ -62,6 +62,11 @@ class ParsedModule(Frozen):
         block = self.blocks.get(("terraform",))
         return block.blocks if block else ()
 
+    @property
+    def backend_blocks(self) -> list[HclBlock]:
+        """The `backend` and `cloud` blocks."""
+        return [block for block in self.settings_blocks if block.type in ("backend", "cloud")]
+
 
 def parse_module(files: Mapping[str, str]) -> ParsedModule:
     """Parse the configuration files among the texts of a directory's files, by name."""
@@ -160,7 +165,6 @@ def _read_literal_backends(files: Mapping[str, str]) -> list[Any] | None:
 
     backends = [
         [block.type, *block.labels, evaluate_body(block, Evaluator())]
-        for block in module.settings_blocks
-        if block.type in ("backend", "cloud")
+        for block in module.backend_blocks
     ]
     return backends if is_known(backends) else None

@@ -173,8 +173,7 @@ class _StackReader:
 
         backend, config_in_code = _read_backend(root, scope)
         config = {**config_in_code, **inputs.backend_config}
-        blocks = (block for block in root.settings_blocks if block.type in ("backend", "cloud"))
-        code = [setting for block in blocks for setting in _list_settings(block, scope, prefix="")]
+        code = [sorted(_list_settings(block, scope, prefix="")) for block in root.backend_blocks]
         outputs = root.select("output")
         return StackInterface(
             address=make_address(backend, config, inputs.workspace, inputs.module),

@@ -70,7 +70,9 @@ def read_settings(configs: Iterable[UnitConfig]) -> UnitSettings:
         for block in config.select("generate"):
             generated_files.update(config.list_strings(block.attributes.get("path")))
             contents = config.list_strings(block.attributes.get("contents"))
-            generated_backends.update(text for text in contents if "backend" in text)
+            generated_backends.update(
+                _strip_heredoc(text) for text in contents if "backend" in text
+            )
         for settings in _list_remote_states(config):
             remote_state = settings
             generated_files.update(find_strings(settings.get("generate")))
@@ -81,6 +83,12 @@ def read_settings(configs: Iterable[UnitConfig]) -> UnitSettings:
         generated_files=generated_files,
         generated_backends=generated_backends,
     )
+
+
+def _strip_heredoc(text: str) -> str:
+    """Remove the lines `<<EOF` and `EOF`, which `list_strings` keeps."""
+    lines = text.strip().splitlines()
+    return "\n".join(lines[1:-1]) if lines[0].startswith("<<") else text
 
 
 def _list_remote_states(config: UnitConfig) -> list[dict[str, Any]]:

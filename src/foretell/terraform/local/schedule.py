@@ -37,8 +37,8 @@ from foretell.terraform.graph.outputs import (
 )
 from foretell.terraform.graph.states import REMOTE_STATE, make_address
 from foretell.terraform.local.commands import locate_planned_state
-from foretell.terraform.local.stacks import Heir, RepositoryStacks
-from foretell.terraform.local.target_stack import TargetStack
+from foretell.terraform.local.stacks import RepositoryStacks
+from foretell.terraform.local.target_stack import StateUser, TargetStack
 from foretell.terraform.plan.approval import builds_from_nothing
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.redaction import MaskingRules
@@ -264,7 +264,7 @@ class StackSchedule:
 
 
 def _diagnose_before_plan(
-    stack: TargetStack, heir: Heir | None, effect: UpstreamEffect
+    stack: TargetStack, heir: StateUser | None, effect: UpstreamEffect
 ) -> tuple[Diagnostic, ...]:
     """Return the reasons why a plan of the stack would be misleading."""
     if stack.unit and stack.unit.problem:
@@ -274,7 +274,8 @@ def _diagnose_before_plan(
     if heir:
         detail = (
             f"this stack is removed, and Foretell can't tell whether {heir.name} takes over this "
-            "state. If the two are unrelated, change them in separate pull requests"
+            f"state. If the two are unrelated, list or change {heir.name} in an earlier "
+            "pull request"
         )
         return (Diagnostic(Reason.OTHER_STACK, detail),)
     return tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in effect.problems)

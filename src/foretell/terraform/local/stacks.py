@@ -28,6 +28,7 @@ from foretell.terraform.graph.interface import StackInputs, StackInterface
 from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
 from foretell.terraform.graph.states import may_take_over
 from foretell.terraform.local.target_stack import (
+    StateUser,
     TargetStack,
     add_base_outputs,
     read_interface,
@@ -36,18 +37,6 @@ from foretell.terraform.local.target_stack import (
 from foretell.terraform.local.unlisted import add_unlisted_users, find_root_modules
 from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
-
-
-class Heir(Frozen):
-    """A root module that may use the state of a removed stack, as after a rename.
-
-    Attributes:
-        name: A target's name in the graph, or else the module's directory.
-    """
-
-    name: str
-    is_certain: bool
-    is_target: bool
 
 
 class RepositoryStacks(Frozen):
@@ -62,23 +51,20 @@ class RepositoryStacks(Frozen):
     stacks: Mapping[str, TargetStack]
     names: Mapping[InvocationId, str]
 
-    def find_heir(self, name: str) -> Heir | None:
-        """Return the likeliest heir of a removed stack. A stack with one must not be destroyed."""
+    def find_heir(self, name: str) -> StateUser | None:
+        """Return the likeliest user of a removed stack's state. With one, it isn't destroyed."""
         removed = self.stacks[name]
         if not removed.is_removed:
             return None
 
         address = removed.interface.address
-        heirs = []
+        heirs = list(removed.unlisted_users)
         for candidate_name, candidate in self.stacks.items():
             if not candidate.is_target or candidate.is_removed:
                 continue
             is_certain = candidate.interface.address == address and is_known(address)
             if is_certain or _may_inherit_state(candidate, removed):
-                heirs.append(Heir(candidate_name, is_certain, is_target=True))
-
-        for directory, is_certain in removed.unlisted_users.items():
-            heirs.append(Heir(directory, is_certain, is_target=False))
+                heirs.append(StateUser(candidate_name, is_certain, is_target=True))
         return max(heirs, key=lambda heir: (heir.is_certain, heir.is_target), default=None)
 
 
@@ -158,7 +144,7 @@ def _check_state_is_unshared(stack: TargetStack, targets: Sequence[TargetStack])
     ]
     is_moved = any(other.is_removed for other in sharing)  # so the state was its own before
     if not is_moved:
-        users += (directory for directory, is_certain in stack.unlisted_users.items() if is_certain)
+        users += (user.name for user in stack.unlisted_users if user.is_certain)
     if not users:
         return stack
 

@@ -10,7 +10,6 @@ A stack's *interface* is the address of its state, the other states that it read
 
 import os
 import re
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -29,7 +28,7 @@ from foretell.terraform.graph.configuration import (
     parse_module,
 )
 from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_known
-from foretell.terraform.graph.interface import StackInputs, StackInterface, StateRead
+from foretell.terraform.graph.interface import StackInputs, StackInterface
 from foretell.terraform.graph.interface import read_interface as read_module_interface
 from foretell.terraform.graph.states import TREE, make_address
 from foretell.terraform.graph.units import Unit
@@ -53,6 +52,18 @@ _NAMES_VAR_FILE: Final = re.compile(r'tfvars(?:\.json)?\\?"|\bfileset\(')
 """Code that may read a var file itself, such as `file("prod.tfvars")` or any `fileset(…)`."""
 
 
+class StateUser(Frozen):
+    """A root module that may use the state of another stack, as after a rename.
+
+    Attributes:
+        name: A target's name in the graph, or else the module's directory.
+    """
+
+    name: str
+    is_certain: bool
+    is_target: bool
+
+
 class TargetStack(Frozen):
     """A stack, and how the change affects it.
 
@@ -68,9 +79,10 @@ class TargetStack(Frozen):
         ambiguity_if_no_state: The diagnostic to report if the state turns out to be empty. It is
             set if discovery guessed the stack's settings and the change doesn't add the stack.
         has_new_address: Whether the change adds the stack, or gives it another state.
+        inputs: The options that `interface` was read with, or None if the stack can't be read.
         backend_files: The config's `backendFiles`, relative to `directory`.
-        unlisted_users: The root modules that aren't targets, but may use its state, and whether
-            that is certain. Only set if the stack is removed or has a new address.
+        unlisted_users: The root modules that aren't targets, but may use its state. Only set if
+            the stack is removed or has a new address.
     """
 
     context: DispatchContext
@@ -88,7 +100,7 @@ class TargetStack(Frozen):
     has_new_address: bool = False
     inputs: StackInputs | None = None
     backend_files: tuple[str, ...] = ()
-    unlisted_users: Mapping[str, bool] = field(default_factory=dict)
+    unlisted_users: tuple[StateUser, ...] = ()
 
     @property
     def is_removed(self) -> bool:
@@ -237,24 +249,32 @@ def read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
     if unit is None:
         return read_module_interface(inputs, stack.read_directory)
 
-    reads: list[StateRead] = []
-    backends_in_code = set(unit.generated_backends)
+    modules = []
     for directory in sorted({unit.directory, *unit.sources}):
         # Set every variable: an input that can't be evaluated may replace any default.
         names = parse_module(stack.read_directory(directory)).select("variable")
         values = {name: convert_to_text(unit.inputs.get(name)) for name in names}
         module_inputs = replace(inputs, module=directory, variables={**values, **inputs.variables})
-        module = read_module_interface(module_inputs, stack.read_directory)
-        reads += module.reads
-        backends_in_code.add(module.backend_settings)
+        modules.append(read_module_interface(module_inputs, stack.read_directory))
 
     backend = unit.remote_state.get("backend", UNKNOWN)
     config = unit.remote_state.get("config", UNKNOWN)
     config = {**config, **inputs.backend_config} if isinstance(config, dict) else UNKNOWN
+    address = make_address(backend, config, inputs.workspace, unit.directory)
+
+    # Without `remote_state`, the code has the backend. A relative path would be in the cache.
+    generated_code = "\n".join(sorted(unit.generated_backends))
+    generated = read_module_interface(inputs, lambda _: {"generated.tf": generated_code})
+    in_code = {module.address for module in (generated, *modules) if TREE not in module.address}
+    if not unit.remote_state and len(in_code) == 1 and all(map(is_known, in_code)):
+        (address,) = in_code
+
+    settings = {module.backend_settings for module in modules}
+    settings.add(generated.backend_settings or generated_code)  # the text, if it can't be parsed
     return StackInterface(
-        make_address(backend, config, inputs.workspace, unit.directory),
-        tuple(reads),
-        backend_settings=repr((backend, config, inputs.workspace, sorted(backends_in_code))),
+        address,
+        tuple(read for module in modules for read in module.reads),
+        backend_settings=repr((backend, config, inputs.workspace, sorted(settings))),
     )
 
 

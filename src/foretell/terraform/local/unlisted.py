@@ -3,13 +3,16 @@
 If a stack moves and the list of stacks doesn't follow, the stack looks removed. Destroying it would
 delete the resources of the new directory:
 
-    live/weir       s3:acme/weir    listed, but only the base has it
-    live/barrage    s3:acme/weir    not listed
+    live/db        s3:acme/db    listed, but only the base has it
+    live/orders    s3:acme/db    not listed
 
-No config has the options of an unlisted module. It *certainly* uses a state if its own files lead
-there, in the target's workspace or in the default one. It *may* use the state if the target's other
-options could lead there. That is true for every module with an empty `backend` block, so it counts
-only if the change adds the module or edits its backend.
+No config has the options of an unlisted module, so it's read with those of the target:
+
+    The module has the target's address            If the change adds it     Otherwise
+                                                   or edits its backend
+    with its own files                             certain                   certain
+    only in the target's workspace                 certain                   possible
+    maybe, as with an empty `backend` block        possible                  ignored
 """
 
 import asyncio
@@ -17,6 +20,7 @@ import posixpath
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from enum import Enum, auto
 from functools import cache, partial
 from pathlib import Path
 from typing import Final
@@ -26,17 +30,26 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.sides import Sides
 from foretell.system.tree import list_entries
-from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
+from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES, parse_module
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.interface import StackInputs
 from foretell.terraform.graph.states import may_take_over
 from foretell.terraform.graph.units import UNIT_FILES, Unit, read_unit
-from foretell.terraform.local.target_stack import TargetStack, read_interface
+from foretell.terraform.local.target_stack import StateUser, TargetStack, read_interface
+from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.terraform.stack import DiskTree, Stack, is_generated, read_module_files
 
 _ROOT_FILES: Final = (*UNIT_FILES, "terraform.tfstate", "terraform.tfstate.d")
-_HAS_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:" *+:|(?: ++"?\w++"?)? *+\{)')
+_MAY_HAVE_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:"\s*+:|\s*+(?:"?\w++"?\s*+)?\{)')
 """Matches `backend "s3" {` and `cloud {`, and `"backend":` in JSON."""
+
+
+class _Match(Enum):
+    """The rows of the table above."""
+
+    OWN_FILES = auto()
+    WORKSPACE = auto()
+    UNDECIDABLE = auto()
 
 
 class _State(Frozen):
@@ -45,19 +58,22 @@ class _State(Frozen):
     address: NoRepr[str]
     inputs: StackInputs
     backend_files: tuple[str, ...]
+    is_removed: bool
 
 
 class _Module(Frozen):
-    """An unlisted directory.
+    """A directory that may be a root module.
 
     Attributes:
+        is_new: The change adds it, or edits its backend.
         shared: The directories that its unit includes or has as a source.
-        uses: Whether it certainly uses a state, by the index of each target whose state it may use.
+        matches: How it leads to each state that it may use, by the index of the target.
     """
 
     directory: str
+    is_new: bool
     shared: set[str]
-    uses: dict[int, bool]
+    matches: dict[int, _Match]
 
 
 def find_root_modules(tree: Path) -> set[str]:
@@ -73,11 +89,18 @@ def find_root_modules(tree: Path) -> set[str]:
             modules.add(posixpath.dirname(path))
 
     for directory in modules - directories:
-        if any(map(_HAS_BACKEND.search, read_module_files(tree, directory).values())):
+        if _may_have_backend(read_module_files(tree, directory)):
             directories.add(directory)
     return {
         directory for directory in directories if not any(map(is_generated, directory.split("/")))
     }
+
+
+def _may_have_backend(files: Mapping[str, str]) -> bool:
+    if not any(map(_MAY_HAVE_BACKEND.search, files.values())):
+        return False
+    module = parse_module(files)  # a load balancer has `backend` blocks too
+    return not module.is_valid or bool(module.backend_blocks)
 
 
 async def add_unlisted_users(
@@ -85,62 +108,101 @@ async def add_unlisted_users(
 ) -> list[TargetStack]:
     """Return the targets, with `unlisted_users` for those that are removed or get a new state."""
     states = {
-        index: _State(target.interface.address, target.inputs, target.backend_files)
+        index: _State(
+            target.interface.address, target.inputs, target.backend_files, target.is_removed
+        )
         for index, target in enumerate(targets)
         if target.inputs and (target.is_removed or target.has_new_address)
     }
     root_modules = await tools.isolation.run(find_root_modules, trees.latest)
-    directories = root_modules - {target.directory for target in targets}
-    read_one = partial(tools.isolation.run, _read_module, trees, states)
+    # The entry of a moved directory may lack one of its old environments.
+    listed = root_modules.intersection(target.directory for target in targets)
+    directories = root_modules - {path for path in listed if (trees.earliest / path).exists()}
+    read_one = partial(tools.isolation.run, _read_module, trees, states, listed)
     modules = await asyncio.gather(*map(read_one, sorted(directories)))
 
     shared = {path for module in modules for path in module.shared}
     shared.update(path for target in targets for path in _list_shared(target.unit))
-    roots = [module for module in modules if module.directory not in shared]
 
     checked = list(targets)
     for index in states:
-        users = {root.directory or ".": root.uses[index] for root in roots if index in root.uses}
-        checked[index] = replace(targets[index], unlisted_users=users)
+        target = targets[index]
+        users = []
+        for module in modules:
+            match = module.matches.get(index)
+            if match and (user := _rate_match(match, module, target, listed=listed, shared=shared)):
+                users.append(user)
+        checked[index] = replace(target, unlisted_users=tuple(users))
     return checked
 
 
+def _rate_match(
+    match: _Match, module: _Module, target: TargetStack, *, listed: set[str], shared: set[str]
+) -> StateUser | None:
+    """Return a module as a user of the target's state, or None if the match doesn't count."""
+    directory = module.directory
+    may_be_moved = target.is_removed and module.is_new
+    if match is _Match.UNDECIDABLE and directory in shared:
+        return None
+    if directory in _list_shared(target.unit) and not may_be_moved:
+        return None  # a unit can get its backend from its source
+
+    is_certain = match is _Match.OWN_FILES or (match is _Match.WORKSPACE and may_be_moved)
+    return StateUser(directory or ".", is_certain and directory not in listed, is_target=False)
+
+
 def _list_shared(unit: Unit | None) -> set[str]:
-    """Return the other directories with a unit's code. They aren't root modules."""
+    """Return the other directories with a unit's code."""
     if unit is None:
         return set()
     included = {posixpath.dirname(path) for path in unit.includes if path.endswith(UNIT_FILES)}
     return (included | unit.sources) - {unit.directory}
 
 
-def _read_module(trees: Sides[Path], states: Mapping[int, _State], directory: str) -> _Module:
+def _read_module(
+    trees: Sides[Path], states: Mapping[int, _State], listed: set[str], directory: str
+) -> _Module:
     base, head = (
         Stack(tree, directory, var_files=(), files={}, unit=read_unit(DiskTree(tree), directory))
         for tree in trees
     )
-    interface = read_interface(head, StackInputs(directory))
-    is_added = not (base.unit or base.read_directory(directory))
-    is_new = is_added or interface.changes_state(read_interface(base, StackInputs(directory)))
-    read_own_address = cache(partial(_read_own_address, head))
+    if not _has_code(head):  # it only stores a state
+        return _Module(directory, is_new=False, shared=set(), matches={})
 
-    uses = {}
+    interface = read_interface(head, StackInputs(directory))
+    base_interface = read_interface(base, StackInputs(directory))
+    is_new = not _has_code(base) or interface.changes_state(base_interface)
+
+    read_address = cache(partial(_read_own_address, head))
+    files = (head.tree / directory).glob("*.tfbackend")
+    declared = [
+        interface.address,
+        *(read_address(DEFAULT_WORKSPACE, (file.name,)) for file in files),
+    ]
+
+    matches = {}
     for index, state in states.items():
-        addresses = {
-            interface.address,
-            read_own_address(state.inputs.workspace, state.backend_files),
-        }
-        if is_known(state.address) and state.address in addresses:
-            uses[index] = True
-        elif is_new:
-            addresses.add(read_interface(head, replace(state.inputs, module=directory)).address)
-            if any(may_take_over(state.address, address) for address in addresses):
-                uses[index] = False
-    return _Module(directory, _list_shared(head.unit), uses)
+        own = *declared, read_address(DEFAULT_WORKSPACE, state.backend_files)
+        in_workspace = read_address(state.inputs.workspace, state.backend_files)
+        if is_known(state.address) and state.address in (*own, in_workspace):
+            matches[index] = _Match.OWN_FILES if state.address in own else _Match.WORKSPACE
+        elif is_new and state.is_removed and directory not in listed:
+            as_target = read_interface(head, replace(state.inputs, module=directory)).address
+            if any(may_take_over(state.address, address) for address in (*own, as_target)):
+                matches[index] = _Match.UNDECIDABLE
+    return _Module(directory, is_new, _list_shared(head.unit), matches)
+
+
+def _has_code(module: Stack) -> bool:
+    names = module.read_directory(module.module)
+    return module.unit is not None or any(name.endswith(CONFIGURATION_SUFFIXES) for name in names)
 
 
 def _read_own_address(module: Stack, workspace: str, backend_files: tuple[str, ...]) -> str:
-    """Return a module's address, with its own copies of a target's backend files if it has them."""
+    """Return a module's address, with these backend files if it has them."""
+    # A file such as `../db.tfbackend` would give all of the target's siblings its address.
+    names = [name for name in backend_files if ".." not in name]
     with suppress(AgentRejected):
-        module = module.with_backend([name for name in backend_files if ".." not in name], {})
+        module = module.with_backend(names, {})
     inputs = StackInputs(module.module, workspace=workspace, backend_config=module.backend_config)
     return read_interface(module, inputs).address

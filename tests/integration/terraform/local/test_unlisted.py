@@ -9,12 +9,13 @@ from foretell.frozen import replace
 from foretell.model.context import Checkout, Revisions
 from foretell.model.plan import InvocationId
 from foretell.system.settings import make_settings
-from foretell.terraform.local.stacks import Heir, RepositoryStacks, read_stacks
+from foretell.terraform.local.stacks import RepositoryStacks, read_stacks
+from foretell.terraform.local.target_stack import StateUser
 from foretell.testing.agents import agent_tools, make_context, make_side
 
 Files = dict[str, str]
-CERTAIN = Heir("new", is_certain=True, is_target=False)
-POSSIBLE = Heir("new", is_certain=False, is_target=False)
+CERTAIN = StateUser("new", is_certain=True, is_target=False)
+POSSIBLE = StateUser("new", is_certain=False, is_target=False)
 SETTINGS = 'bucket = "acme"\nprefix = "db"'
 REMOTE_STATE = f'remote_state {{\nbackend = "gcs"\nconfig = {{\n{SETTINGS}\n}}\n}}\n'
 
@@ -60,6 +61,7 @@ async def read(
         return await read_stacks(contexts, tools)
 
 
+SOURCE = 'terraform { source = "../new" }'
 OTHER_UNIT = REMOTE_STATE.replace("db", "web")
 OTHER_MODULES = {
     "moved": ({}, module("new"), CERTAIN),
@@ -78,13 +80,24 @@ OTHER_MODULES = {
         {**module("new", 'prefix = "db"'), "new/a.tf": ""},
         None,
     ),
-    "generated, new backend": (generating_unit(""), generating_unit(SETTINGS), POSSIBLE),
+    "generated, new backend": (generating_unit(""), generating_unit('prefix = "db"'), POSSIBLE),
+    "generated, copied earlier": (generating_unit(SETTINGS), generating_unit(SETTINGS), CERTAIN),
+    "own backend file": (
+        module("new", ""),
+        {**module("new", ""), "new/a.tfbackend": SETTINGS},
+        CERTAIN,
+    ),
+    "moved, and also a source": (
+        {},
+        {**module("new"), "web/terragrunt.hcl": OTHER_UNIT + SOURCE},
+        CERTAIN,
+    ),
     "generated, other edit": (generating_unit(""), generating_unit("", size=2), None),
     "a unit's source": (
         {},
         {
             **module("new", 'prefix = "db"'),
-            "web/terragrunt.hcl": OTHER_UNIT + 'terraform { source = "../new" }',
+            "web/terragrunt.hcl": OTHER_UNIT + SOURCE,
         },
         None,
     ),
@@ -125,7 +138,7 @@ async def test_the_heir_of_a_removed_stack(tmp_path: Path, name: str) -> None:
     ids=["workspace", "backend file", "overridden backend", "state in git"],
 )
 async def test_a_moved_module_is_read_with_the_options_of_its_old_entry(
-    tmp_path: Path, files: Files, config: dict[str, Any], heir: Heir
+    tmp_path: Path, files: Files, config: dict[str, Any], heir: StateUser
 ) -> None:
     base = {f"old/{name}": text for name, text in files.items()}
     head = {f"new/{name}": text for name, text in files.items()}
@@ -149,3 +162,34 @@ async def test_a_stack_moves_with_its_entry_despite_an_unlisted_copy(tmp_path: P
 async def test_a_new_stack_cannot_take_the_state_of_an_unlisted_module(tmp_path: Path) -> None:
     stacks = await read(tmp_path, module("old"), module("old") | module("new"), "new")
     assert "the same state as old" in stacks.stacks["new"].problems[0]
+
+
+async def test_another_module_may_share_a_backend_in_another_workspace(tmp_path: Path) -> None:
+    both = module("old") | module("new")
+    added = await read(tmp_path / "a", module("old"), both, "new", workspace="blue")
+    assert not added.stacks["new"].problems
+
+    removed = await read(tmp_path / "b", both, module("new"), "old", workspace="blue")
+    assert removed.find_heir("old") == POSSIBLE
+
+
+@pytest.mark.parametrize(("old_settings", "heir"), [(SETTINGS, None), ("", CERTAIN)])
+async def test_the_source_of_a_removed_unit_inherits_only_with_a_new_backend(
+    tmp_path: Path, old_settings: str, heir: StateUser | None
+) -> None:
+    base = {"old/terragrunt.hcl": REMOTE_STATE + SOURCE, **module("new", old_settings)}
+    stacks = await read(tmp_path, base, module("new"), "old")
+    assert stacks.find_heir("old") == heir
+
+
+async def test_a_resource_with_a_backend_block_makes_no_root_module(tmp_path: Path) -> None:
+    head = {"new/main.tf": 'resource "load_balancer" "a" {\nbackend {}\n}\n'}
+    stacks = await read(tmp_path, {"old/main.tf": ""}, head, "old")
+    assert stacks.find_heir("old") is None
+
+
+async def test_the_directory_of_a_state_file_is_no_root_module(tmp_path: Path) -> None:
+    code = backend('path = "../states/terraform.tfstate"').replace("gcs", "local")
+    state = {"states/terraform.tfstate": "{}"}
+    stacks = await read(tmp_path, {"old/main.tf": code} | state, state, "old")
+    assert stacks.find_heir("old") is None
