@@ -1,5 +1,6 @@
 """A deployer that one revision can't follow proves neither a move nor a deletion."""
 
+import re
 from collections.abc import Callable
 
 import pytest
@@ -27,10 +28,8 @@ def argo(path: str, branch: str = "main") -> str:
     return manifest("Application", path, source=source, syncPolicy={"automated": {"prune": True}})
 
 
-pytestmark = [
-    pytest.mark.parametrize("deploy", [flux, argo]),
-    pytest.mark.parametrize(("old", "new"), [("dev", "main"), ("main", "dev")]),
-]
+each_tool = pytest.mark.parametrize("deploy", [flux, argo])
+each_direction = pytest.mark.parametrize(("old", "new"), [("dev", "main"), ("main", "dev")])
 
 
 async def plan(planner: Planner, base: dict[str, str], edits: dict[str, str]) -> list[Done]:
@@ -45,6 +44,8 @@ def list_effects(outcomes: list[Done]) -> dict[str, Effect]:
     return {change.name: change.effect for result in results for change in result.resources}
 
 
+@each_tool
+@each_direction
 async def test_a_root_that_switches_branches_loses_nothing(
     planner: Planner, deploy: Deploy, old: str, new: str
 ) -> None:
@@ -55,6 +56,8 @@ async def test_a_root_that_switches_branches_loses_nothing(
     assert any((Reason.ONE_SIDE, "Namespace/data") in list_reasons(done) for done in outcomes)
 
 
+@each_tool
+@each_direction
 async def test_an_apparent_move_is_unknown_and_keeps_its_diff(
     planner: Planner, deploy: Deploy, old: str, new: str
 ) -> None:
@@ -68,6 +71,8 @@ async def test_an_apparent_move_is_unknown_and_keeps_its_diff(
     assert any((Reason.ONE_SIDE, "Namespace/data") in list_reasons(done) for done in outcomes)
 
 
+@each_tool
+@each_direction
 async def test_a_move_between_followed_deployers_still_recreates(
     planner: Planner, deploy: Deploy, old: str, new: str
 ) -> None:
@@ -78,3 +83,34 @@ async def test_a_move_between_followed_deployers_still_recreates(
     effects = list_effects(await plan(planner, base, edits))
 
     assert effects == {"cluster": Effect.UPDATED, "data": Effect.RECREATED}
+
+
+@each_tool
+@each_direction
+async def test_a_move_out_of_an_unfollowed_root_is_unknown(
+    planner: Planner, deploy: Deploy, old: str, new: str
+) -> None:
+    base = {ROOT: deploy("cluster", old) + deploy("web") + DATA}
+    edits = {ROOT: deploy("cluster", new) + deploy("web"), "web/data.yaml": DATA}
+    outcomes = await plan(planner, base, edits)
+
+    assert list_effects(outcomes) == {"cluster": Effect.UPDATED}
+    assert any((Reason.ONE_SIDE, "Namespace/data") in list_reasons(done) for done in outcomes)
+
+
+@each_tool
+@each_direction
+async def test_a_renamed_child_of_an_unfollowed_root_may_recreate_its_objects(
+    planner: Planner, deploy: Deploy, old: str, new: str
+) -> None:
+    renamed = re.sub(r"(name\W+)web", r"\1site", deploy("web"))
+    base = {ROOT: deploy("cluster", old) + deploy("web")}
+    outcomes = await plan(planner, base, {ROOT: deploy("cluster", new) + renamed})
+
+    assert any((Reason.ONE_SIDE, "Namespace/web") in list_reasons(done) for done in outcomes)
+
+
+async def test_bootstrapping_flux_recreates_nothing(planner: Planner) -> None:
+    outcomes = await plan(planner, {ROOT: DATA}, {ROOT: flux("cluster") + DATA})
+
+    assert list_effects(outcomes) == {"cluster": Effect.CREATED}

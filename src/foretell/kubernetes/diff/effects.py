@@ -179,7 +179,7 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
 
     base = deployer.old
     assert base is not None
-    is_moved = new_deployers and deployer not in new_deployers
+    is_moved = bool(new_deployers) and deployer not in new_deployers
     if is_moved and (base.is_one_sided or case.deployer.latest.is_one_sided):
         return Prediction(Effect.NONE)  # it may not move at all: see gitops/incomparable.py
 

@@ -139,10 +139,13 @@ def _read_deployers(
         if pair.changed_files or not pairs.tracks_files
     }
 
+    # A release is one-sided if the other revision doesn't follow it. That includes the planned
+    # directory once a Kustomization deploys it, as after `flux bootstrap`.
     unfollowed = find_unfollowed(pairs)
+    replaced = {render.source.deployed_by for render in pairs.head if render.replaced_by}
     deployers = {}
     for key in base | head:
-        old = _read_release(base[key], unfollowed.head) if key in base else None
+        old = _read_release(base[key], unfollowed.head | replaced) if key in base else None
         new = None
         if render := head.get(key):
             new = replace(

@@ -38,7 +38,11 @@ class LeftOut(Frozen):
 
 
 class Unfollowed(Frozen):
-    """The deployers whose source a revision couldn't read, and those hidden below them."""
+    """The deployers whose source a revision couldn't read, and those hidden below them.
+
+    If the root's own deployer is among them, both sets have None too: the planned directory only
+    stands in for the source that is really deployed.
+    """
 
     base: set[ObjectKey | None]
     head: set[ObjectKey | None]
@@ -103,13 +107,24 @@ def find_unfollowed(pairs: SourcePairs) -> Unfollowed:
         source = pair.source
         if source.deployer is None:
             continue
-        is_unread = _hides_source(list_removed_problems(pair)) and not is_repaired(pair)
-        if is_unread or (pair.base is None and source.deployer.deployed_by in base):
+
+        parent = source.deployer.deployed_by
+        is_hidden_in_base = _hides_source(list_removed_problems(pair)) and not is_repaired(pair)
+        if is_hidden_in_base or (pair.base is None and parent in base):
             base.add(source.deployed_by)
-        is_unread = _hides_source(list_new_problems(pair, pairs))
-        if is_unread or (pair.head is None and source.deployer.deployed_by in head):
+        is_hidden_in_head = _hides_source(list_new_problems(pair, pairs))
+        if is_hidden_in_head or (pair.head is None and parent in head):
             head.add(source.deployed_by)
+
+    if (base or head) and (base | head) & _find_root_deployers(pairs):
+        return Unfollowed(base | {None}, head | {None})
     return Unfollowed(base, head)
+
+
+def _find_root_deployers(pairs: SourcePairs) -> set[ObjectKey | None]:
+    """Return the deployers in the root that render their own manifest, such as `flux-system`."""
+    objects = list_objects(pairs.renders)
+    return {obj.deployed_by for obj in objects if obj.deployers == (None, obj.object_key)}
 
 
 def _hides_source(problems: Sequence[RenderProblem]) -> bool:
@@ -119,34 +134,33 @@ def _hides_source(problems: Sequence[RenderProblem]) -> bool:
 
 
 def _find_apparent_root_deletions(pairs: SourcePairs) -> set[RenderedObject]:
-    """Return the objects that leave the root, if only one revision follows the root's deployer.
-
-    That deployer, such as `flux-system`, renders its own manifest. The root's files only stand in
-    for the branch that it really deploys.
-    """
-    old = list_objects(pairs.base, with_second_render=True)
-    new = list_objects(pairs.head, with_second_render=True)
-    unfollowed = find_unfollowed(pairs)
-    root_deployers = {
-        obj.deployed_by for obj in old + new if obj.deployers == (None, obj.object_key)
-    }
-    if root_deployers.isdisjoint(unfollowed.base | unfollowed.head):
+    """Return the objects that leave an unfollowed root, and those that they deploy."""
+    if None not in find_unfollowed(pairs).base:
         return set()
 
-    new_keys = {obj.key for obj in new}
+    new_keys = {obj.key for obj in list_objects(pairs.head, with_second_render=True)}
+    old = list_objects(pairs.base, with_second_render=True)
     missing = [obj for obj in old if obj.key not in new_keys]
     removed = {obj.object_key for obj in missing if obj.deployed_by is None}
-    return {obj for obj in missing if obj.deployed_by is None or obj.deployers[1] in removed}
+    return {
+        obj for obj in missing if obj.deployed_by is None or removed.intersection(obj.deployers)
+    }
 
 
 def diagnose_uncertain_moves(pairs: SourcePairs, left_out: LeftOut) -> Iterator[Diagnostic]:
     """Yield a diagnostic for each object that may move from or to an unfollowed deployer."""
     unfollowed = find_unfollowed(pairs)
+    if not (unfollowed.base or unfollowed.head):
+        return
+
+    root = {None, *_find_root_deployers(pairs)}
+    may_remain = unfollowed.head | {obj.object_key for obj in left_out.base}
     old_deployers = {obj.key: obj.deployed_by for obj in list_objects(pairs.base)}
     for obj in {obj.key: obj for obj in list_objects(pairs.head)}.values():
-        old = old_deployers.get(obj.key)
-        is_moved = old and obj.deployed_by not in (None, old) and obj not in left_out.head
-        if is_moved and (old in unfollowed.head or obj.deployed_by in unfollowed.base):
+        new = obj.deployed_by
+        old = old_deployers.get(obj.key, new)
+        is_moved = old != new and not {old, new} <= root and obj not in left_out.head
+        if is_moved and (old in may_remain or new in unfollowed.base):
             yield _describe_object(obj, Reason.ONE_SIDE, "recreated")
 
 
