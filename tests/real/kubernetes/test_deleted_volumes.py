@@ -8,6 +8,7 @@ from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.kubernetes.gitops import manifest
 
 FLAGS = {"k8s/flags.yaml": manifest("ConfigMap", "flags")}
+LAB_CLAIM = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: files, namespace: lab}"
 CLAIM = manifest(
     "PersistentVolumeClaim", "files", spec={"volumeName": "disk", "storageClassName": "ssd"}
 )
@@ -56,11 +57,21 @@ async def test_a_claim_has_the_policy_of_its_volume(shop: Shop, policy: str | No
     assert ("Loses data" in result.comment) is (policy == "Delete")
 
 
+async def test_a_volume_can_name_its_claim(shop: Shop) -> None:
+    volume = manifest(
+        "PersistentVolume", "disk", spec={"claimRef": {"name": "files", "namespace": "lab"}}
+    )
+    files = {"k8s/disk.yaml": volume, "k8s/claim.yaml": LAB_CLAIM}
+
+    result = await shop.plan(files, {"k8s/claim.yaml": None}, "--no-validate")
+
+    assert "**Deletes**" in result.comment
+
+
 @pytest.mark.parametrize("removed", ["claim", "namespace"])
 async def test_a_loss_that_needs_pruning_is_conditional(shop: Shop, removed: str) -> None:
     files = {
-        "k8s/claim.yaml": "apiVersion: v1\nkind: PersistentVolumeClaim\n"
-        "metadata: {name: files, namespace: lab}",
+        "k8s/claim.yaml": LAB_CLAIM,
         "k8s/namespace.yaml": manifest("Namespace", "lab"),
     }
 

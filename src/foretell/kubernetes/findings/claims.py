@@ -12,7 +12,7 @@ from foretell.kubernetes.findings.transition import Transition
 from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
-from foretell.text.nested import get_field, get_maps
+from foretell.text.nested import get_field, get_map, get_maps
 
 
 def find_shared_claims(state: ClusterState) -> Iterator[RawFinding]:
@@ -131,7 +131,16 @@ def check_lost_claims(cluster: Transition) -> Iterator[RawFinding]:
 def _is_retained(state: ClusterState, claim: ClusterObject) -> bool:
     """Return whether the manifests retain the claim's PersistentVolume, or else its class does."""
     storage = {link.target.kind: state.find(link.target) for link in list_links(claim)}
-    if volume := storage.get("PersistentVolume"):
+    if volume := storage.get("PersistentVolume") or _find_reserved_volume(state, claim):
         return keeps_external_resource(volume.value)
     storage_class = storage.get("StorageClass")
     return storage_class is not None and storage_class.value.get("reclaimPolicy") == "Retain"
+
+
+def _find_reserved_volume(state: ClusterState, claim: ClusterObject) -> ClusterObject | None:
+    address = claim.address.namespace, claim.address.name
+    for volume in state.list_kind(("", "PersistentVolume")):
+        reference = get_map(volume.value, "spec", "claimRef")
+        if (reference.get("namespace"), reference.get("name")) == address:
+            return volume
+    return None
