@@ -83,3 +83,17 @@ async def test_a_loss_that_needs_pruning_is_conditional(shop: Shop, removed: str
     assert "CAUTION" not in result.comment
     assert result.risk == "review"
     assert {change["action"] for change in result.changes} == {"delete"}
+
+
+async def test_only_the_removal_without_helm_is_conditional(shop: Shop) -> None:
+    removed = {
+        "wiki/Chart.yaml": "apiVersion: v2\nname: wiki\nversion: 1.0.0",
+        "wiki/templates/a.yaml": manifest("ConfigMap", "wiki"),
+        "mail/a.yaml": manifest("ConfigMap", "mail"),
+    }
+    inventory = {"foretell.yaml": "discovery: {apps: {paths: {wiki: [prod], mail: [prod]}}}"}
+
+    result = await shop.plan(removed | inventory, dict.fromkeys(removed), "--no-validate")
+
+    (conditional,) = (line for line in result.comment.splitlines() if "prunes" in line)
+    assert conditional.endswith("mail, if your deployment prunes")

@@ -147,6 +147,11 @@ class ApplicationChange:
         return self._has_overall_effect(Effect.CREATED, target_change="new")
 
     @property
+    def needs_pruning(self) -> bool:
+        """Whether some of its objects are deleted only if the deployment prunes."""
+        return any(entry.change.needs_pruning for entry in self.entries)
+
+    @property
     def is_removed(self) -> bool:
         """Whether the application is deleted on all targets where it changes."""
         return self._has_overall_effect(Effect.DELETED, target_change="removed")

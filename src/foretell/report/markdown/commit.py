@@ -18,7 +18,6 @@ from collections.abc import Sequence
 
 from foretell.model.commit import CommitReport
 from foretell.model.digest import abbreviate_plan_hashes
-from foretell.model.finding import Severity
 from foretell.report.changes.application_names import is_stack
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import format_diff_lines
@@ -44,6 +43,7 @@ from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import format_rows
 from foretell.report.markdown.truncation import append_diffs_within_limit
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
+from foretell.report.sections.findings import LOSES_DATA
 from foretell.text.diff.hunks import remove_header
 from foretell.text.wording import abbreviate_hashes, format_count, join_names
 
@@ -214,9 +214,9 @@ def _format_changes(layout: ReportLayout, budget: int) -> str:
 
 def _format_deleted_objects(layout: ReportLayout, budget: int) -> str:
     deleted = layout.list_deleted_with_application()
-    # Deletions that lose data have a red alert instead, so this list has the "other" objects.
-    has_red_alert = any(alert.severity is Severity.FAILS for alert in layout.alerts)
-    noun = "other object" if has_red_alert else "object"
+    # Deletions that lose data have an alert instead, so this list has the "other" objects.
+    has_losses = any(alert.label == LOSES_DATA for alert in layout.alerts)
+    noun = "other object" if has_losses else "object"
     subject = format_count(len(deleted), f"{noun} is", f"{noun}s are")
     return format_folded_list(f"{subject} deleted", deleted, budget)
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup
@@ -40,9 +41,9 @@ def list_removals(
     for application in applications:
         if application.is_removed:
             where = destinations.locate(application.targets, preposition="from")
-            yield FindingLine(
-                Severity.BREAKS, "Removed", f"{where}: {quote_name(application.name)}"
-            )
+            condition = f", {IF_PRUNED}" if application.needs_pruning else ""
+            text = f"{where}: {quote_name(application.name)}{condition}"
+            yield FindingLine(Severity.BREAKS, "Removed", text)
 
 
 def name_destinations_once(

@@ -152,7 +152,8 @@ def _choose_template(
     if loses_data(rollup, change):
         verb = "replaced" if is_replaced else "deleted"
         text = f" is {verb}{_CASCADE_WARNINGS.get(change.kind, '')}{condition}"
-        return FindingLine(Severity.BREAKS if condition else Severity.FAILS, LOSES_DATA, text, note)
+        severity = Severity.BREAKS if change.needs_pruning else Severity.FAILS
+        return FindingLine(severity, LOSES_DATA, text, note)
     if is_expected and not is_replaced:
         return None
 

@@ -72,6 +72,7 @@ def describe_main_change(context: HeadlineContext) -> Headline | None:
     applications = context.applications
     removed = [application for application in applications if application.is_removed]
     if removed:
+        removed.sort(key=lambda application: application.needs_pruning)
         return _mention_other_changes(context, describe_removal(context, removed), named=removed)
 
     if headline := _describe_destruction(context):
@@ -89,18 +90,23 @@ def describe_main_change(context: HeadlineContext) -> Headline | None:
 
 
 def describe_removal(context: HeadlineContext, removed: Sequence[ApplicationChange]) -> Headline:
-    """Return "wiki is removed from staging"."""
+    """Return "wiki is removed from staging", for all that are as certain as the first one."""
+    needs_pruning = removed[0].needs_pruning
+    named = [application for application in removed if application.needs_pruning == needs_pruning]
+
     # The alerts below list the clusters, so the headline names at most two.
-    destination = context.destinations.locate(list_targets(removed), limit=2, preposition="from")
-    text = _name_applications(removed).with_verb("is removed", "are removed") + destination
-    changes = (change for rollup in list_targets(removed) for change in rollup.resources)
-    needs_pruning = any(change.needs_pruning for change in changes)
+    destination = context.destinations.locate(list_targets(named), limit=2, preposition="from")
+    text = _name_applications(named).with_verb("is removed", "are removed") + destination
     headline = Headline(
-        text, DisplayStatus.DELETES, destination, names_removal=True, needs_pruning=needs_pruning
+        text,
+        DisplayStatus.DELETES,
+        destination,
+        names_removal=len(named) == len(removed),
+        needs_pruning=needs_pruning,
     )
     if destination:
         return headline
-    return context.add_destination(headline, list_targets(removed), preposition="from")
+    return context.add_destination(headline, list_targets(named), preposition="from")
 
 
 def _describe_destruction(context: HeadlineContext) -> Headline | None:

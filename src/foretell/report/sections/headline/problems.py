@@ -151,7 +151,8 @@ def _list_data_losses(context: HeadlineContext) -> Iterator[Headline]:
     )
     name = context.destinations.namer.name_change(main_loss.rollup, main_loss.change)
     removed = [application for application in context.applications if application.is_removed]
-    if any(application.name == name for application in removed):
+    are_equally_certain = len({application.needs_pruning for application in removed}) == 1
+    if are_equally_certain and any(application.name == name for application in removed):
         removed.sort(key=lambda application: application.name != name)  # name this one first
         headline = _describe_removal_with_data(context, removed, main_loss.change, losses)
     else:
