@@ -85,6 +85,22 @@ async def test_a_loss_that_needs_pruning_is_conditional(shop: Shop, removed: str
     assert {change["action"] for change in result.changes} == {"delete"}
 
 
+@pytest.mark.parametrize("removed", ["claim", "namespace"])
+async def test_a_break_that_needs_pruning_is_conditional(shop: Shop, removed: str) -> None:
+    volumes = "volumes: [{name: a, persistentVolumeClaim: {claimName: files}}]"
+    pod = LAB_CLAIM.replace("PersistentVolumeClaim", "Pod")
+    files = {
+        "k8s/claim.yaml": LAB_CLAIM,
+        "k8s/namespace.yaml": manifest("Namespace", "lab"),
+        "k8s/pod.yaml": f"{pod}\nspec: {{containers: [{{name: a, image: a}}], {volumes}}}",
+    }
+
+    result = await shop.plan(files, {f"k8s/{removed}.yaml": None}, "--no-validate")
+
+    (alert,) = (line for line in result.comment.splitlines() if "**Breaks**" in line)
+    assert "if your deployment prunes" in alert
+
+
 async def test_only_the_removal_without_helm_is_conditional(shop: Shop) -> None:
     removed = {
         "wiki/Chart.yaml": "apiVersion: v2\nname: wiki\nversion: 1.0.0",

@@ -98,14 +98,9 @@ def check_lost_claims(cluster: Transition) -> Iterator[RawFinding]:
     The pods start without their data. Deleting the claim also deletes the data, unless its volume
     has the reclaim policy `Retain`.
     """
-    conditional = {
-        change.old.identity
-        for change in cluster.changes
-        if change.old and change.facts.needs_pruning
-    }
     for old in cluster.removed:
         if old.identity.kind == "PersistentVolumeClaim" and not _is_retained(cluster.base, old):
-            if old.identity in conditional:
+            if cluster.needs_pruning(old):
                 message = compose("{} is deleted with its data {}", old, IF_PRUNED)
             else:
                 message = compose("Deleting {} deletes its data", old)

@@ -23,6 +23,7 @@ from foretell.kubernetes.findings.links import (
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import find_renamed, is_typo
 from foretell.kubernetes.findings.transition import Transition
+from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Check, Severity
 from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import get_field
@@ -61,6 +62,8 @@ def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
         else:
             verb = "renames" if find_renamed(cluster, cause) else "deletes"
             message += compose("this change {}", verb)
+        if cluster.needs_pruning(cause):
+            message += compose(" {}", IF_PRUNED)
 
         severity = Severity.BREAKS
         if caveat := _explain_harmless_removal(cluster, referrer, link, cause):
@@ -310,6 +313,8 @@ def check_deleted_scopes(cluster: Transition) -> Iterator[RawFinding]:
             message = compose(
                 "Deleting {} also deletes {}, which the manifests still have", scope, names
             )
+            if cluster.needs_pruning(scope):
+                message += compose(", {}", IF_PRUNED)
             severity = Severity.NOTE if cluster.input.has_render_problems else Severity.BREAKS
             yield scope.report(severity, Check.DELETED_SCOPE, (), message)
 

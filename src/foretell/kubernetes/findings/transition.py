@@ -71,6 +71,11 @@ class Transition:
         self.changes = [change for change in all_changes if change.is_made]
         versions = (version for change in self.changes for version in (change.old, change.new))
         self._changed = {version.identity for version in versions if version}
+        self._conditional = {
+            change.old.identity
+            for change in self.changes
+            if change.old and change.facts.needs_pruning
+        }
 
         # A fixed order gives the same findings whether an unchanged object is in a compared
         # application or among the related objects.
@@ -85,6 +90,10 @@ class Transition:
     def is_changed(self, resource: ClusterObject) -> bool:
         """Return whether the deployer creates, updates or deletes the object."""
         return resource.identity in self._changed
+
+    def needs_pruning(self, resource: ClusterObject) -> bool:
+        """Return whether the object is deleted only if an unknown tool prunes."""
+        return resource.identity in self._conditional
 
     def list_lasting(self, *kinds: GroupKind) -> list[tuple[ClusterObject, ClusterObject]]:
         """Return `(old, new)` for each object of these kinds that stays, changed or not."""
