@@ -21,6 +21,10 @@ from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
 REMOTE_STATE: Final = "terraform_remote_state"
 TREE: Final = "/<repository>"
 """Stands for the top of the repository in absolute paths, which differs between checkouts."""
+_PREFIXED_KEY: Final = (
+    '"${c.bucket}/${trim(lookup(c, "prefix", "env:"), "/")}/${w == "default" ? "" : "${w}/"}'
+    '${lookup(c, "key", "terraform.tfstate")}"'
+)
 _LOCATIONS: Final = {
     LOCAL_BACKEND: 'abspath(w == "default" ? lookup(c, "path", "terraform.tfstate") : '
     '"${lookup(c, "workspace_dir", "terraform.tfstate.d")}/${w}/terraform.tfstate")',
@@ -31,6 +35,11 @@ _LOCATIONS: Final = {
     '${w == "default" ? "" : "env:${w}"}"',
     "consul": '"${c.path}${w == "default" ? "" : "-env:${w}"}"',
     "http": "c.address",
+    "pg": '"${c.conn_str}/${lookup(c, "schema_name", "terraform_remote_state")}/${w}"',
+    "kubernetes": '"${try(c.host, c.config_context)}/${lookup(c, "namespace", "default")}/'
+    '${c.secret_suffix}/${w}"',
+    "oss": _PREFIXED_KEY,
+    "cos": _PREFIXED_KEY,
     "remote": '"${c.organization}/${try(c.workspaces.name, c.workspaces.prefix)}'
     '${try(c.workspaces.name, "") == "" ? w : ""}"',
 }

@@ -74,7 +74,7 @@ async def read_stacks(contexts: Sequence[DispatchContext], tools: AgentTools) ->
     Raises AgentUnavailable.
     """
     targets = await asyncio.gather(*(read_target_stack(context, tools) for context in contexts))
-    changes_states = any(target.is_removed or target.has_new_address for target in targets)
+    changes_states = any(target.may_share_state for target in targets)
     if changes_states and (trees := await _check_out(contexts[0], tools)):
         targets = await add_unlisted_users(targets, trees, tools)
 
@@ -130,13 +130,15 @@ def _check_state_is_unshared(stack: TargetStack, targets: Sequence[TargetStack])
     """Return the stack, with a problem if it starts to use the state of another root module.
 
     Otherwise, a change could plan production's state under the name and the rules of staging,
-    and delete the resources that only the other module declares.
+    and delete the resources that only the other module declares. A stack whose code moves to an
+    unlisted module with its backend would delete them too.
     """
     address = stack.interface.address
-    if not (stack.has_new_address and is_known(address)):
+    if not ((stack.has_new_address or stack.loses_files) and is_known(address)):
         return stack
 
-    sharing = [other for other in targets if other.interface.address == address]
+    others = targets if stack.has_new_address else ()
+    sharing = [other for other in others if other.interface.address == address]
     users = [
         f"{other.directory or '.'} in {other.context.side.environment['name']}"
         for other in sharing

@@ -82,7 +82,8 @@ class TargetStack(Frozen):
         inputs: The options that `interface` was read with, or None if the stack can't be read.
         backend_files: The config's `backendFiles`, relative to `directory`.
         unlisted_users: The root modules that aren't targets, but may use its state. Only set if
-            the stack is removed or has a new address.
+            `may_share_state`.
+        loses_files: Whether the change deletes some of its code, which may have moved elsewhere.
     """
 
     context: DispatchContext
@@ -101,11 +102,17 @@ class TargetStack(Frozen):
     inputs: StackInputs | None = None
     backend_files: tuple[str, ...] = ()
     unlisted_users: tuple[StateUser, ...] = ()
+    loses_files: bool = False
 
     @property
     def is_removed(self) -> bool:
         """Whether only the base has this target."""
         return self.is_target and self.context.proposed is None
+
+    @property
+    def may_share_state(self) -> bool:
+        """Whether its plan may delete the resources of another module with the same state."""
+        return self.is_removed or self.has_new_address or self.loses_files
 
 
 class _SideStack(Frozen):
@@ -198,6 +205,10 @@ async def _compare_with_base(
         is_changed=True,
         changed_files=changed_files,
         has_new_address=interface.changes_state(base_interface),
+        loses_files=any(
+            path.endswith(CONFIGURATION_SUFFIXES) and path not in head.stack.files
+            for path in changed_files
+        ),
     )
 
 

@@ -42,6 +42,7 @@ from foretell.terraform.stack import DiskTree, Stack, is_generated, read_module_
 _ROOT_FILES: Final = (*UNIT_FILES, "terraform.tfstate", "terraform.tfstate.d")
 _MAY_HAVE_BACKEND: Final = re.compile(r'\b(?:backend|cloud)(?:"\s*+:|\s*+(?:"?\w++"?\s*+)?\{)')
 """Matches `backend "s3" {` and `cloud {`, and `"backend":` in JSON."""
+_BACKEND_FILE: Final = re.compile(r".*\.tfbackend|(?=.*backend).*\.(?:hcl|conf|config|tfvars)")
 
 
 class _Match(Enum):
@@ -106,13 +107,13 @@ def _may_have_backend(files: Mapping[str, str]) -> bool:
 async def add_unlisted_users(
     targets: Sequence[TargetStack], trees: Sides[Path], tools: AgentTools
 ) -> list[TargetStack]:
-    """Return the targets, with `unlisted_users` for those that are removed or get a new state."""
+    """Return the targets, with `unlisted_users` for those that may share their state."""
     states = {
         index: _State(
             target.interface.address, target.inputs, target.backend_files, target.is_removed
         )
         for index, target in enumerate(targets)
-        if target.inputs and (target.is_removed or target.has_new_address)
+        if target.inputs and target.may_share_state
     }
     root_modules = await tools.isolation.run(find_root_modules, trees.latest)
     # The entry of a moved directory may lack one of its old environments.
@@ -171,14 +172,15 @@ def _read_module(
 
     interface = read_interface(head, StackInputs(directory))
     base_interface = read_interface(base, StackInputs(directory))
-    is_new = not _has_code(base) or interface.changes_state(base_interface)
+    in_files = _read_addresses_in_files(head)
+    is_new = (
+        not _has_code(base)
+        or interface.changes_state(base_interface)
+        or not in_files <= _read_addresses_in_files(base)
+    )
 
     read_address = cache(partial(_read_own_address, head))
-    files = (head.tree / directory).glob("*.tfbackend")
-    declared = [
-        interface.address,
-        *(read_address(DEFAULT_WORKSPACE, (file.name,)) for file in files),
-    ]
+    declared = interface.address, *in_files
 
     matches = {}
     for index, state in states.items():
@@ -196,6 +198,18 @@ def _read_module(
 def _has_code(module: Stack) -> bool:
     names = module.read_directory(module.module)
     return module.unit is not None or any(name.endswith(CONFIGURATION_SUFFIXES) for name in names)
+
+
+def _read_addresses_in_files(module: Stack) -> set[str]:
+    """Return its address with each file such as `backend.hcl` or `envs/prod.tfbackend`."""
+    directory = module.tree / module.module
+    addresses = set()
+    for file in (*directory.glob("*"), *directory.glob("*/*")):
+        name = str(file.relative_to(directory))
+        is_of_other_module = file.parent != directory and any(file.parent.glob("*.tf"))
+        if _BACKEND_FILE.fullmatch(name) and not is_of_other_module:
+            addresses.add(_read_own_address(module, DEFAULT_WORKSPACE, (name,)))
+    return addresses
 
 
 def _read_own_address(module: Stack, workspace: str, backend_files: tuple[str, ...]) -> str:

@@ -87,6 +87,16 @@ OTHER_MODULES = {
         {**module("new", ""), "new/a.tfbackend": SETTINGS},
         CERTAIN,
     ),
+    "edited backend file": (
+        {**module("new", ""), "new/backend.hcl": SETTINGS.replace("db", "web")},
+        {**module("new", ""), "new/backend.hcl": SETTINGS},
+        CERTAIN,
+    ),
+    "undecidable, edited backend file": (
+        {**module("new", ""), "new/envs/a.tfbackend": 'prefix = "web"'},
+        {**module("new", ""), "new/envs/a.tfbackend": 'prefix = "db"'},
+        POSSIBLE,
+    ),
     "moved, and also a source": (
         {},
         {**module("new"), "web/terragrunt.hcl": OTHER_UNIT + SOURCE},
@@ -144,6 +154,31 @@ async def test_a_moved_module_is_read_with_the_options_of_its_old_entry(
     head = {f"new/{name}": text for name, text in files.items()}
     stacks = await read(tmp_path, base, head, "old", **config)
     assert stacks.find_heir("old") == heir
+
+
+@pytest.mark.parametrize(
+    ("name", "settings"),
+    [
+        ("pg", 'conn_str = "postgres://db"\nschema_name = "web"'),
+        ("kubernetes", 'config_context = "prod"\nsecret_suffix = "web"'),
+        ("oss", 'bucket = "acme"\nprefix = "web"'),
+        ("cos", 'bucket = "acme"\nkey = "web"'),
+    ],
+)
+async def test_an_earlier_copy_is_the_heir_with_any_backend(
+    tmp_path: Path, name: str, settings: str
+) -> None:
+    code = backend(settings).replace("gcs", name)
+    head = {"new/main.tf": code, "other/main.tf": code.replace("web", "mail")}
+    stacks = await read(tmp_path, {"old/main.tf": code} | head, head, "old")
+    assert stacks.stacks["old"].unlisted_users == (CERTAIN,)
+
+
+async def test_a_stack_is_not_emptied_by_a_move_that_leaves_its_backend(tmp_path: Path) -> None:
+    code = 'resource "terraform_data" "db" {}'
+    head = module("old") | module("new") | {"new/db.tf": code}
+    stacks = await read(tmp_path, module("old") | {"old/db.tf": code}, head, "old")
+    assert "the same state as new" in stacks.stacks["old"].problems[0]
 
 
 async def test_a_listed_stack_with_an_edited_backend_may_be_the_heir(tmp_path: Path) -> None:

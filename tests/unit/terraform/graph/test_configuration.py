@@ -96,7 +96,7 @@ def test_unknown_parts_match_any_text(first: str, second: str, expected: bool) -
             f"{TREE}/x.tfstate",
             f"{TREE}/app/terraform.tfstate.d/w/terraform.tfstate",
         ),
-        ("pg", {}, UNKNOWN, UNKNOWN),
+        ("oci", {}, UNKNOWN, UNKNOWN),
     ],
 )
 def test_addresses(backend: str, config: Any, default: str, other: str) -> None:
