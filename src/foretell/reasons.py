@@ -206,25 +206,20 @@ class Reason(StrEnum):
         "its inputs change, but no rendered object does",
         _REVIEW,
     )
-    """You changed an input, and the rendered objects stay the same. They may still change in the
-    real deployment, which has more information than the plan. For example, a chart may use a value
-    only if the cluster has a certain API.
+    """You changed an input, and the rendered objects stay the same. But the render has a random
+    field, a placeholder or an unevaluated function, which may hide the effect.
 
     `the values of the chart web change, but the rendered objects don't`
 
     Review the templates that use the changed input."""
-    UNSEEN_EDIT = "unseen-edit", _HIDDEN, "an edit doesn't show in the render"
-    """You edited a template or a value of a chart, and none of the chart's renders shows that edit.
-    The real deployment may use it, because Foretell has guessed the chart's values, your CI passes
-    `--set` keys that the inventory lacks, Flux adds values from a Secret, or the template queries
-    the cluster with `lookup` or `.Capabilities`.
+    UNSEEN_EDIT = "unseen-edit", _HIDDEN, "an edited template queries the cluster"
+    """You edited a template that calls `lookup` or `.Capabilities`, and no changed object comes
+    from it. With the answers of your cluster, one may.
 
-    `an edit of templates/extra.yaml doesn't show in this render of the chart web`
+    `no changed object comes from web/templates/db.yaml, which calls lookup`
 
-    [List the chart](../guides/discovery.md) with its values files, and [account for each `--set`
-    key](../guides/discovery.md#add-values-that-ci-passes-with---set). For `.Capabilities`,
-    [set](../guides/discovery.md#change-a-deployments-config) `apiVersions` and `kubeVersion`.
-    Review an edit behind `lookup` or a Secret yourself."""
+    For `.Capabilities`, [set](../guides/discovery.md#change-a-deployments-config) `apiVersions` and
+    `kubeVersion`. Review an edit behind `lookup` yourself."""
     NEW_USE = "new-use", _HIDDEN, "it uses a value that the plan lacks", _REVIEW
     """Your change starts to use a secret, a variable, `lookup`, `.Capabilities` or a condition
     on the time. Policy rules can't see the resulting values. This reason only matters if a
@@ -436,6 +431,16 @@ class Reason(StrEnum):
     `web 1.x resolves to 1.4.2, but can change after this plan`
 
     Pin an exact version, a digest or a commit."""
+    # Only the denial of a rule reports it.
+    MISSING_VALUES = "missing-values", Consequence.INCOMPLETE_INPUT
+    """A mandatory rule can't evaluate an edit of a chart, because the plan [lacks some of the
+    chart's values](../concepts/contract.md#edits-without-a-visible-effect).
+
+    `the chart's values are only guessed`
+
+    [List the chart](../guides/discovery.md) with its values files, and [account for each `--set`
+    key](../guides/discovery.md#add-values-that-ci-passes-with---set). Merge that entry first. For
+    values from a Secret, ask someone who can override the rule to review the edit."""
     NOT_FOLLOWED = "not-followed", Consequence.REVIEW | Consequence.INCOMPLETE_INPUT
     """A chart renders a Flux or Argo CD object that changes. The `helm` agent shows that object,
     but not the objects that it deploys.

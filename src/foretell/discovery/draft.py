@@ -295,7 +295,7 @@ def _list_text_keys(
         for file in files.list_files(join(target.path, part))
     }
     switches = ChartTemplates(chart).find_switches(sorted(paths), values)
-    return tuple(sorted(map(".".join, paths - switches.keys)))
+    return tuple(sorted(map(".".join, paths - switches)))
 
 
 def _explain_command(command: HelmCommand, files: RepositoryFiles) -> str:

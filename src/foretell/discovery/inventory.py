@@ -15,7 +15,6 @@ whose config is a template over the resource:
 """
 
 import json
-from collections import defaultdict
 from collections.abc import Sequence
 
 from foretell.discovery.overrides import merge_overrides, read_agent_config
@@ -27,7 +26,7 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.inventory.template import render_in_process
 from foretell.kubernetes.sources.files import BASE, HEAD
 from foretell.model.context import ClusterPeer
-from foretell.model.inventory import ChartRelease, Guesses
+from foretell.model.inventory import Guesses
 from foretell.text.nested import get_map
 
 DEPLOYMENT_KEY = "deployment"
@@ -63,8 +62,6 @@ _AGENT_CONFIGS: dict[Tool, dict[str, object]] = {
         "backendConfig": "{{ resource.config.backendConfig }}",
     },
 }
-_MAX_RELEASES = 50
-"""How many releases of a chart are searched for one that shows an edit."""
 _GITOPS_SETTINGS = {"repo_aliases", "branch", "allowed_sources", "clusters", "plugins"}
 
 
@@ -103,12 +100,8 @@ def describe_targets(
             for slug, target in sorted(representatives.items())
         ],
     }
-    by_path = defaultdict[str, list[DiscoveredTarget]](list)
-    for target in targets:
-        by_path[target.path].append(target)
     guesses = {
-        target.identifier: _collect_guesses(target, by_path[target.path], settings, assumed_aliases)
-        for target in targets
+        target.identifier: _collect_guesses(target, settings, assumed_aliases) for target in targets
     }
     return DiscoveredItems(content, guesses)
 
@@ -152,10 +145,7 @@ def _describe_peer(versions: Sequence[DiscoveredTarget], settings: DiscoveryMode
 
 
 def _collect_guesses(
-    target: DiscoveredTarget,
-    siblings: Sequence[DiscoveredTarget],
-    settings: DiscoveryModel,
-    assumed_aliases: Sequence[str],
+    target: DiscoveredTarget, settings: DiscoveryModel, assumed_aliases: Sequence[str]
 ) -> Guesses:
     if target.tool is Tool.TERRAFORM:
         if_no_state = explain_missing_state(target, settings) if target.variant.is_guess else ""
@@ -165,19 +155,8 @@ def _collect_guesses(
     aliases = () if target.tool is Tool.HELM else tuple(assumed_aliases)
     overrides = read_agent_config(target, settings)
     overrides = get_map(overrides, "helm") or overrides
-    if not target.is_chart or "valuesFiles" in overrides:
-        return Guesses(aliases)
-
-    releases = tuple(
-        ChartRelease(
-            other.release_name,
-            other.namespace,
-            other.files,
-            get_map(overrides, "values") or dict(other.values),
-        )
-        for other in siblings[:_MAX_RELEASES]
-    )
-    return Guesses(aliases, has_guessed_values=not target.is_listed, releases=releases)
+    has_declared_values = target.is_listed or "valuesFiles" in overrides
+    return Guesses(aliases, has_guessed_values=target.is_chart and not has_declared_values)
 
 
 def _make_selector(field: str, value: str) -> str:

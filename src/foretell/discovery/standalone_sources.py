@@ -97,7 +97,7 @@ def collect_sources(
         items = describe_targets(targets, settings, aliases.assumed)
         for agent in items.content["jobAgents"]:
             agent["config"]["applicationRows"] = False
-        # A standalone render is incomplete anyway, so its edits needn't be tested.
+        # A standalone render is incomplete anyway, for the cause that its assumption states.
         guesses = {key: Guesses(guess.assumed_aliases) for key, guess in items.guesses.items()}
         return replace(items, guesses=guesses)
 

@@ -74,6 +74,7 @@ class PlanInputs:
         cluster_peers: The other listed paths in the cluster of each resource, by its identifier.
         searches_policies: Only search for admission policies: see `planning/peer_policies.py`.
         policy_peers: The deployments in which that search has found some, by `Target.key`.
+        shown_files: The changed files that some target shows: see `planning/unseen_edits.py`.
     """
 
     deployment: Deployment
@@ -92,6 +93,7 @@ class PlanInputs:
     cluster_peers: Mapping[str, tuple[ClusterPeer, ...]] = field(default_factory=dict)
     searches_policies: bool = False
     policy_peers: Mapping[tuple[str, str], tuple[str, ...]] = field(default_factory=dict)
+    shown_files: tuple[str, ...] = ()
 
     @property
     def is_trusted(self) -> bool:

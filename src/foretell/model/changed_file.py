@@ -64,8 +64,8 @@ class ChangedFile:
             requires for a low risk. False if it also configures a tool, or changes template logic.
         may_have_objects: Whether an uncovered file may deploy objects that bypass the policy rules.
         is_newly_listed: Whether it exists in the base, and the base's list doesn't cover it.
-        is_overridden: Whether it has an edit that only a target which auto-detection has missed
-            would get: see `planning/overridden.py`.
+        is_overridden: Whether it's edited, but has no visible effect on any target, for example
+            because another file overrides it: see `planning/unseen_edits.py`.
         blocks: Whether it fails the check, because it's uncovered and a mandatory rule may apply.
         finding_lines: Where to annotate findings (problems in rendered objects), as
             `(object, field, line)`, such as `("Deployment/shop/web", "spec.selector", 12)`.

@@ -158,8 +158,8 @@ class CommitReport:
         return [file for file in self.files if file.coverage is Coverage.EXCLUDED]
 
     @property
-    def overridden_files(self) -> list[ChangedFile]:
-        """The changed files with an edit that all auto-detected targets override."""
+    def unseen_files(self) -> list[ChangedFile]:
+        """The edited files that have no visible effect on any target."""
         return [file for file in self.files if file.is_overridden]
 
     @property
@@ -186,7 +186,7 @@ class CommitReport:
     @property
     def has_unplanned_changes(self) -> bool:
         """Whether the commit may have effects that appear in no target's diff."""
-        files = self.uncovered_files or self.overridden_files
+        files = self.uncovered_files or self.unseen_files
         return bool(files or self.inventory_changes or self.changed_outside_diff)
 
     @cached_property

@@ -30,6 +30,7 @@ from foretell.model.inventory import (
     CompareSettings,
     Guesses,
 )
+from foretell.model.names import TargetNames
 from foretell.model.plan import (
     AgentId,
     CommitRef,
@@ -316,6 +317,8 @@ class DispatchContext:
     """Only `Evidence.enforces_policies` is needed. Just the built-in agents get such a context."""
     policy_peers: tuple[str, ...] = ()
     """The slugs of other deployments that may enforce admission policies in the same cluster."""
+    shown_files: tuple[str, ...] = ()
+    """The changed files that an earlier round has seen an effect of, on any target."""
 
     # Set by `apply_policies`, and only if two revisions of a repository are compared.
     needs_all_objects: bool = False
@@ -356,6 +359,15 @@ class DispatchContext:
     def assumes_sources(self) -> bool:
         """Whether to read the planned commit instead of other branches or missing repositories."""
         return bool(self.assumption and self.assumption.kind is AssumptionKind.THIS_REVISION)
+
+    @property
+    def is_guessed(self) -> bool:
+        """Whether auto-detection has found the target, instead of a list or an inventory."""
+        return self._names is not None and not self._names.is_listed
+
+    @property
+    def _names(self) -> TargetNames | None:
+        return TargetNames.from_metadata(self.side.resource.get("metadata", {}))
 
     @property
     def lacks_values(self) -> bool:

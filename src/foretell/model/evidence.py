@@ -125,6 +125,15 @@ class Evidence:
     changed_files: tuple[str, ...] | None = None
     """The changed files that were read, or None if the target's inputs are unknown: the agent
     doesn't track reads, or hasn't opened the repository."""
+    shown_files: tuple[str, ...] = ()
+    """The changed files that have a visible effect. Only the built-in agents set this."""
+    unseen_files: tuple[str, ...] = ()
+    """The edited files that have none. `planning/unseen_edits.py` compares the targets."""
+    changes_only_charts: bool = False
+    """Files change, but none outside of charts and their values files has an edit."""
+    depends_on_cluster: bool = False
+    """The inputs of a chart change that queries the cluster, so the target may need a deployment
+    even if its diff is empty."""
     job_variables: tuple[str, ...] = ()
     """The names of the CI job's environment variables that the target reads. The job may set them
     from a changed file, which the agent can't see."""

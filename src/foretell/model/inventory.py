@@ -167,16 +167,6 @@ class Environment:
 
 
 @dataclass(frozen=True, slots=True)
-class ChartRelease:
-    """The settings with which a discovered target renders its chart."""
-
-    name: str
-    namespace: str
-    values_files: tuple[str, ...]
-    values: JsonObject = field(repr=False)
-
-
-@dataclass(frozen=True, slots=True)
 class Guesses:
     """The uncertainties about a resource that `discovery/` has auto-detected. YAML can't set them.
 
@@ -187,14 +177,12 @@ class Guesses:
         ambiguity_if_no_state: The message to use if the stack has no Terraform state. Only set if
             the stack's existence is a guess.
         has_guessed_values: It's a chart that the inventory doesn't list.
-        releases: The targets of the same chart, which may show an edit that this one doesn't.
     """
 
     assumed_aliases: tuple[str, ...] = ()
     ambiguity: str = ""
     ambiguity_if_no_state: str = ""
     has_guessed_values: bool = False
-    releases: tuple[ChartRelease, ...] = ()
 
 
 NO_GUESSES = Guesses()

@@ -238,7 +238,9 @@ def require_proof_of_no_changes(done: Done) -> Done:
     if any(result.has_changes is not False for result in object_diffs):
         return done
 
-    diagnostics = (*done.diagnostics, *diagnose_no_changes(done.diagnostics))
+    diagnostics = done.diagnostics
+    if not done.changes_only_charts:  # an unseen edit of a chart gets a note instead
+        diagnostics += tuple(diagnose_no_changes(diagnostics))
     if not is_unknown(diagnostics):
         return done
 

@@ -155,6 +155,18 @@ class TargetRollup:
         return frozenset(paths)
 
     @property
+    def shown_files(self) -> frozenset[str]:
+        """The changed files that have a visible effect on it."""
+        states = self.target.invocations
+        return frozenset(path for state in states for path in state.evidence.shown_files)
+
+    @property
+    def unseen_files(self) -> frozenset[str]:
+        """The edited files that one of its sources reads without a visible effect."""
+        states = self.target.invocations
+        return frozenset(path for state in states for path in state.evidence.unseen_files)
+
+    @property
     def uses(self) -> tuple[SourceUse, ...]:
         """The use of the changed files by each of its Flux and Argo CD objects."""
         return tuple(use for agent in self.agents for use in agent.invocation.evidence.uses)

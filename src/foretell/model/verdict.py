@@ -32,7 +32,7 @@ from foretell.model.plan import JsonObject
 from foretell.model.result import KindChanges
 from foretell.model.roles import Role
 from foretell.model.target import SelectorMatcher
-from foretell.reasons import Consequence
+from foretell.reasons import Consequence, Reason
 
 FINDINGS_POLICY = "findings"
 """The built-in policy whose rules are the checks. It denies findings with the severity `fails`."""
@@ -248,13 +248,22 @@ def make_errored_verdicts(rules: Sequence[Rule], message: str) -> tuple[Verdict,
     return tuple(_make_verdict(rule, VerdictStatus.ERRORED, message) for rule in rules)
 
 
-def require_complete_input(verdict: Verdict, rule: Rule) -> Verdict:
-    """Turn a mandatory rule's pass into a denial or warning, given that its input was partial."""
+def require_complete_input(
+    verdict: Verdict, rule: Rule, diagnostics: Iterable[Diagnostic] = ()
+) -> Verdict:
+    """Turn a mandatory rule's pass into a denial or warning, given that its input was partial.
+
+    The message names the missing values among the target's `diagnostics`.
+    """
     if not rule.mandatory or verdict.status is not VerdictStatus.PASSED:
         return verdict
+
+    causes = (cause.detail for cause in diagnostics if cause.reason is Reason.MISSING_VALUES)
+    cause = next(causes, None)
+    message = f"{_INCOMPLETE}: {cause}" if cause else None
     if rule.warns_if_incomplete:
-        return replace(verdict, warnings=(*verdict.warnings, _INCOMPLETE))
-    denial = Denial(_INCOMPLETE_DENIAL, key=_INCOMPLETE_KEY)
+        return replace(verdict, warnings=(*verdict.warnings, message or _INCOMPLETE))
+    denial = Denial(message or _INCOMPLETE_DENIAL, key=_INCOMPLETE_KEY)
     return replace(verdict, status=VerdictStatus.DENIED, denials=(denial,))
 
 

@@ -10,12 +10,12 @@ a change and call it:
 
 After `planner.py` has planned the known targets, these run in order:
 
+    unseen_edits.py     finds the edits that no target shows
     reverts.py          unblocks the revert of a change that the cluster has refused
     peer_policies.py    notes the admission policies that other deployments may enforce
     guessed_targets.py  removes the targets that discovery guessed wrongly
     coverage.py         finds the changed files that no target reads
     fallback/           renders those files on assumptions
-    overridden.py       flags the edits that all guessed targets override
     risk.py             rates the commit in one word
 
 These modules serve other commands:

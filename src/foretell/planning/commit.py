@@ -34,12 +34,12 @@ from foretell.planning.options import (
     LocalPlanOptions,
     PlanObserver,
 )
-from foretell.planning.overridden import flag_overridden_files
 from foretell.planning.peer_policies import note_peer_policies
 from foretell.planning.planner import Planner
 from foretell.planning.reports import list_targets
 from foretell.planning.reverts import exempt_reverts
 from foretell.planning.risk import assess_risk
+from foretell.planning.unseen_edits import accept_shown_edits, flag_unseen_files
 from foretell.policy.validator import Validator
 from foretell.system.settings import Settings
 
@@ -94,7 +94,8 @@ async def conclude_commit(
         # Scripts expect `changedFiles` in the JSON of every local plan, even if it's empty.
         return replace(report, risk=risk, lists_files=True)
 
-    reports = [await exempt_reverts(change, planner, report) for report in first_round]
+    change, reports = await accept_shown_edits(change, planner, first_round)
+    reports = [await exempt_reverts(change, planner, report) for report in reports]
     reports = await note_peer_policies(change, planner, reports)
 
     # Remove wrongly guessed targets before `compute_coverage`, or their files would count as read.
@@ -119,7 +120,7 @@ async def conclude_commit(
     report = CommitReport(
         tag=planner.request.tag,
         plans=_omit_emptied_deployments(draft.reports, first_round),
-        files=await flag_overridden_files(change, planner.isolation, draft),
+        files=flag_unseen_files(draft.files, draft.targets),
         ambiguities=_list_open_ambiguities(change, draft.reports),
         entry_problems=list_entry_problems(change, files),
         inventory_changes=change.inventory_review.changes,

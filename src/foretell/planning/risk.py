@@ -16,7 +16,7 @@ values behind them are checked during rendering, which sets `Evidence.is_fully_s
 
 from collections.abc import Sequence
 
-from foretell.model.change import Action, Effect, Impact, ResourceChange
+from foretell.model.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.evidence import RemoteChange
@@ -42,6 +42,8 @@ def assess_risk(report: CommitReport) -> Risk:
         risks.add(Risk.UNKNOWN)
     if not report.lists_files:  # the commit may also change a workflow or source code
         risks.add(Risk.REVIEW)
+    if any(_is_guess(rollup) and _list_changes(rollup) for rollup in targets):
+        risks.add(Risk.REVIEW)
     if report.inventory_changes or report.entry_problems or not _has_only_minor_updates(targets):
         risks.add(Risk.REVIEW)
 
@@ -50,7 +52,7 @@ def assess_risk(report: CommitReport) -> Risk:
 
 
 def is_routine_update(targets: Sequence[TargetRollup]) -> bool:
-    """Return whether the affected targets alone would give a commit the rating `routine`."""
+    """Return whether the changes of the affected targets alone would be rated `routine`."""
     risks = set(map(_assess_target, targets)) - {Risk.NONE}
     return risks == {Risk.ROUTINE} and _has_only_minor_updates(targets)
 
@@ -79,6 +81,15 @@ def _assess_target(rollup: TargetRollup) -> Risk:
     if not changes:
         return Risk.REVIEW if rollup.has_changes else Risk.NONE
     return Risk.ROUTINE if all(map(_is_plain_update, changes)) else Risk.REVIEW
+
+
+def _is_guess(rollup: TargetRollup) -> bool:
+    """Return whether neither a list nor a Flux or Argo CD object states how it's deployed."""
+    if rollup.names is None or rollup.names.is_listed:
+        return False
+    return not any(
+        use.deployer_key and use.deployer_key.kind in DEPLOYER_KINDS for use in rollup.uses
+    )
 
 
 def _has_unknown_changes(rollup: TargetRollup) -> bool:

@@ -335,7 +335,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
             release(valuesFrom=[{"kind": "ConfigMap", "name": "values"}]), CHART
         ),
     },
-    Reason.UNSEEN_CHANGE: {"capabilities": Commit(RELEASE | CAPABILITIES, NEW_VALUES)},
+    Reason.UNSEEN_CHANGE: {"random": Commit(RELEASE | chart("{{ randAlpha 9 }}"), NEW_VALUES)},
     Reason.NEW_USE: {
         "secret": Commit(VARIABLES, USES_VARIABLE, has_mandatory_rules=True),
         "lookup": Commit(RELEASE | CHART, LOOKUP, has_mandatory_rules=True),
@@ -462,6 +462,7 @@ WITHOUT_SCENARIO = {
     Reason.NOT_EVALUATED: "it needs helmfile, which the fast tests don't install",
     Reason.UNPINNED: "it needs a registry",
     Reason.UNSEEN_EDIT: "it needs auto-detection: see test_unseen_edits.py",
+    Reason.MISSING_VALUES: "it needs auto-detection: see test_unseen_edits.py",
     Reason.OVERRIDDEN_VALUE: "it needs a workflow: see test_ci_values.py",
     Reason.ASSUMED_INVENTORY: "it needs a server: see test_recorded_versions.py",
     Reason.UNUSABLE_RECORD: "it needs a server: see test_recorded_versions.py",

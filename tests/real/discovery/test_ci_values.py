@@ -142,24 +142,8 @@ async def test_another_failure_beside_a_placeholder_still_blocks(shop: Shop, lin
     assert result.risk == "blocked"
 
 
-@pytest.mark.parametrize(
-    ("values", "risk"),
-    [("{}", "unknown"), ("{stage: placeholder-stage}", "unknown"), ("{stage: prod}", "review")],
-)
-async def test_an_edit_behind_a_value_from_ci_is_unknown_until_it_is_configured(
-    shop: Shop, values: str, risk: str
-) -> None:
-    line = f"chart: {{environments: [prod], valuesFiles: [values-prod.yaml], values: {values}}}"
-    files = workflow("stage") | {"foretell.yaml": f"discovery: {{apps: {{paths: {{{line}}}}}}}"}
-
-    result = await plan_edit(shop, files, ONLY_IN_PROD, old="small")
-
-    assert result.risk == risk
-    assert bool(result.changes) is (risk == "review")
-
-
 @pytest.mark.parametrize(("on_incomplete", "code"), [("block", 3), ("warn", 0)])
-async def test_a_mandatory_rule_does_not_pass_such_an_edit(
+async def test_a_mandatory_rule_does_not_pass_an_edit_behind_a_value_from_ci(
     shop: Shop, database: str, on_incomplete: str, code: int
 ) -> None:
     rule = {"name": "any", "enforcement": "mandatory", "rego": "package foretell\ndeny := set()"}
@@ -170,107 +154,6 @@ async def test_a_mandatory_rule_does_not_pass_such_an_edit(
     result = await plan_in_both(shop, database, branches, [policy])
 
     assert result.code == code
-
-
-async def test_a_diff_in_another_template_does_not_hide_such_an_edit(shop: Shop) -> None:
-    other = CONFIG_MAP.replace("web", "other")
-    helper = '{{ define "isProd" }}{{ if eq .Values.stage "prod" }}yes{{ end }}{{ end }}'
-    files = workflow("stage") | {
-        TEMPLATE: CONFIG_MAP + '{{ if include "isProd" . }}\n  size: small\n{{ end }}',
-        "chart/templates/_helpers.tpl": helper,
-        "chart/templates/other.yaml": other,
-    }
-    edits = {
-        TEMPLATE: files[TEMPLATE].replace("small", "large"),
-        "chart/templates/other.yaml": other.replace("red", "blue"),
-    }
-
-    result = await plan(shop, files, edits)
-
-    assert (result.risk, len(result.changes)) == ("unknown", 1)
-
-
-IS_PROD = 'eq .Values.stage "prod"'
-SIZE = "\n  size: small\n"
-HIDDEN_SIZES = {
-    "if": ONLY_IN_PROD,
-    "else": "{{ if ne .Values.stage `prod` }}\n{{ else }}" + SIZE + "{{ end }}",
-    "else if": "{{ if false }}\n{{ else if " + IS_PROD + " }}" + SIZE + "{{ end }}",
-    "nested": "{{ if " + IS_PROD + " }}{{ if true }}{{ end }}" + SIZE + "{{ end }}",
-    "variable": "{{ $a := .Values.stage }}{{ if eq $a `prod` }}" + SIZE + "{{ end }}",
-    "with": "{{ with .Values }}{{ if eq .stage `prod` }}" + SIZE + "{{ end }}{{ end }}",
-    "index": '{{ if eq (index .Values "stage") `prod` }}' + SIZE + "{{ end }}",
-    "ternary": "  size: {{ ternary `small` `tiny` (" + IS_PROD + ") }}",
-    "assigned above": "{{ $a := `small` }}" + ONLY_IN_PROD.replace("small", "{{ $a }}"),
-    "helper inside": ONLY_IN_PROD.replace("small", '{{ include "size" . }}'),
-    "inside a helper": '{{ include "web.prod" . }}',
-    "value": ONLY_IN_PROD.replace("small", "{{ .Values.size }}"),
-    "aliased value": "{{ $v := .Values }}" + ONLY_IN_PROD.replace("small", "{{ $v.size }}"),
-    "selected value": "  size: a{{ index .Values.sizes .Values.stage }}",
-    "selected file": "  size: a{{ .Files.Get (print .Values.stage `.conf`) }}",
-}
-SHOWN_SIZES = {
-    "loop": "{{ range .Values.hosts }}" + SIZE + "{{ end }}",
-    "printed": "  image: small:{{ .Values.image.tag }}",
-    "after a branch": ONLY_IN_PROD.replace("size: small", "a: b") + SIZE,
-    "other condition": "  a: {{ .Values.stage }}\n{{ if .Values.size }}" + SIZE + "{{ end }}",
-    "map with defaults": "{{ with .Values.image }}\n  image: small:{{ .tag }}\n{{ end }}",
-    "value in the diff": "{{ if .Values.stage }}\n  size: {{ .Values.size }}\n{{ end }}",
-}
-SIZE_FILES = {
-    "helper inside": "chart/templates/_size.tpl",
-    "inside a helper": "chart/templates/_prod.tpl",
-    "selected file": "chart/prod.conf",
-    **{name: "chart/values-prod.yaml" for name in HIDDEN_SIZES | SHOWN_SIZES if "value" in name},
-}
-
-
-@pytest.mark.parametrize("name", HIDDEN_SIZES | SHOWN_SIZES)
-async def test_a_visible_edit_does_not_hide_one_in_a_branch(shop: Shop, name: str) -> None:
-    files = {
-        TEMPLATE: CONFIG_MAP + (HIDDEN_SIZES | SHOWN_SIZES)[name],
-        "chart/values-prod.yaml": "{size: small, sizes: {prod: small}, hosts: [a]}",
-        "chart/prod.conf": "small",
-        "chart/templates/_size.tpl": '{{ define "size" }}small{{ end }}',
-        "chart/templates/_prod.tpl": '{{ define "web.prod" }}' + ONLY_IN_PROD + "{{ end }}",
-    }
-    # Any unseen edit makes the result Unknown, so edit only the one that the case is about.
-    path = SIZE_FILES.get(name, TEMPLATE)
-    edits = files | {path: files[path].replace("small", "large")}
-    edits[TEMPLATE] = edits[TEMPLATE].replace("red", "blue")
-
-    result = await plan(shop, workflow("stage", "image.tag", "hosts[0]") | files, edits)
-
-    assert "color: blue" in result.comment
-    assert ("large" in result.changes[0]["diff"]) is (name in SHOWN_SIZES)
-    assert result.risk == ("unknown" if name in HIDDEN_SIZES else "review")
-
-
-async def test_a_visible_flag_does_not_hide_one_in_a_branch(shop: Shop) -> None:
-    lines = "  a: '{{ .Values.a }}'\n" + ONLY_IN_PROD.replace("small", "'{{ .Values.b }}'")
-    files = {TEMPLATE: CONFIG_MAP + lines, "chart/values-prod.yaml": "{a: false, b: false}"}
-    edits = {"chart/values-prod.yaml": "{a: true, b: true}"}
-
-    assert (await plan(shop, workflow("stage") | files, edits)).risk == "unknown"
-
-
-async def test_an_edit_shows_if_the_condition_around_its_template_is_true(shop: Shop) -> None:
-    template = "{{- if .Values.stage }}\n" + CONFIG_MAP + "{{- end }}\n"
-    files = workflow("stage") | {TEMPLATE: template}
-
-    result = await plan(shop, files, {TEMPLATE: template.replace("red", "blue")})
-
-    assert (result.risk, len(result.changes)) == ("review", 1)
-
-
-async def test_a_new_template_may_use_a_shared_helper_with_a_branch(shop: Shop) -> None:
-    template = CONFIG_MAP + '  a: {{ include "a" . }}'
-    helper = '{{ define "a" }}{{ if .Values.stage }}b{{ end }}{{ end }}'
-    files = workflow("stage") | {TEMPLATE: template, "chart/templates/_a.tpl": helper}
-
-    result = await plan(shop, files, {"chart/templates/db.yaml": template.replace("web", "db")})
-
-    assert (result.risk, len(result.changes)) == ("review", 1)
 
 
 @pytest.mark.parametrize(
@@ -302,9 +185,9 @@ async def test_a_condition_can_get_a_value_through_a_helper(shop: Shop, conditio
     helper = {"chart/templates/_helpers.tpl": '{{ define "stage" }}{{ .Values.stage }}{{ end }}'}
     lines = f"{{{{ if {condition} }}}}\n  size: small\n{{{{ end }}}}"
 
-    result = await plan_edit(shop, workflow("stage") | helper, lines, old="small")
+    result = await plan_edit(shop, workflow("stage") | helper, lines)
 
-    assert result.risk == "unknown"
+    assert "render lacks `stage`" in result.comment
 
 
 def run_in_ci(*lines: str) -> dict[str, str]:
@@ -368,13 +251,13 @@ CHOSEN_VALUE = {
     ],
     ids=["subchart", "file", "value"],
 )
-async def test_an_edit_of_what_a_value_selects_is_unknown(
+async def test_a_value_that_selects_something_is_a_switch(
     shop: Shop, files: dict[str, str], key: str, path: str
 ) -> None:
     result = await plan(shop, workflow(key) | files, {path: files[path].replace("red", "blue")})
 
-    assert result.risk == "unknown"
-    assert "```yaml" not in result.comment
+    assert result.document["headline"] == "No rendered changes"
+    assert f"render lacks `{key}`" in result.text
 
 
 async def test_a_placeholder_is_blamed_although_later_ones_change_nothing(shop: Shop) -> None:
@@ -488,50 +371,7 @@ async def test_the_keys_of_another_release_do_not_count(shop: Shop, file: str, c
 
     result = await plan_edit(shop, files, ONLY_IN_PROD, old="small")
 
-    assert [target["hasChanges"] for target in result.targets].count(None) == 2
-    assert result.messages.count("depend on `stage`") == count
-
-
-async def test_an_unseen_value_is_reported_once_for_all_templates(shop: Shop) -> None:
-    template = CONFIG_MAP + ONLY_IN_PROD.replace("small", "{{ .Values.size }}")
-    files = {TEMPLATE: template, "chart/templates/db.yaml": template.replace("web", "db")}
-
-    result = await plan(shop, workflow("stage") | files, {"chart/values-prod.yaml": "size: a"})
-
-    assert result.comment.count("It may depend on `stage`") == 1
-
-
-@pytest.mark.parametrize(
-    ("action", "other", "risk"),
-    [
-        (".Values.text", "{{/* set it */}}", "review"),
-        (".Values.text", '{{ $_ := set .Values "text" .Values.size }}', "unknown"),
-        ('index $ "Values" "size"', "", "unknown"),
-        ("toJson .Values", "", "unknown"),
-    ],
-)
-async def test_a_condition_hides_only_values_that_its_template_may_read(
-    shop: Shop, action: str, other: str, risk: str
-) -> None:
-    files = workflow("stage") | {
-        TEMPLATE: CONFIG_MAP + ONLY_IN_PROD.replace("small", f"{{{{ {action} }}}}"),
-        "chart/templates/z.yaml": other,
-    }
-
-    assert (await plan(shop, files, {"chart/values-prod.yaml": "size: a"})).risk == risk
-
-
-@pytest.mark.parametrize(("word", "is_hidden"), [("red", False), ("tiny", True)])
-async def test_a_helper_excludes_the_lines_after_its_end(
-    shop: Shop, word: str, is_hidden: bool
-) -> None:
-    old = '{{ define "size" }}{{ if . }}very{{ end }} tiny{{ end }}\n' + CONFIG_MAP
-    user = ONLY_IN_PROD.replace("small", '{{ include "size" . }}')
-    files = workflow("stage") | {TEMPLATE: old, "chart/templates/extra.yaml": user}
-
-    result = await plan(shop, files, {TEMPLATE: old.replace(word, "new")})
-
-    assert (Reason.UNSEEN_EDIT in result.reasons) is is_hidden
+    assert sum("lacks `stage`" in note.detail for note in result.diagnostics) == count
 
 
 @pytest.mark.parametrize(("key", "restarts"), [("seed", False), ("", True)])
@@ -547,22 +387,6 @@ async def test_a_random_field_predicts_a_restart_only_with_the_real_values(
 
     assert "1 field differs on each render" in result.messages
     assert ("a sync will restart" in result.messages) is restarts
-
-
-@pytest.mark.parametrize(("path", "may_read"), [('"page.txt"', False), (".Values.stage", True)])
-async def test_a_comment_does_not_make_a_file_part_of_the_templates(
-    shop: Shop, path: str, may_read: bool
-) -> None:
-    files = workflow("stage") | {
-        "chart/values.yaml": "# Compare extras/big.yaml\nstage: dev\nreadOnlyRootFilesystem: true",
-        "chart/extras/big.yaml": "size: 1",
-        TEMPLATE: CONFIG_MAP
-        + ONLY_IN_PROD.replace("small", f"{{{{ tpl (.Files.Get {path}) . }}}}"),
-    }
-
-    result = await plan(shop, files, {"chart/extras/big.yaml": "size: 2"})
-
-    assert ("edit of `extras/big.yaml`" in result.messages) is may_read
 
 
 @pytest.mark.parametrize(
@@ -604,16 +428,6 @@ async def test_a_substituted_variable_may_be_overridden(shop: Shop, ci: dict[str
     result = await plan(shop, files | ci, {"misc/south.yaml": "a: 2"})
 
     assert "misc/south.yaml" in result.uncovered_paths
-
-
-async def test_a_condition_may_hide_a_new_app_version(shop: Shop) -> None:
-    template = CONFIG_MAP + ONLY_IN_PROD.replace("small", "{{ .Chart.AppVersion }}")
-    old = CHART["chart/Chart.yaml"] + "\nappVersion: 3.0.0"
-    files = workflow("stage") | {TEMPLATE: template, "chart/Chart.yaml": old}
-
-    result = await plan(shop, files, {"chart/Chart.yaml": old.replace("3.0", "4.0")})
-
-    assert Reason.UNSEEN_EDIT in result.reasons
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,5 @@
 """Flux Kustomizations with a variable in their name."""
 
-import pytest
-
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
 from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
@@ -33,20 +31,13 @@ async def test_a_template_is_no_target(shop: Shop) -> None:
     assert "TOPIC" not in result.text
 
 
-@pytest.mark.parametrize(
-    ("directory", "resource", "is_shown"),
-    [("web/preview/app", "../../base", True), ("web/base", "web.yaml", False)],
-    ids=["its overlay", "overridden in prod"],
-)
-async def test_an_edit_that_affects_only_a_template_needs_review(
-    shop: Shop, directory: str, resource: str, is_shown: bool
-) -> None:
+async def test_an_edit_that_affects_only_a_template_needs_review(shop: Shop) -> None:
     prod = {"web/prod/app/kustomization.yaml": "resources: [../../base]\nnamespace: prod"}
-    edits = {f"{directory}/kustomization.yaml": f"resources: [{resource}]\nnamespace: lab"}
+    edits = {"web/preview/app/kustomization.yaml": "resources: [../../base]\nnamespace: lab"}
 
     result = await shop.plan(FILES | prod, edits)
 
-    assert (result.risk, bool(result.changes)) == ("review", is_shown)
+    assert (result.risk, bool(result.changes)) == ("review", True)
 
 
 async def test_a_change_cannot_turn_a_target_into_a_template(shop: Shop) -> None:

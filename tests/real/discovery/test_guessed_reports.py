@@ -131,25 +131,14 @@ async def test_an_unreferenced_release_does_not_block(
     assert ("(if deployed)" in result.document["headline"]) is is_assumed
 
 
-@pytest.mark.parametrize(
-    ("replicas", "tag", "risk"),
-    [
-        ("0", "1.0.0", "review"),
-        ("0", "1.0.1", "review"),
-        ("0", "1.0.1@sha256:" + "a0b6" * 16, "review"),
-        ("6", "1.0.1", "routine"),
-        ("6 # six", "1.0.0", "none"),
-    ],
-)
-async def test_an_overridden_edit_needs_review(
-    shop: Shop, replicas: str, tag: str, risk: str
-) -> None:
+@pytest.mark.parametrize(("replicas", "risk"), [("0", "review"), ("6 # six", "none")])
+async def test_an_overridden_edit_needs_review(shop: Shop, replicas: str, risk: str) -> None:
     files = {
         "k8s/app/kustomization.yaml": "resources: [web.yaml]",
         "k8s/app/web.yaml": DEPLOYMENT,
         "k8s/staging/kustomization.yaml": "resources: [../app]\nreplicas: [{name: web, count: 1}]",
     }
-    edits = {"k8s/app/web.yaml": DEPLOYMENT.replace("6", replicas).replace("1.0.0", tag)}
+    edits = {"k8s/app/web.yaml": DEPLOYMENT.replace("6", replicas)}
 
     result = await shop.plan(files, edits, "--no-validate")
 

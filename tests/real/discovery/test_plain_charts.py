@@ -2,7 +2,6 @@
 
 import pytest
 
-from foretell.reasons import Reason
 from tests.support.everyday.plans import Shop
 
 TEMPLATE = "chart/templates/web.yaml"
@@ -11,46 +10,6 @@ CHART = {
     "chart/Chart.yaml": "apiVersion: v2\nname: web\nversion: 1.0.0",
     "chart/values.yaml": "{lit: true, dark: false, small: a, large: b}",
 }
-
-
-@pytest.mark.parametrize(
-    ("lines", "is_hidden"),
-    [
-        ("{{ if .Values.dark }}\n  size: small\n{{ end }}", True),
-        ('{{ if eq .Values.large "c" }}\n  size: small\n{{ end }}', True),
-        ("  size: {{ if .Values.lit }}c{{ else }}{{ .Values.small }}{{ end }}", True),
-        ('{{ define "size" }}small{{ end }}', True),
-        ("{{ if .Values.lit }}\n  size: {{ .Values.small }}\n{{ end }}", False),
-        ("  size: {{ if .Values.dark }}c{{ else }}small{{ end }}", False),
-        ("{{ if .Values.dark }}\n  a: b # small\n{{ end }}\n  size: small", False),
-        ('{{ define "size" }}small{{ end }}\n  size: {{ include "size" . }}', False),
-        ('{{ define "a" }}small{{ end }}\n  size: {{ include "a" . | b64enc }}', False),
-        (
-            '{{ define "a" }}{{ if . }}b{{ else }}small{{ end }}{{ end }}\n'
-            '  size: {{ include "a" . | b64enc }}',
-            True,
-        ),
-    ],
-)
-async def test_a_visible_edit_hides_no_edit_of_skipped_code(
-    shop: Shop, lines: str, is_hidden: bool
-) -> None:
-    old = CONFIG_MAP + lines
-    new = old.replace("red", "blue").replace("small", "large")
-
-    result = await shop.plan(CHART | {TEMPLATE: old}, {TEMPLATE: new})
-
-    assert len(result.changes) == 1
-    assert (Reason.UNSEEN_EDIT in result.reasons) is is_hidden
-
-
-async def test_an_unknown_result_claims_only_what_the_plan_lacks(shop: Shop) -> None:
-    files = CHART | {TEMPLATE: CONFIG_MAP + "  key: {{ required `it` .Values.key }}"}
-
-    result = await shop.plan(files, {"chart/values.yaml": "lit: false"})
-
-    assert "the planned values lack key" in result.comment
-    assert "but no object does" not in result.comment
 
 
 async def test_an_app_version_is_not_a_value(shop: Shop) -> None:

@@ -132,31 +132,13 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(
     result = await plan_in_both(shop, database, branches, policies)
 
     assert (result.code, result.risk) == (0, "review")
-    assert result.document["headline"].startswith("`deploy/base/web.yaml` changes, but no")
+    assert "**No visible effect**: `deploy/base/web.yaml`" in result.comment
 
 
-@pytest.mark.parametrize(
-    "settings", ["exclude: [deploy/base]", "apps: {paths: {deploy/production: [prod]}}"]
-)
-async def test_the_inventory_can_establish_that_a_base_is_only_a_base(
-    shop: Shop, settings: str
-) -> None:
-    files = TWO_OVERLAYS | {"foretell.yaml": f"discovery: {{{settings}}}"}
+async def test_a_list_establishes_that_a_base_is_only_a_base(shop: Shop) -> None:
+    files = TWO_OVERLAYS | {"foretell.yaml": "discovery: {apps: {paths: {deploy/production: [a]}}}"}
 
     assert (await shop.plan(files, OVERRIDDEN_EDIT)).risk == "none"
-
-
-async def test_an_edit_for_an_undetected_values_file_is_unknown(shop: Shop) -> None:
-    template = CHART[TEMPLATE] + "{{ if .Values.north }}\n  paused: false\n{{ end }}"
-    files = CHART | {
-        TEMPLATE: template,
-        "chart/values-prod.yaml": "tag: stable",
-        "chart/north.yaml": "north: true",
-    }
-
-    result = await shop.plan(files, {TEMPLATE: template.replace("false", "true")})
-
-    assert result.risk == "unknown"
 
 
 async def test_unplanned_defaults_that_stop_rendering_do_not_block(shop: Shop) -> None:
@@ -165,7 +147,7 @@ async def test_unplanned_defaults_that_stop_rendering_do_not_block(shop: Shop) -
 
     result = await shop.plan(files, edits)
 
-    assert (result.code, result.risk) == (0, "unknown")
+    assert (result.code, result.risk) == (0, "review")
 
 
 async def test_a_change_that_reaches_an_application_needs_no_other_render(shop: Shop) -> None:
@@ -271,17 +253,6 @@ async def test_a_base_that_another_base_includes_is_no_target(shop: Shop) -> Non
     assert len(result.targets) == 1
 
 
-@pytest.mark.parametrize(("replicas", "risk"), [("2", "none"), ("0", "review")])
-async def test_a_base_is_compared_although_it_moves(shop: Shop, replicas: str, risk: str) -> None:
-    moved = {path.replace("base", "live"): text for path, text in BASE.items()}
-    moved["deploy/live/web.yaml"] = DEPLOYMENT.replace("2", replicas)
-    edits = {**dict.fromkeys(BASE), **moved, **overlay("staging", "live", 1)}
-
-    result = await shop.plan(BASE | overlay("staging", "base", 1), edits)
-
-    assert result.risk == risk, result.comment
-
-
 NEEDS_VALUES = "{{ if not .Values.db }}{{ fail `choose an environment` }}{{ end }}"
 NO_PAUSE_RULE = MANDATORY_RULE.replace(
     "1 if input.resource.name == `other`", "`paused` if input.manifest.proposed[_].spec.paused"
@@ -289,15 +260,15 @@ NO_PAUSE_RULE = MANDATORY_RULE.replace(
 
 
 @pytest.mark.parametrize(
-    ("ending", "code"),
-    [("  paused: {{ not .Values.db }}", 3), (f"  paused: false\n{NEEDS_VALUES}", 0)],
+    ("ending", "is_denied"),
+    [("  paused: {{ not .Values.db }}", True), (f"  paused: false\n{NEEDS_VALUES}", False)],
     ids=["repaired and denied", "still failing"],
 )
-async def test_defaults_that_failed_block_only_if_a_rule_denies_their_objects(
-    shop: Shop, ending: str, code: int
+async def test_a_rule_denies_defaults_that_failed_only_if_they_have_objects(
+    shop: Shop, ending: str, is_denied: bool
 ) -> None:
     files = CHART | {TEMPLATE: CHART[TEMPLATE] + NEEDS_VALUES, "foretell.yaml": NO_PAUSE_RULE}
 
     result = await shop.plan(files, {TEMPLATE: CHART[TEMPLATE] + ending})
 
-    assert result.code == code
+    assert (": paused" in result.comment) is is_denied, result.comment

@@ -1,15 +1,13 @@
-"""If a plan may lack some of a chart's values, an edit that no render shows is Unknown."""
+"""An edit without a visible effect gets a note, and blocks only if the plan lacks values."""
 
-import json
 from typing import Any
 
 import pytest
 
 from foretell.cli.app import run
-from foretell.reasons import Reason
 from tests.support.canary import assert_absent
-from tests.support.everyday.lists import write_inventory
-from tests.support.everyday.plans import Shop
+from tests.support.everyday.lists import write_deployment, write_inventory
+from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
 
@@ -58,113 +56,196 @@ def deploy_with(options: str) -> dict[str, str]:
     return {".github/workflows/deploy.yml": f"steps:\n  - run: {command}\n"}
 
 
+def list_chart(*policies: Any, **options: Any) -> dict[str, str]:
+    return write_inventory({"chart": ENTRY | options}, *policies)
+
+
+def list_unseen(result: Run) -> list[str]:
+    paths = [path for path, file in result.changed_files.items() if file.get("isOverridden")]
+    assert result.comment.count("**No visible effect**") == bool(paths)
+    return paths
+
+
+def get_denial(result: Run) -> str:
+    assert result.code == 3
+    (line,) = (line for line in result.comment.splitlines() if "**Denied**" in line)
+    return line
+
+
+GUESSED = write_inventory(None, POLICY)
+HELPERS = "chart/templates/_helpers.tpl"
+DEV = {"chart/values-dev.yaml": "extra: {enabled: true}"}
+BOTH = {"environments": ["dev", "prod"], "valuesFiles": ["values-{{ environment.name }}.yaml"]}
 NEW_IMAGE = edit(PROD, "1.0.0", "1.0.1")
 NEW_COLOR = edit(EXTRA, "red", "canary-Zq81")
+NEW_SIZE = edit(DEFAULTS, "small", "canary-Zq81")
+REFACTORED = edit(WEB, ".Values.replicas", ".Values.replicas | int")
 UNSEEN: dict[str, Files] = {
-    "text": NEW_COLOR,
-    "action": edit(EXTRA, "size }}", "size | upper }}"),
-    "condition": edit(EXTRA, "if ", "if or .Values.other "),
-    "added line": edit(EXTRA, "\ndata:", "\nimmutable: true\ndata:"),
-    "removed line": edit(EXTRA, "  color: red\n", ""),
-    "added template": {"chart/templates/more.yaml": CHART[EXTRA].replace(": extra", ": more")},
-    "removed template": {EXTRA: None},
-    "added branch": {WEB: CHART[WEB] + "  paused: false\n{{ if .Values.a }}\n  b: c\n{{ end }}"},
-    "new guard": {WEB: "{{ if .Values.replicas }}\n" + CHART[WEB] + "{{ end }}"},
-    "renamed to a helper": {EXTRA: None, "chart/templates/_extra.yaml": CHART[EXTRA]},
-    "trim marker": edit(EXTRA, "size: {{", "size: {{-"),
-    "only a comment shows": {
-        WEB: CHART[WEB] + "# a\n{{ ternary `  b: c` `` (not .Values.extra) }}"
-    },
-    "value": edit(DEFAULTS, "small", "canary-Zq81"),
-    "removed value": edit(DEFAULTS, ", size: small", ""),
-}
-HARMLESS: dict[str, Files] = {
-    "comments": edit(EXTRA, "\ndata:", "\n{{/* a */}}\n# b\ndata: # c"),
-    "commented code": edit(EXTRA, "  color", "  # a: {{ .Values.a }}\n  color"),
-    "separator": edit(EXTRA, "apiVersion", "---\napiVersion"),
-    "spacing": edit(EXTRA, "{{ .Values.extra.size }}", " {{.Values.extra.size}} \n"),
+    "disabled template": NEW_COLOR,
     "indentation": edit(EXTRA, "\n  ", "\n    "),
+    "removed template": {EXTRA: None},
+    "refactoring": REFACTORED,
+    "guard": {WEB: "{{ if not .Values.replicas }}{{ fail `no` }}{{ end }}" + CHART[WEB]},
+    "helper": {HELPERS: '{{ define "a" }}a{{ end }}'},
+    "unused value": NEW_SIZE,
+    "overridden value": edit(DEFAULTS, "replicas: 1", "replicas: 2"),
+}
+NO_EDITS: dict[str, Files] = {
+    "comments": edit(EXTRA, "\ndata:", "\n{{/* a */}}\n# b\ndata: # c"),
     "renamed template": {EXTRA: None, "chart/templates/more.yaml": CHART[EXTRA]},
     "formatted values": edit(DEFAULTS, "{tag: 0.1.0}", "\n  tag: '0.1.0' # a"),
-    "overridden value": edit(DEFAULTS, "replicas: 1", "replicas: 2"),
-    "unread value": edit(DEFAULTS, "replicas", "global: {owner: me}\nreplicas"),
-    "switch": edit(DEFAULTS, "false, size: small", "true, size: large"),
-    "chart version": edit("chart/Chart.yaml", "1.0.0", "1.0.1"),
-    "script": {"chart/package.sh": "helm package ."},
+    "notice": {"chart/NOTICE": "a"},
+    "notes": {"chart/templates/NOTES.txt": "a"},
 }
 
 
-@pytest.mark.parametrize("name", UNSEEN | HARMLESS)
-async def test_a_new_image_hides_no_other_edit(shop: Shop, name: str) -> None:
-    result = await shop.plan(CHART, {**NEW_IMAGE, **(UNSEEN | HARMLESS)[name]}, "--no-validate")
+@pytest.mark.parametrize("name", UNSEEN)
+async def test_an_unseen_edit_of_a_listed_chart_passes_with_a_note(shop: Shop, name: str) -> None:
+    result = await shop.plan(CHART | list_chart(POLICY), UNSEEN[name], "--no-validate")
 
-    assert "web:1.0.1" in result.comment
-    assert (result.risk == "unknown") is (name in UNSEEN), result.comment
-    assert_absent("canary-Zq81", result.messages)
-
-
-async def test_a_new_image_alone_is_routine(shop: Shop) -> None:
-    result = await shop.plan(CHART, NEW_IMAGE, "--no-validate")
-
-    assert result.risk == "routine"
+    assert list_unseen(result) == list(UNSEEN[name])
+    assert (result.code, result.risk) == (0, "review")
+    assert result.document["headline"] == "No rendered changes"
+    assert_absent("canary-Zq81", result.comment)
 
 
-async def test_a_mandatory_rule_does_not_pass_an_unseen_edit(shop: Shop, database: str) -> None:
-    files = CHART | {"foretell.yaml": json.dumps({"policies": [POLICY]})}
-    branches = shop.propose(files, NEW_IMAGE | NEW_COLOR)
+@pytest.mark.parametrize("name", NO_EDITS)
+async def test_a_file_that_cannot_affect_the_render_is_no_edit(shop: Shop, name: str) -> None:
+    result = await shop.plan(CHART | GUESSED, NO_EDITS[name], "--no-validate")
 
-    result = await plan_in_both(shop, database, branches, [POLICY])
-
-    assert result.code == 3
-    assert "templates/extra.yaml" in result.get_diagnostic(Reason.UNSEEN_EDIT).detail
-    assert_absent("canary-Zq81", result.text)
+    assert (result.code, result.document["headline"]) == (0, "No changes")
+    assert result.document["conclusion"] == "success"
 
 
-@pytest.mark.parametrize("name", ["text", "value", "removed template"])
-async def test_one_release_that_shows_an_edit_is_enough(shop: Shop, name: str) -> None:
-    files = CHART | {"chart/values-dev.yaml": "extra: {enabled: true}"}
-
-    assert (await shop.plan(files, UNSEEN[name], "--no-validate")).risk == "review"
-
-
-@pytest.mark.parametrize("name", ["text", "value"])
-async def test_another_release_does_not_stand_in_for_a_switch_from_ci(
-    shop: Shop, name: str
+@pytest.mark.parametrize("reads_files", [True, False])
+async def test_another_file_is_a_helper_if_the_chart_reads_files(
+    shop: Shop, reads_files: bool
 ) -> None:
-    files = CHART | {"chart/values-dev.yaml": "extra: {enabled: true}"}
+    code = "{{ .Files.Get `a` }}" if reads_files else "readOnlyRootFilesystem"
+    files = CHART | edit(EXTRA, "red", code)
 
-    result = await shop.plan(files | deploy_with("--set extra.enabled=true"), UNSEEN[name])
+    result = await shop.plan(files, {"chart/nginx.conf": "a"}, "--no-validate")
 
-    assert "extra.enabled" in result.get_diagnostic(Reason.UNSEEN_EDIT).detail
-
-
-async def test_a_random_field_does_not_show_an_edit(shop: Shop) -> None:
-    files = CHART | edit(WEB, "{name: web}", "{name: web, annotations: {a: {{ uuidv4 }} }}")
-
-    result = await shop.plan(files, NEW_IMAGE | NEW_COLOR, "--no-validate")
-
-    assert "of `templates/extra.yaml` does" in result.get_diagnostic(Reason.UNSEEN_EDIT).detail
-
-
-async def test_a_diff_names_the_switch_that_its_render_lacks(shop: Shop) -> None:
-    files = CHART | {WEB: "{{ if not .Values.spare }}\n" + CHART[WEB] + "{{ end }}"}
-
-    result = await shop.plan(files | deploy_with("--set spare=true"), NEW_IMAGE, "--no-validate")
-
-    assert "render lacks `spare`" in result.comment
-
-
-@pytest.mark.parametrize("is_merged", [True, False])
-async def test_only_the_target_branch_can_list_the_chart(shop: Shop, is_merged: bool) -> None:
-    inventory = write_inventory({"chart": ENTRY})
-
-    result = await shop.plan(CHART | inventory if is_merged else CHART, NEW_COLOR | inventory)
-
-    assert (Reason.UNSEEN_EDIT in result.reasons) is not is_merged
+    assert list_unseen(result) == (["chart/nginx.conf"] if reads_files else [])
 
 
 @pytest.mark.parametrize(
-    ("key", "options", "is_exact"),
+    "web",
+    [
+        CHART[WEB],
+        CHART[WEB].replace("{name: web}", "{name: web, annotations: {a: {{ uuidv4 }} }}"),
+    ],
+    ids=["plain", "random"],
+)
+async def test_a_diff_does_not_hide_the_edit_of_another_template(shop: Shop, web: str) -> None:
+    files = CHART | list_chart() | {WEB: web}
+    edits = {WEB: web.replace("replicas }}", "replicas | int }}")} | edit(DEFAULTS, "false", "true")
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert result.changes
+    assert list_unseen(result) == [WEB]
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        "kind: List\napiVersion: v1\nitems: [{apiVersion: v1, kind: Pod, metadata: {name: red}}]",
+        CHART[WEB].replace("{name: web}", "{name: web, namespace: red}"),
+        '{{ define "color" }}red{{ end }}',
+    ],
+    ids=["list", "same name", "defines a helper"],
+)
+async def test_a_template_with_an_effect_gets_no_note(shop: Shop, template: str) -> None:
+    color = '{{ include "color" . }}' if "define" in template else "a"
+    web = CHART[WEB].replace("{name: web}", "{name: web, labels: {a: " + color + " }}")
+    path = "chart/templates/more.yaml"
+
+    result = await shop.plan(
+        CHART | {WEB: web, path: template}, {path: template.replace("red", "blue")}, "--no-validate"
+    )
+
+    assert result.changes
+    assert not list_unseen(result)
+
+
+@pytest.mark.parametrize("version", ["1.0.0", "1.1.0"])
+async def test_a_new_version_of_a_vendored_chart_is_no_edit(shop: Shop, version: str) -> None:
+    def vendor(version: str, color: str) -> dict[str, str]:
+        return {
+            "chart/charts/db/Chart.yaml": f"apiVersion: v2\nname: db\nversion: {version}",
+            "chart/charts/db/values.yaml": "extra: {enabled: false}",
+            "chart/charts/db/templates/db.yaml": CHART[EXTRA].replace("red", color),
+        }
+
+    files = CHART | list_chart() | vendor("1.0.0", "red")
+    result = await shop.plan(files, vendor(version, "blue"), "--no-validate")
+
+    assert bool(list_unseen(result)) is (version == "1.0.0")
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+async def test_an_overridden_base_needs_review_if_the_overlay_is_guessed(
+    shop: Shop, is_listed: bool
+) -> None:
+    files = {
+        "base/web.yaml": write_deployment(replicas=6),
+        "base/kustomization.yaml": "resources: [web.yaml]",
+        "staging/kustomization.yaml": "resources: [../base]\nreplicas: [{name: web, count: 1}]",
+    }
+    files |= write_inventory({"staging": ["staging"]} if is_listed else None)
+
+    result = await shop.plan(files, {"base/web.yaml": write_deployment(replicas=0)})
+
+    assert list_unseen(result) == ([] if is_listed else ["base/web.yaml"])
+    assert result.risk == ("none" if is_listed else "review")
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+async def test_a_new_image_is_routine_only_with_a_list(shop: Shop, is_listed: bool) -> None:
+    files = CHART | (list_chart(POLICY) if is_listed else GUESSED)
+
+    result = await shop.plan(files, NEW_IMAGE, "--no-validate")
+
+    assert (result.code, result.risk) == (0, "routine" if is_listed else "review")
+
+
+@pytest.mark.parametrize(
+    "edits",
+    [edit("chart/Chart.yaml", "1.0.0", "1.1.0"), edit(PROD, "3", "4")],
+    ids=["chart", "values"],
+)
+async def test_an_update_of_a_listed_chart_passes(shop: Shop, edits: Files) -> None:
+    files = CHART | list_chart(POLICY) | deploy_with("--set image.tag=$A")
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert result.code == 0
+    assert not list_unseen(result)
+
+
+@pytest.mark.parametrize(
+    "edits",
+    [edit(WEB, "{name: web}", "{name: shop}"), NEW_SIZE],
+    ids=["visible template", "unseen value"],
+)
+async def test_a_mandatory_rule_does_not_pass_on_guessed_values(
+    shop: Shop, database: str, edits: Files
+) -> None:
+    result = await plan_in_both(shop, database, shop.propose(CHART | GUESSED, edits), [POLICY])
+
+    assert "List the chart in `discovery.apps`" in get_denial(result)
+    assert_absent("canary-Zq81", result.comment)
+
+
+async def test_a_pull_request_cannot_list_its_own_chart(shop: Shop) -> None:
+    result = await shop.plan(CHART | GUESSED, NEW_COLOR | list_chart(POLICY), "--no-validate")
+
+    assert result.code == 3
+
+
+@pytest.mark.parametrize(
+    ("key", "options", "passes"),
     [
         ("image.tag", {}, False),
         ("image.tag", {"placeholders": ["image.tag"]}, True),
@@ -173,36 +254,88 @@ async def test_only_the_target_branch_can_list_the_chart(shop: Shop, is_merged: 
     ],
 )
 async def test_an_entry_accounts_for_the_keys_from_ci(
-    shop: Shop, key: str, options: dict[str, Any], is_exact: bool
+    shop: Shop, key: str, options: dict[str, Any], passes: bool
 ) -> None:
-    files = CHART | deploy_with(f"--set {key}=$A") | write_inventory({"chart": ENTRY | options})
+    files = CHART | deploy_with(f"--set {key}=$A") | list_chart(POLICY, **options)
     files[EXTRA] = '{{ $tag := .Values.image.tag }}{{ if eq (print .Values.stage) "dev" }}'
     files[EXTRA] += CHART[EXTRA] + "{{ $tag }}{{ end }}"
 
     result = await shop.plan(files, {EXTRA: files[EXTRA].replace("red", "blue")}, "--no-validate")
 
-    assert (result.document["headline"] == "No changes") is is_exact
-    assert (result.risk == "unknown") is not is_exact
+    assert list_unseen(result) == [EXTRA]
+    assert result.code == 0 if passes else f"`{key}`" in get_denial(result)
 
 
 async def test_a_pull_request_cannot_account_for_a_key(shop: Shop) -> None:
-    files = CHART | deploy_with("--set image.tag=$A") | write_inventory({"chart": ENTRY})
-    inventory = write_inventory({"chart": ENTRY | {"placeholders": ["image.tag"]}})
+    files = CHART | deploy_with("--set image.tag=$A") | list_chart(POLICY)
+    edits = NEW_COLOR | list_chart(POLICY, placeholders=["image.tag"])
 
-    result = await shop.plan(files, NEW_COLOR | inventory, "--no-validate")
+    assert (await shop.plan(files, edits, "--no-validate")).code == 3
 
-    assert Reason.UNSEEN_EDIT in result.reasons
+
+@pytest.mark.parametrize(("key", "code"), [("image.tag", 0), ("extra.enabled", 3)])
+async def test_one_target_that_shows_an_edit_is_enough_except_for_a_switch(
+    shop: Shop, database: str, key: str, code: int
+) -> None:
+    files = CHART | DEV | list_chart(POLICY, **BOTH) | deploy_with(f"--set {key}=$A")
+    branches = shop.propose(files, edit(EXTRA, "red", "blue"))
+
+    result = await plan_in_both(shop, database, branches, [POLICY])
+
+    assert result.code == code
+    assert not list_unseen(result)
+
+
+async def test_a_new_target_does_not_show_an_edit_to_the_rules_of_another(shop: Shop) -> None:
+    result = await shop.plan(CHART | GUESSED, NEW_SIZE | DEV, "--no-validate")
+
+    assert result.code == 3
+
+
+async def test_a_guessed_diff_names_the_switch_that_its_render_lacks(shop: Shop) -> None:
+    files = CHART | {WEB: "{{ if not .Values.spare }}\n" + CHART[WEB] + "{{ end }}"}
+
+    result = await shop.plan(files | deploy_with("--set spare=true"), NEW_IMAGE, "--no-validate")
+
+    assert "render lacks `spare`" in result.comment
 
 
 async def test_a_listed_placeholder_passes_a_mandatory_rule(shop: Shop) -> None:
-    paths = {"chart": ENTRY | {"placeholders": ["password"]}}
-    inventory = {"discovery": {"apps": {"paths": paths}}, "policies": [POLICY]}
-    files = CHART | deploy_with("--set password=$A") | {"foretell.yaml": json.dumps(inventory)}
+    files = CHART | deploy_with("--set password=$A") | list_chart(POLICY, placeholders=["password"])
     files[WEB] += "# {{ required `it` .Values.password | sha256sum }}"
 
     result = await shop.plan(files, NEW_IMAGE, "--no-validate")
 
     assert (result.code, result.risk) == (0, "routine")
+
+
+@pytest.mark.parametrize(
+    ("edits", "code"),
+    [(NO_EDITS["formatted values"], 0), ({PROD: "# a\n" + CHART[PROD]}, 0), (NEW_SIZE, 3)],
+    ids=["defaults", "values file", "unseen value"],
+)
+async def test_secrets_of_a_helmfile_make_no_edit_unknown(
+    shop: Shop, edits: Files, code: int
+) -> None:
+    release = f"name: web, chart: ./chart, values: [{PROD}], secrets: [secrets.yaml]"
+    files = write_inventory({"helmfile.yaml": ["default"]}, POLICY) | {
+        "helmfile.yaml": f"releases: [{{{release}}}]",
+        "secrets.yaml": "password: ENC[AES256_GCM,data:a,type:str]\nsops: {version: 3.9.0}",
+    }
+
+    result = await shop.plan(CHART | files, edits, "--no-validate")
+
+    assert result.code == code
+    assert all(target["hasChanges"] is False for target in result.targets)
+
+
+async def test_an_unseen_value_in_a_helmfile_gets_the_note(shop: Shop) -> None:
+    helmfile = "releases: [{name: web, chart: ./chart, values: [{extra: {size: tiny}}]}]"
+    files = CHART | write_inventory({"helmfile.yaml": ["default"]}) | {"helmfile.yaml": helmfile}
+
+    result = await shop.plan(files, {"helmfile.yaml": helmfile.replace("tiny", "huge")})
+
+    assert list_unseen(result) == ["helmfile.yaml"]
 
 
 @pytest.mark.parametrize(
@@ -226,26 +359,3 @@ def test_init_writes_placeholders_only_for_text(shop: Shop) -> None:
     assert "placeholders: [image.tag, password]" in draft
     assert "CI also sets extra.enabled, pull and" in draft
     assert_absent("canary-Zq81", draft)
-
-
-@pytest.mark.parametrize("prefix", ["/tmp/", "{{ .Release.Namespace }}"])
-async def test_a_space_inside_a_value_is_not_formatting(shop: Shop, prefix: str) -> None:
-    old, new = (
-        CHART[EXTRA].replace("red", "'rm -r " + prefix + space + "{{ .Release.Name }}'")
-        for space in ("", " ")
-    )
-
-    result = await shop.plan(CHART | {EXTRA: old}, {EXTRA: new}, "--no-validate")
-
-    assert result.risk == "unknown"
-
-
-async def test_an_empty_map_inside_a_printed_value_is_an_edit(shop: Shop) -> None:
-    path = "chart/values-prod.yaml"
-    template = CHART[EXTRA].replace("red", "'{{ toJson .Values.peer }}'")
-    files = CHART | {EXTRA: template, path: "peer: {podSelector: {}}"}
-    edits = {path: "peer: {podSelector: {}, namespaceSelector: {}}"}
-
-    result = await shop.plan(files, edits, "--no-validate")
-
-    assert result.risk == "unknown"

@@ -429,9 +429,9 @@ def make_overlays(environment: str, value: KubeObject) -> dict[str, str]:
 OVERLAY_BUMP = {"web/overlays/prod/all.yaml": join([web("1.0.1")])}
 PEERS = {
     "Gatekeeper": (make_overlays("prod", constraint()), NOT_EVALUATED),
-    "another environment": (make_overlays("staging", policy()), ["routine"]),
-    "audited": (make_overlays("prod", policy(validationFailureAction="Audit")), ["routine"]),
-    "turned off": (make_overlays("prod", policy()) | TURNED_OFF, ["routine"]),
+    "another environment": (make_overlays("staging", policy()), ["review"]),
+    "audited": (make_overlays("prod", policy(validationFailureAction="Audit")), ["review"]),
+    "turned off": (make_overlays("prod", policy()) | TURNED_OFF, ["review"]),
     "made blocking": (
         make_overlays("prod", policy())
         | {"foretell.yaml": "checks: {policy-not-evaluated: fails}"},
@@ -446,7 +446,7 @@ async def test_a_policy_in_another_deployment(shop: Shop, case: str) -> None:
 
     assert summarize(await shop.plan(files, OVERLAY_BUMP)) == expected
     assert summarize(await shop.plan_on_laptop("--all")) == expected
-    assert summarize(await shop.plan_on_laptop("--no-validate")) == ["routine"]
+    assert summarize(await shop.plan_on_laptop("--no-validate")) == ["review"]
 
 
 async def test_a_server_notes_another_deployment_too(shop: Shop, database: str) -> None:

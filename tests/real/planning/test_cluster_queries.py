@@ -1,4 +1,4 @@
-"""A visible edit of a chart doesn't hide one behind `lookup` or `.Capabilities`."""
+"""An edited template that queries the cluster is Unknown, unless a changed object comes from it."""
 
 import pytest
 import yaml
@@ -8,6 +8,7 @@ from tests.support.everyday.lists import freeze, write_inventory
 from tests.support.everyday.manifests import config_map, write
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
+from tests.support.everyday.server import plan_in_both
 from tests.support.everyday.sources import BLUE, CHART, TEMPLATE
 from tests.support.git import Files
 
@@ -68,65 +69,12 @@ async def test_an_edit_of_a_template(shop: Shop, query: str, deployer: str) -> N
     assert await is_unseen(shop, files, edits, deployer) == has_effect
 
 
-EDITS: dict[str, tuple[str, Files]] = {
-    "value": ("{{ .Values.extra }}", {"chart/values.yaml": "extra: true"}),
-    "helper": ('{{ include "a" . }}', {"chart/templates/_a.tpl": '{{ define "a" }}b{{ end }}'}),
-    "file": ('{{ .Files.Get "a.txt" }}', {"chart/a.txt": "b"}),
-    "removal": ("red", {GUARDED: None}),
-}
-
-
-@pytest.mark.parametrize("name", EDITS)
-@pytest.mark.parametrize("query", [LOOKUP, HAS_API])
-async def test_an_edit_of_a_templates_input(shop: Shop, query: str, name: str) -> None:
-    color, edits = EDITS[name]
-    files = {
-        GUARDED: guard(query, "COLOR").replace("COLOR", color),
-        "chart/templates/_a.tpl": '{{ define "a" }}a{{ end }}',
-        "chart/a.txt": "a",
-    }
-    assert await is_unseen(shop, files, edits)
-
-
-async def test_an_edit_of_a_subcharts_value(shop: Shop) -> None:
-    files = {
-        "chart/charts/db/Chart.yaml": "{apiVersion: v2, name: db, version: 1.0.0}",
-        "chart/charts/db/templates/db.yaml": guard(LOOKUP, "{{ .Values.color }}"),
-        "chart/values.yaml": "db: {color: red}",
-    }
-    assert await is_unseen(shop, files, {"chart/values.yaml": "db: {color: blue}"})
-
-
 @pytest.mark.parametrize("query", [LOOKUP, HAS_API, IS_OLD])
 async def test_an_edit_beside_the_query_stays_certain(shop: Shop, query: str) -> None:
     def write_template(color: str) -> Files:
         return {GUARDED: config_map("flags", color=color) + guard(query, "red")}
 
     assert not await is_unseen(shop, write_template("red"), write_template("blue"))
-
-
-@pytest.mark.parametrize("query", [f"and ({HAS_API}) .Values.extra", IS_OLD.replace("30", "19")])
-async def test_an_edit_that_no_cluster_gets_stays_certain(shop: Shop, query: str) -> None:
-    assert not await is_unseen(
-        shop, {GUARDED: guard(query, "red")}, {GUARDED: guard(query, "blue")}
-    )
-
-
-async def test_an_edit_that_needs_one_api_but_not_another(shop: Shop) -> None:
-    query = f"and ({HAS_API}) (not ({HAS_API.replace('keda.sh', 'openshift.io')}))"
-    assert await is_unseen(shop, {GUARDED: guard(query, "red")}, {GUARDED: guard(query, "blue")})
-
-
-async def test_a_subcharts_helper_does_not_make_a_disabled_feature_unknown(shop: Shop) -> None:
-    template = '{{ include "password" . }}' + guard("false", "{{ .Values.color }}")
-    files = {
-        "chart/charts/db/Chart.yaml": "{apiVersion: v2, name: db, version: 1.0.0}",
-        "chart/charts/db/templates/_a.tpl": '{{ define "password" }}{{ $_ := '
-        + LOOKUP
-        + " }}{{ end }}",
-        "chart/charts/db/templates/db.yaml": template,
-    }
-    assert not await is_unseen(shop, files, {"chart/values.yaml": "db: {color: blue}"})
 
 
 @pytest.mark.parametrize(
@@ -147,26 +95,66 @@ async def test_a_condition_on_the_time_does_not_evade_a_rule(
     assert (run.risk == "blocked") == is_blocked
 
 
-@pytest.mark.parametrize("color", ["red", "blue"])
-async def test_an_edit_that_values_from_a_secret_may_turn_on(shop: Shop, color: str) -> None:
-    repository, release = filter(None, yaml.safe_load_all(DEPLOYERS["flux"]))
-    release["spec"]["valuesFrom"] = [{"kind": "Secret", "name": "settings"}]
+async def test_an_edit_of_a_subcharts_template(shop: Shop) -> None:
+    path = "chart/charts/db/templates/db.yaml"
     files = {
-        "cluster/web.yaml": yaml.safe_dump_all([repository, release]),
-        GUARDED: guard(".Values.extra", "red"),
+        "chart/charts/db/Chart.yaml": "{apiVersion: v2, name: db, version: 1.0.0}",
+        path: guard(LOOKUP, "red"),
     }
-    edits = {GUARDED: guard(".Values.extra", color)}
-    assert await is_unseen(shop, files, edits, "flux") == (color == "blue")
+
+    run = await shop.plan(CHART | files, {path: guard(LOOKUP, "blue")}, "--no-validate")
+
+    assert path in run.get_diagnostic(Reason.UNSEEN_EDIT).detail
+    assert "No visible effect" not in run.comment
 
 
-async def test_an_edit_for_versions_above_a_limit(shop: Shop) -> None:
-    query = "gt (int .Capabilities.KubeVersion.Minor) 90"
-    assert await is_unseen(shop, {GUARDED: guard(query, "red")}, {GUARDED: guard(query, "blue")})
+async def test_a_stated_version_answers_the_query(shop: Shop) -> None:
+    overrides = {"agent:helm": {"jobAgentConfig": {"kubeVersion": "1.33"}}}
+    files = write_inventory({"chart": ["prod"]}, overrides=overrides)
+    files[GUARDED] = guard(IS_OLD, "red")
+
+    assert not await is_unseen(shop, files, {GUARDED: guard(IS_OLD, "blue")})
 
 
-@pytest.mark.parametrize("deployer", ["ci", "flux"])
-async def test_an_edit_behind_a_local_charts_helper(shop: Shop, deployer: str) -> None:
-    query = 'include "exists" .'
-    helper = '{{ define "exists" }}{{ if ' + LOOKUP + " }}yes{{ end }}{{ end }}"
-    files = {GUARDED: guard(query, "red"), "chart/templates/_a.tpl": helper}
-    assert await is_unseen(shop, files, {GUARDED: guard(query, "blue")}, deployer)
+@pytest.mark.parametrize("is_in_edited_template", [True, False])
+async def test_an_edit_that_one_target_shows_leaves_the_others_certain(
+    shop: Shop, database: str, is_in_edited_template: bool
+) -> None:
+    board = "chart/templates/board.yaml"
+    entry = {"environments": ["dev", "prod"], "valuesFiles": ["{{ environment.name }}.yaml"]}
+    condition = f"and .Values.board (not ({IS_OLD}))" if is_in_edited_template else ".Values.board"
+    files = write_inventory({"chart": entry}) | {
+        "chart/dev.yaml": "",
+        "chart/prod.yaml": "board: true",
+        "chart/templates/gate.yaml": guard(IS_OLD, "red"),
+        board: guard(condition, "red"),
+    }
+    branches = shop.propose(CHART | files, {board: guard(condition, "blue")})
+
+    run = await plan_in_both(shop, database, branches)
+
+    assert [target["hasChanges"] for target in run.targets] == [False, True]
+    assert run.risk == "review"
+    assert "[!" not in run.comment
+    assert "dev" in run.plans[0]["summary"]["suggestedTargetSelector"]
+
+
+@pytest.mark.parametrize(("color", "code"), [("red", 0), ("blue", 3)])
+async def test_a_rule_does_not_pass_an_edit_that_a_secret_may_turn_on(
+    shop: Shop, color: str, code: int
+) -> None:
+    repository, release = filter(None, yaml.safe_load_all(DEPLOYERS["flux"]))
+    release["spec"]["valuesFrom"] = [{"kind": "Secret", "name": "db", "targetPath": "tier"}]
+    rule = {"name": "any", "rego": "package foretell\ndeny := set()"}
+    policy = {"name": "all", "rules": [{"planValidationOpa": rule}]}
+    files = write_inventory({"cluster": ["prod"]}, policy) | {
+        "cluster/web.yaml": yaml.safe_dump_all([repository, release]),
+        GUARDED: guard("eq .Values.tier `gold`", "red"),
+    }
+    edits = {GUARDED: "# gold\n" + guard("eq .Values.tier `gold`", color)}
+
+    run = await shop.plan(CHART | files, edits, "--no-validate")
+
+    assert run.code == code
+    assert ("lacks the values from Secret" in run.comment) is bool(code)
+    assert not run.reasons & {Reason.HIDDEN_VALUE, Reason.UNSEEN_CHANGE}

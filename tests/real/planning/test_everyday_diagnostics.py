@@ -21,7 +21,7 @@ from tests.support.everyday.routes import (
     write_helm,
     write_helmfile,
 )
-from tests.support.everyday.table import CANARY
+from tests.support.everyday.table import CANARY, GUESSED_ROUTES
 from tests.support.kubernetes.gitops import manifest
 
 APPS = {"web": App({"tag": "1.0.0"}), "api": App()}
@@ -71,7 +71,8 @@ async def test_a_malformed_object_does_not_hide_the_others(shop: Shop, route: st
     malformed = {"templates/alerts.yaml": MALFORMED_OBJECT % 1}
     before, after = (ROUTES[route](with_files(apps, malformed)) for apps in (APPS, BUMPED))
     run = await shop.plan_pull_request(shop.propose(before, after))
-    assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
+    risk = "review" if route in GUESSED_ROUTES else "routine"
+    assert (run.risk, list_changes(run)) == (risk, ["Deployment/web"])
     assert list_diagnostics(run) == {("malformed-yaml", True)}
     assert "unknown" not in get_headline(run).lower()
     opening, about = run.comment.split(ABOUT)
@@ -118,7 +119,7 @@ async def test_a_malformed_values_file_does_not_hide_other_releases(shop: Shop, 
     malformed = {"charts/api/values-prod.yaml": text}
     shop.propose(write_helmfile(APPS) | malformed, write_helmfile(BUMPED) | malformed)
     run = await shop.plan_on_laptop()
-    assert (run.risk, list_changes(run)) == ("routine", ["Deployment/web"])
+    assert (run.risk, list_changes(run)) == ("review", ["Deployment/web"])
 
 
 async def test_a_broken_helmfile_adds_no_diagnostic_to_an_update_of_flux(shop: Shop) -> None:
@@ -140,7 +141,7 @@ async def test_harmless_arguments_of_helm_are_followed(shop: Shop) -> None:
     shop.propose(before, after)
     run = await shop.plan_on_laptop()
     assert (run.risk, list_changes(run), list_diagnostics(run)) == (
-        "routine",
+        "review",
         ["Deployment/web"],
         set(),
     )

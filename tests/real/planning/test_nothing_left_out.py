@@ -170,8 +170,7 @@ async def test_an_artifact_may_be_built_from_this_repository(
         "overlays/staging/kustomization.yaml": f"resources: [../../base]\n{pin}",
     }
     run = await shop.plan(files, edit(files, "1.0.0", "1.0.1"))
-    assert run.risk == "review", run.comment
-    assert ("no rendered object shows an edit" not in run.comment) == is_own
+    assert bool(run.changes) is is_own, run.comment
 
 
 @pytest.mark.parametrize(

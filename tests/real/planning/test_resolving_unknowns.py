@@ -283,7 +283,7 @@ RISKS: dict[str, tuple[Files, Files, str]] = {
     "a template that is off": (
         OPTIONAL,
         {TEMPLATE: OPTIONAL[TEMPLATE].replace("red", "blue")},
-        "unknown",
+        "review",
     ),
     "a comment": (OPTIONAL, {TEMPLATE: "{{/* a */}}\n# b\n" + OPTIONAL[TEMPLATE]}, "review"),
     "a new nil pointer": (CHART, {TEMPLATE: NIL}, "blocked"),
@@ -297,7 +297,7 @@ RISKS: dict[str, tuple[Files, Files, str]] = {
         {"gen/a.tpl": RED},
         "review",
     ),
-    "values beside a Secret's": (CHART | release("a"), {"chart/values.yaml": "b: c"}, "unknown"),
+    "values beside a Secret's": (CHART | release("a"), {"chart/values.yaml": "b: c"}, "review"),
     "values under git-crypt": (
         CHART | {"chart/values-prod.yaml": "\0GITCRYPT\0a"},
         {"chart/values-prod.yaml": "\0GITCRYPT\0b"},
@@ -317,7 +317,7 @@ RISKS: dict[str, tuple[Files, Files, str]] = {
             )
         },
         {"chart/values.yaml": "b: c"},
-        "unknown",
+        "review",
     ),
     "another Secret": (
         OPTIONAL | release("a") | {"clusters/prod/secret.yaml": SECRET},

@@ -54,16 +54,6 @@ def _merge(*lists: str) -> str:
     return ", ".join(sorted(item for text in lists for item in text.split(", ")))
 
 
-def _ask_cluster(condition: str, interval: str) -> Apps:
-    monitor = (
-        f"{{{{ if {condition} }}}}\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: monitor}}\n"
-        "data: {interval: {{ .Values.metrics.interval }}}\n{{ end }}\n"
-    )
-    return {"web": App({"metrics": {"interval": interval}}, files={"templates/m.yaml": monitor})}
-
-
-_HAS_API = '.Capabilities.APIVersions.Has "monitoring.coreos.com/v1"'
-_LOOKUP = 'lookup "v1" "Namespace" "" "monitoring"'
 _SCHEMA = {
     "values.schema.json": json.dumps(
         {"properties": {"replicas": {"description": "<= 5", "maximum": 5}}}
@@ -72,16 +62,17 @@ _SCHEMA = {
 _OTHER_BRANCH = {"templates/app.yaml": TEMPLATE.replace("INTERVAL:", "PERIOD:")}
 _DEPLOYMENT = "Deployment/web updated"
 _LEFT_BEHIND = "helmfile leaves a release in the cluster unless it has `installed: false`"
-_UNSEEN_EDIT = {
-    "helm": (
-        "the chart's values are guessed, and the real ones may show the edit",
-        {"risk": "unknown", "has_diagnostic": True},
-    )
-}
+GUESSED_ROUTES = ("helm", "kustomize", "helmfile")
+_NOT_ROUTINE = dict.fromkeys(
+    GUESSED_ROUTES, ("no list, Flux or Argo CD object states what is deployed", {"risk": "review"})
+)
 
 EDITS: Mapping[str, Edit] = {
     "image": Edit(
-        _set(tag="1.0.1"), Answer("routine", _DEPLOYMENT, "note restart"), _set(tag="1.0.0")
+        _set(tag="1.0.1"),
+        Answer("routine", _DEPLOYMENT, "note restart"),
+        _set(tag="1.0.0"),
+        _NOT_ROUTINE,
     ),
     "major image": Edit(
         _set(tag="2.0.0"), Answer("review", _DEPLOYMENT, "note restart"), _set(tag="1.0.0")
@@ -110,30 +101,17 @@ EDITS: Mapping[str, Edit] = {
         Answer("review", _DEPLOYMENT, "breaks missing-key-or-port, note restart"),
     ),
     "selector": Edit(_set(tier="edge"), Answer("blocked", _DEPLOYMENT, "fails immutable-field")),
-    "chart version": Edit({"web": App(version="1.0.1")}, Answer("routine", _DEPLOYMENT)),
+    "chart version": Edit(
+        {"web": App(version="1.0.1")}, Answer("routine", _DEPLOYMENT), differences=_NOT_ROUTINE
+    ),
     "chart version with another template": Edit(
-        {"web": App(version="1.0.1", files=_OTHER_BRANCH)},
-        Answer("review", _DEPLOYMENT),
-        differences=_UNSEEN_EDIT,
+        {"web": App(version="1.0.1", files=_OTHER_BRANCH)}, Answer("review", _DEPLOYMENT)
     ),
-    "value without an effect": Edit(
-        _set(metrics={"interval": "5s"}), Answer("review"), differences=_UNSEEN_EDIT
-    ),
+    "value without an effect": Edit(_set(metrics={"interval": "5s"}), Answer("review")),
     "image and a value without an effect": Edit(
         _set(tag="1.0.1", metrics={"interval": "5s"}),
         Answer("review", _DEPLOYMENT, "note restart"),
         _set(tag="1.0.0"),
-        _UNSEEN_EDIT,
-    ),
-    "value behind an API": Edit(
-        _ask_cluster(_HAS_API, "5s"),
-        Answer("unknown", has_diagnostic=True),
-        _ask_cluster(_HAS_API, "9s"),
-    ),
-    "value behind lookup": Edit(
-        _ask_cluster(_LOOKUP, "5s"),
-        Answer("unknown", has_diagnostic=True),
-        _ask_cluster(_LOOKUP, "9s"),
     ),
     "value that the schema forbids": Edit(
         {"web": App({"replicas": 9}, files=_SCHEMA)},

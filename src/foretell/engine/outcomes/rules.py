@@ -105,8 +105,9 @@ class PolicyGate(Frozen):
             unmasked = await self._evaluate_with_retries(rules, rule_context, done.results)
             masked = await asyncio.to_thread(_mask_verdicts, unmasked, rule_context, done.results)
             for verdict, rule in zip(masked, rules, strict=True):
-                checked = verdict if done.is_complete else require_complete_input(verdict, rule)
-                verdicts.append(replace(checked, rule_digest=rule.digest()))
+                if not done.is_complete:
+                    verdict = require_complete_input(verdict, rule, done.diagnostics)
+                verdicts.append(replace(verdict, rule_digest=rule.digest()))
         return merge_verdicts(verdicts)
 
     async def _evaluate_unplanned(

@@ -142,6 +142,7 @@ class InvocationBuilder:
             cluster_peers=inputs.cluster_peers.get(pair.target.resource.identifier, ()),
             searches_policies=inputs.searches_policies,
             policy_peers=inputs.policy_peers.get(pair.target.key, ()),
+            shown_files=inputs.shown_files,
             target_branch=inputs.target_branch,
         )
 

@@ -27,8 +27,7 @@ def digest_config(agent_type: str, side: Side | None) -> str:
         return digest("config", agent_type, None)
 
     inputs = with_template_inputs(side.agent_config, side)
-    guesses = replace(side.guesses, releases=())  # those are the configs of other targets
-    return digest("config", agent_type, inputs, asdict(guesses))
+    return digest("config", agent_type, inputs, asdict(side.guesses))
 
 
 def with_template_inputs(value: object, side: Side) -> list[object]:

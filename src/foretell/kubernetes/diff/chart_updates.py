@@ -1,11 +1,7 @@
 """Decide whether the diff shows every effect of a change to a Helm chart or its values.
 
-A plan renders one branch of each template. The real deployment may take another, because it can
-query the cluster or gets more values. For example, an edit inside `{{ if lookup ... }}` changes no
-object in a plan, where `lookup` returns nothing.
-
-So this module compares digests of the templates and values. If they change and the objects don't,
-it looks for such a cause, and reports a diagnostic.
+An edited value may have no effect on the objects, or only on a field that is random anyway. So this
+module compares digests of the templates and values with the changes of the objects.
 """
 
 import re
@@ -93,12 +89,12 @@ def _assess_chart(
     if release.has_other_changes:
         return ChartUpdates(is_fully_shown=_has_only_minor_updates(old, new))
 
-    if not changes:
-        if diagnostic := _diagnose_empty_diff(old, new, release):
+    if not changes and _changes_values(old, new):
+        if new.is_random:
+            diagnostic = _diagnose_random_fields(new, release)
             return ChartUpdates(is_fully_shown=False, diagnostics=(diagnostic,))
-        if _changes_values(old, new):
-            is_edited = (old.values, old.defaults_digest) != (new.values, new.defaults_digest)
-            return ChartUpdates(is_fully_shown=False, has_unused_values=is_edited)
+        is_edited = (old.values, old.defaults_digest) != (new.values, new.defaults_digest)
+        return ChartUpdates(is_fully_shown=False, has_unused_values=is_edited)
 
     is_minor = _has_only_minor_updates(old, new)
     return ChartUpdates(is_fully_shown=is_minor and _shows_new_versions(old, new, changes))
@@ -130,31 +126,10 @@ def _note_assumed_names(
             yield Diagnostic(Reason.NOTE, detail, is_preexisting=True)
 
 
-def _diagnose_empty_diff(
-    old: ChartVersion, new: ChartVersion, release: ReleaseObjects
-) -> Diagnostic | None:
-    """Return why the real deployment may change, although no rendered object does."""
-    if _changes_values(old, new):
-        subject = f"the values of the chart {new.name} change"
-    elif old.templates_digest != new.templates_digest:
-        subject = f"the templates of the chart {new.name} change"
-    else:
-        return None
-
-    if "lookup" in new.cluster_reads:
-        reason = "the chart calls `lookup`, which returns nothing in a plan"
-    elif "APIs" in new.cluster_reads:
-        reason = "the chart checks which APIs the cluster has. List them in `apiVersions`"
-    elif "version" in new.cluster_reads:
-        reason = "the chart checks the Kubernetes version. Set `kubeVersion`"
-    elif new.is_random and _changes_values(old, new):
-        reason = "a changed value may be part of a field that differs on each render"
-    else:
-        return None
-
-    detail = compose("{}, but the rendered objects don't", subject).advise(
-        "The deployed ones still may, because {}", reason
-    )
+def _diagnose_random_fields(chart: ChartVersion, release: ReleaseObjects) -> Diagnostic:
+    detail = compose(
+        "the values of the chart {} change, but the rendered objects don't", chart.name
+    ).advise("A changed value may be part of a field that differs on each render")
     return Diagnostic.of(Reason.UNSEEN_CHANGE, detail, release.deployer)
 
 

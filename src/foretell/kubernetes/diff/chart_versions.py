@@ -4,12 +4,13 @@
 them to detect problems that no rendered object shows, such as a misspelled value.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
 from foretell.frozen import Frozen, NoRepr
+from foretell.model.digest import digest
 
 ClusterRead = Literal["lookup", "APIs", "version"]
 """A template's use of `lookup`, `.Capabilities.APIVersions` or `.Capabilities.KubeVersion`."""
@@ -60,6 +61,7 @@ class ChartVersion:
         value_paths: Paths of all values that were checked for `unread_values`. For a chart in
             git, this includes its own values.yaml.
         templates_digest: Covers the templates and the files that they may read.
+        reads_files: A template uses `.Files`.
         cluster_reads: Cluster data that the templates use and the plan lacks.
         cluster_queries: A digest of each use of `lookup` or `.Capabilities` in the chart.
         value_queries: The same for the release's values, which `tpl` can evaluate.
@@ -67,6 +69,11 @@ class ChartVersion:
         tells_install_from_upgrade: It reads `IsInstall`, `IsUpgrade` or `Revision` of `.Release`.
         is_random: Two renders of the same input differ.
         overridden_values: For each key that CI sets, a digest of its value in git. Never show it.
+        missing_keys: Those of the keys for which the inventory has no placeholder either.
+        missing_switches: Those of the keys that may decide what else is rendered.
+        directory: The chart's path, if it's in the planned revision.
+        values_files: Likewise, the paths of the release's values files.
+        outputs: For the path of each template in `directory`, a digest of its objects.
         assumed_names: The "namespace" and "release name" of the render, if CI may pass others.
     """
 
@@ -87,6 +94,7 @@ class ChartVersion:
 
     # Templates, and their use of the cluster:
     templates_digest: str = field(default="", compare=False)
+    reads_files: bool = field(default=False, compare=False)
     cluster_reads: tuple[ClusterRead, ...] = field(default=(), compare=False)
     cluster_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
     value_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
@@ -96,11 +104,39 @@ class ChartVersion:
     # releases/renderer.py adds these after the render:
     is_random: bool = field(default=False, compare=False)
     overridden_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    missing_keys: tuple[str, ...] = field(default=(), compare=False)
+    missing_switches: tuple[str, ...] = field(default=(), compare=False)
+    directory: str | None = field(default=None, compare=False)
+    values_files: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    outputs: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     assumed_names: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether this version needs a kind of cluster data that `other` doesn't."""
         return not set(self.cluster_reads).issubset(other.cluster_reads)
+
+
+def digest_stable_lines(
+    first: Iterable[tuple[str, str]], second: Iterable[tuple[str, str]]
+) -> dict[str, str]:
+    r"""Hash the texts of each key, without the lines that differ between two renders of one input.
+
+    >>> one = digest_stable_lines([("web", "a: 1\nkey: x")], [("web", "a: 1\nkey: y")])
+    >>> one == digest_stable_lines([("web", "a: 1\nkey: v")], [("web", "a: 1\nkey: w")])
+    True
+    """
+    texts = defaultdict[str, tuple[list[str], list[str]]](lambda: ([], []))
+    for index, render in enumerate((first, second)):
+        for key, text in render:
+            texts[key][index].append(text)
+
+    digests = {}
+    for key, (stable, repeated) in texts.items():
+        if stable != repeated:
+            lines, other_lines = (Counter("".join(one).split("\n")) for one in (stable, repeated))
+            stable = list((lines & other_lines).elements())
+        digests[key] = digest("output", *sorted(stable))
+    return digests
 
 
 def has_new_queries(current: Iterable[ChartVersion], proposed: Iterable[ChartVersion]) -> bool:

@@ -32,15 +32,13 @@ from foretell.kubernetes.gitops.compare.comparer import ApplicationComparer
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.compare.values import add_values_diff
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
-from foretell.kubernetes.gitops.diagnostics.chart_edits import (
-    add_unseen_edits,
-    diagnose_cluster_dependent_edits,
-)
+from foretell.kubernetes.gitops.diagnostics.edits import diagnose_edits
 from foretell.kubernetes.gitops.diagnostics.find import find_diagnostics
 from foretell.kubernetes.gitops.duplicates import (
     diagnose_duplicate_objects,
     diagnose_shared_objects,
 )
+from foretell.kubernetes.gitops.edits import EditTracer
 from foretell.kubernetes.gitops.incomparable import (
     diagnose_left_out_objects,
     diagnose_uncertain_moves,
@@ -187,11 +185,12 @@ class SourceAgent(KubernetesAgent[C]):
 
         # Report anything that the renders couldn't determine, such as an unreachable chart.
         sides.phases.begin("compare")
+        if sides.base and sides.head:
+            roots = contexts.map(lambda side: side.root)
+            pairs = await EditTracer(self.tools, dispatch, roots).trace(pairs)
         diagnostics = _diagnose_sources(pairs, context, dispatch)
         diagnostics += dict.fromkeys(note for side in opened for note in side.notes)
         diagnostics += peer_diagnostics
-        if dispatch.mode is ComparisonMode.REVISIONS:
-            diagnostics += await diagnose_cluster_dependent_edits(pairs, contexts, context)
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
@@ -209,9 +208,6 @@ class SourceAgent(KubernetesAgent[C]):
         diff = replace(diff, compared=_list_commits(opened))
         if not diff.is_affected:
             return diff
-        if dispatch.mode is ComparisonMode.REVISIONS:
-            guesses = sides.earliest.raw.guesses
-            diff = await add_unseen_edits(diff, pairs.root, contexts, context, guesses=guesses)
         if not is_live:
             diff = await add_values_diff(
                 diff, target, pairs, self.tools, is_shown=self.shows_values
@@ -413,6 +409,7 @@ def _diagnose_sources(
     for pair in pairs.pairs:
         if pair.is_affected or dispatch.plans_all:
             diagnostics += find_diagnostics(pair, change)
+            diagnostics += diagnose_edits(pair, dispatch)
     return diagnostics
 
 

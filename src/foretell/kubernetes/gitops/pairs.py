@@ -13,7 +13,7 @@ from typing import Any, Self
 import msgspec
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.diff.chart_versions import ChartVersion
+from foretell.kubernetes.diff.chart_versions import ChartVersion, ClusterRead
 from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import UnrenderedPolicies
@@ -113,7 +113,6 @@ class Render(Frozen):
         values: Its Helm values and Flux variables, which are searched for secrets to mask.
             A skipped or failed source also has the documents of its files here. The order matters:
             `merged_values` expects the values of the source's own release first.
-        releases: The settings with which each of the `charts` was rendered.
         generators: The names of Kustomize's ConfigMap and Secret generators.
         variable_sources: For each Flux variable in use, the unreadable objects that may set it, or
             "" if its value is known.
@@ -132,7 +131,6 @@ class Render(Frozen):
     notes: tuple[Diagnostic, ...] = ()
     values: NoRepr[tuple[Mapping[str, Any], ...]] = ()
     charts: tuple[ChartVersion, ...] = ()
-    releases: tuple[Release, ...] = ()
     remotes: frozenset[RemoteVersion] = frozenset()
     generators: tuple[str, ...] = ()
     variable_sources: Mapping[str, str] = msgspec.field(default_factory=dict)
@@ -175,6 +173,24 @@ class Render(Frozen):
         return max(sum(len(manifest.text) for manifest in objects) for objects in renders)
 
 
+class FileEffects(Frozen):
+    """The effects of a source's changed files, as `edits.py` finds them.
+
+    Attributes:
+        shown: The files that have a visible effect.
+        unseen: The edited files that have none.
+        cluster_reads: The queries in each unseen template.
+        edits_code: A template or helper is edited, with or without a visible effect.
+        changes_only_charts: No file outside of its charts and their values files has an edit.
+    """
+
+    shown: frozenset[str] = frozenset()
+    unseen: frozenset[str] = frozenset()
+    cluster_reads: Mapping[str, Sequence[ClusterRead]] = msgspec.field(default_factory=dict)
+    edits_code: bool = False
+    changes_only_charts: bool = False
+
+
 @dataclass(frozen=True, slots=True)
 class SourcePair(Sides[Render]):
     """The renders of one source. A revision that lacks the source has None.
@@ -191,6 +207,12 @@ class SourcePair(Sides[Render]):
     changed_files: frozenset[str] = frozenset()
     excluded_files: frozenset[str] = frozenset()
     generates_secrets: bool = False
+    effects: FileEffects = field(default_factory=FileEffects)
+
+    @property
+    def charts(self) -> tuple[Sequence[ChartVersion], Sequence[ChartVersion]]:
+        """The charts of the base and of the head."""
+        return self.base.charts if self.base else (), self.head.charts if self.head else ()
 
     @property
     def is_incomplete_or_empty(self) -> bool:

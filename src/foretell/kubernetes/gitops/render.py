@@ -156,7 +156,6 @@ async def add_output(
         notes=(*render.notes, *output.notes),
         values=(*render.values, *output.values),
         charts=(*render.charts, *output.charts),
-        releases=(*render.releases, *output.releases),
         remotes=render.remotes | output.remotes,
         generators=(*render.generators, *output.generators),
         variable_sources={**render.variable_sources, **first.variable_sources},

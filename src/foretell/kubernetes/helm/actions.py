@@ -76,15 +76,9 @@ def may_use_map_order(template: bytes) -> bool:
 
 def remove_comments(template: bytes) -> bytes:
     """Return a template without Go comments, YAML comments and empty lines, for searches."""
-    lines = blank_yaml_comments(_GO_COMMENT.sub(b"", template)).splitlines()
-    return b"\n".join(filter(None, map(bytes.rstrip, lines)))
-
-
-def blank_yaml_comments(template: bytes) -> bytes:
-    """Replace each YAML comment with as many spaces."""
     lines = []
     block_indent = None  # of the key that has started a block scalar
-    for line in template.split(b"\n"):
+    for line in _GO_COMMENT.sub(b"", template).split(b"\n"):
         content = line.lstrip()
         indent = len(line) - len(content)
         is_text = content and not content.startswith(b"{{")
@@ -97,8 +91,8 @@ def blank_yaml_comments(template: bytes) -> bytes:
         starts_block = code.rstrip(b"+- \r0123456789").endswith((b"|", b">"))  # also `|-` or `>2`
         if starts_block and block_indent is None:
             block_indent = indent
-        lines.append(code.ljust(len(line)))
-    return b"\n".join(lines)
+        lines.append(code.rstrip())
+    return b"\n".join(filter(None, lines))
 
 
 def _remove_yaml_comment(line: bytes, *, may_be_in_block_scalar: bool) -> bytes:

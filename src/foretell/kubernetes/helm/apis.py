@@ -7,9 +7,7 @@ Helm's own list is `DefaultVersionSet` in pkg/chartutil/capabilities.go (Helm 3.
 
 import re
 from collections.abc import Iterable
-from itertools import groupby
 
-from foretell.kubernetes.helm.actions import ACTION
 from foretell.text.versions import read_minor_version
 
 APIS_NOTE = "the chart checks which APIs the cluster has. List them in `apiVersions`"
@@ -45,11 +43,6 @@ _CAPABILITIES = re.compile(
     rb"(?!\.(?:KubeVersion|HelmVersion)\b)"
     rb'(?:\.APIVersions\.Has\s++"([\w./-]++)")?'
 )
-_QUOTED_API = re.compile(rb'["`]([\w-]++\.[\w.-]++/v\d\w*+(?:/\w++)?)["`]')
-_VERSION_CHECK = re.compile(rb"semverCompare|\.Minor\b|\$minor")
-_MINOR_VERSION = re.compile(rb"(?<![\d.])(?:1\.)?(\d\d)\b")
-_OLDEST_MINOR_VERSION = 28
-"""Many charts have branches for much older versions of Kubernetes, which hardly anyone runs."""
 
 
 def list_built_in_apis(kube_version: str | None) -> tuple[str, ...]:
@@ -69,26 +62,3 @@ def list_asked_apis(texts: Iterable[bytes]) -> frozenset[str] | None:
             names.update(_CAPABILITIES.findall(text))
     # A use without a literal name, such as `.Capabilities.APIVersions.Has $api`, captures b"".
     return None if b"" in names else frozenset(map(bytes.decode, names))
-
-
-def list_api_sets(code: bytes) -> list[tuple[str, ...]]:
-    """Return the APIs that template code names in strings: each group alone, and all together.
-
-    >>> list_api_sets(b'{{ if and (.Has "a.io/v1") (include "has" (list . "b.io/v1/B")) }}')
-    [('a.io/v1',), ('b.io/v1/B',), ('a.io/v1', 'b.io/v1/B')]
-    """
-    apis = tuple(sorted({api.decode() for api in _QUOTED_API.findall(code)}))
-    groups = [tuple(group) for _, group in groupby(apis, key=lambda api: api.partition("/")[0])]
-    return [*groups, apis] if len(groups) > 1 else groups
-
-
-def list_compared_versions(code: bytes) -> list[str]:
-    """Return the versions of Kubernetes below, at and above each limit in template code.
-
-    >>> list_compared_versions(b'{{ if semverCompare ">=1.31-0" $version }}')
-    ['1.30.0', '1.31.0', '1.32.0']
-    """
-    checks = b" ".join(filter(_VERSION_CHECK.search, ACTION.findall(code)))
-    limits = set(map(int, _MINOR_VERSION.findall(checks)))
-    minors = {limit + offset for limit in limits for offset in (-1, 0, 1)}
-    return [f"1.{minor}.0" for minor in sorted(minors) if minor >= _OLDEST_MINOR_VERSION]

@@ -61,12 +61,6 @@ def pack_chart(files: Mapping[str, bytes]) -> bytes:
     return gzip.compress(output.getvalue(), compresslevel=1, mtime=0)
 
 
-def pack_patched_chart(path: Path, patch: Mapping[str, bytes | None]) -> bytes:
-    """Return an archive of a chart with some files replaced. None removes a file."""
-    files = {**read_loaded_files(path), **patch}
-    return pack_chart({name: content for name, content in files.items() if content is not None})
-
-
 class ChartReader:
     """Reads files against one quota of bytes and files, which all calls share.
 

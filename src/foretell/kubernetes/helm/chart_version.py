@@ -59,6 +59,7 @@ def describe_chart(inputs: HelmInputs) -> ChartVersion:
         known_values=tuple(path for path in has_default if has_default[path]),
         unknown_values=tuple(path for path in has_default if not has_default[path]),
         templates_digest=info.fingerprint.templates_digest,
+        reads_files=info.fingerprint.reads_files,
         cluster_reads=tuple(name for name, is_used in cluster_reads.items() if is_used),
         asked_apis=inputs.list_asked_apis(),
         value_paths=checked.paths,

@@ -8,7 +8,7 @@ diff/chart_updates.py compares the fingerprints.
 
 import hashlib
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any
 
 from foretell.frozen import Frozen
@@ -46,18 +46,20 @@ class ChartFingerprint(Frozen):
             how the dependencies are included. Docs and tests count only if a template that uses
             `.Files` quotes their name or top directory.
         cluster_queries: A digest of each use of `lookup` or `.Capabilities`.
+        reads_files: A template uses `.Files`.
     """
 
     templates_digest: str
     cluster_queries: tuple[str, ...]
+    reads_files: bool
 
 
 def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> ChartFingerprint:
     """Return the fingerprint of a chart's files, in which a packed dependency is a directory."""
-    rendered = list_rendered_files(files)
+    rendered = _list_rendered_files(files)
     helpers = find_querying_helpers(files)
     # With `tpl`, any value can be a template, and so can any file that `.Files` reads.
-    may_read_any_file = bool(_list_file_readers(files))
+    readers = _list_file_readers(files)
 
     hashes = list(_hash_settings(definitions))
     queries: list[str] = []
@@ -68,13 +70,14 @@ def fingerprint_chart(files: Mapping[str, bytes], definitions: Definitions) -> C
         location = f"{directory.count('/')}:{definitions.get(directory, {}).get('name')}/{name}"
         if path in rendered:
             hashes.append((location, hashlib.sha256(content).hexdigest()))
-        if may_read_any_file or path in rendered or name == "values.yaml":
+        if readers or path in rendered or name == "values.yaml":
             actions = find_queries(content, helpers)
             queries.extend(digest("query", location, action) for action in actions)
-    return ChartFingerprint(digest("templates", sorted(hashes)), tuple(queries))
+    reads_files = any(b".Files" in text for text in readers)
+    return ChartFingerprint(digest("templates", sorted(hashes)), tuple(queries), reads_files)
 
 
-def list_rendered_files(files: Mapping[str, bytes]) -> set[str]:
+def _list_rendered_files(files: Mapping[str, bytes]) -> set[str]:
     """Return the templates of a chart and its dependencies, and the files that may be data."""
     unused = find_unused_data_files(files)
     readers = _list_file_readers(files)
@@ -84,7 +87,7 @@ def list_rendered_files(files: Mapping[str, bytes]) -> set[str]:
     return {
         path
         for path, name in names.items()
-        if name not in unused and _is_template_or_data(name, quoted)
+        if name not in unused and is_template_or_data(name, quoted)
     }
 
 
@@ -92,7 +95,7 @@ def _list_file_readers(files: Mapping[str, bytes]) -> list[bytes]:
     return [text for path, text in files.items() if "templates/" in path and b"Files" in text]
 
 
-def _is_template_or_data(name: str, quoted_top_names: set[str]) -> bool:
+def is_template_or_data(name: str, quoted_top_names: Container[str] = ()) -> bool:
     """Return whether a file is a template, or data that a template may read."""
     if _READ_BY_HELM.fullmatch(name):
         return False

@@ -9,12 +9,13 @@ The functions are those of `funcMap` in pkg/engine/funcs.go (Helm 3.19.0), which
 
 import json
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from typing import Any
 
 from foretell.errors import AgentRejected
+from foretell.kubernetes.diff.chart_versions import ClusterRead
 from foretell.kubernetes.helm.actions import may_use_map_order, separate_strings
 from foretell.kubernetes.helm.metadata import parse_chart_file, read_extra_defaults
 
@@ -45,6 +46,11 @@ class TemplateFeature(Enum):
         return bool(_PATTERNS[self].search(text))
 
 
+CLUSTER_READS: Mapping[ClusterRead, TemplateFeature] = {
+    "lookup": TemplateFeature.LOOKUP,
+    "APIs": TemplateFeature.CAPABILITIES,
+    "version": TemplateFeature.KUBE_VERSION,
+}
 _ACTION_START = rb"""
     \{\{ [^{}]*
     (?: (?: \{(?!\{) | \}(?!\}) ) [^{}]* ){0,20}  # single braces, as in {{ printf "{%s}" now }}

@@ -1,4 +1,4 @@
-"""Find the templates of a chart that depend on some given values.
+"""Find out which of some given values decide what else a chart renders.
 
 A plan lacks the values that CI passes with `--set`. That is harmless where a template only
 prints such a value, but not where the value decides what else is rendered:
@@ -19,12 +19,11 @@ from collections.abc import Mapping, Sequence
 from itertools import product
 from typing import Any
 
-from foretell.frozen import Frozen, NoRepr
+from foretell.frozen import Frozen
 from foretell.kubernetes.helm.actions import ACTION, remove_comments
 from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.metadata import read_definitions
-from foretell.kubernetes.helm.template_features import TemplateFeature
 from foretell.kubernetes.helm.value_reads import VALUES_REFERENCE, ValuePath
 from foretell.text.go_template import find_actions
 from foretell.text.nested import get_field, get_maps
@@ -42,7 +41,7 @@ _DECLARATION = re.compile(rb"\{\{-?\s*+(\$\w++) *+:=")
 _TESTS_PRESENCE = re.compile(rb"\{\{-?\s*+if [$.\w]++\s*+-?")
 _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
 """Captures `db.on,global.db` in `condition: db.on,global.db`."""
-_HELPER_START = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
+HELPER_START = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')
 """Captures the helper's name in `{{ define "web.labels" }}`."""
 _STRING = re.compile(rb'"([^"\n]{0,200}+)"')
 _SUBCHART = re.compile(r"(?:^|/)charts/([^/]{1,100})(?=/)")
@@ -58,41 +57,9 @@ class _Use(Frozen):
     passes_on: bool
 
 
-class Switches(Frozen):
-    """The values that may decide what is rendered.
-
-    Attributes:
-        independent_templates: The templates with objects on which they have no such effect.
-        dependent_values: The values that the other templates read.
-    """
-
-    keys: frozenset[ValuePath] = frozenset()
-    independent_templates: frozenset[str] = frozenset()
-    dependent_values: frozenset[ValuePath] = frozenset()
-
-
-def read_switches(chart: Chart, paths: Sequence[ValuePath]) -> Switches:
+def read_switches(chart: Chart, paths: Sequence[ValuePath]) -> set[ValuePath]:
     """Read a chart's files, and return the switches among the values."""
     return ChartTemplates(read_loaded_files(chart.path)).find_switches(paths, chart.info.values)
-
-
-class FeatureUses(Frozen):
-    """The templates with objects that use a feature such as `lookup`, also through a helper.
-
-    Attributes:
-        templates: The code of each, followed by that of its helpers.
-        values: The values that this code reads.
-    """
-
-    templates: NoRepr[Mapping[str, bytes]]
-    values: frozenset[ValuePath]
-
-
-def read_feature_uses(chart: Chart, feature: TemplateFeature) -> FeatureUses:
-    """Read the files of a chart and its subcharts, and return their uses of a feature."""
-    return ChartTemplates(read_loaded_files(chart.path)).find_uses(
-        feature, is_downloaded=chart.root is None
-    )
 
 
 class ChartTemplates:
@@ -105,53 +72,32 @@ class ChartTemplates:
         # If several files define the same helper, the last one in `files` is kept.
         self._includable = {name: text for name, text in files.items() if b"{{" in text}
         for text in files.values():
-            _, *parts = _HELPER_START.split(text)  # names and bodies alternate
+            _, *parts = HELPER_START.split(text)  # names and bodies alternate
             for helper, body in zip(parts[::2], parts[1::2], strict=True):
                 self._includable[helper.decode(errors="replace")] = _cut_at_end(body)
 
-    def find_switches(self, paths: Sequence[ValuePath], defaults: Mapping[str, Any]) -> Switches:
+    def find_switches(
+        self, paths: Sequence[ValuePath], defaults: Mapping[str, Any]
+    ) -> set[ValuePath]:
         """Return the values for which a placeholder may render other lines than the real value."""
-        names = filter(MANIFEST_TEMPLATE.search, self._files)
-        code = {name: self._read_with_includes(name) for name in names}
         printed = set[ValuePath]()
         selections = []
-        for name in code:
-            for use in self._find_all_uses(code[name], name, paths):
-                if _may_select(use.action, code[name]):
-                    selections.append((name, use))
+        for name in filter(MANIFEST_TEMPLATE.search, self._files):
+            code = self._read_with_includes(name)
+            for use in self._find_all_uses(code, name, paths):
+                if _may_select(use.action, code):
+                    selections.append(use)
                 else:
                     printed |= use.paths
 
         # A `condition` in Chart.yaml acts like an `if` around each template of a subchart.
         keys = set(self._find_subchart_switches(paths))
-        dependent = set(filter(list_subcharts, code)) if keys else set()
 
         # `if .Values.password` is as true for a placeholder as for any other text.
         texts = {path for path in printed if isinstance(get_field(defaults, *path), str | None)}
-        for name, use in selections:
-            selectors = use.paths - texts if _TESTS_PRESENCE.fullmatch(use.action) else use.paths
-            if selectors:
-                keys |= selectors
-                dependent.add(name)
-
-        read = (path for name in dependent for path in self._list_references(code[name], name))
-        return Switches(frozenset(keys), frozenset(code.keys() - dependent), frozenset(read))
-
-    def find_uses(self, feature: TemplateFeature, *, is_downloaded: bool) -> FeatureUses:
-        """Return the templates that use a feature."""
-        templates = {}
-        values = set[ValuePath]()
-        for name in filter(MANIFEST_TEMPLATE.search, self._files):
-            # In published charts, most workloads reach `lookup` through a helper for passwords, and
-            # most values through other helpers. Counting those would flag any disabled feature.
-            if feature is TemplateFeature.LOOKUP and (is_downloaded or list_subcharts(name)):
-                code = remove_comments(self._files[name])
-            else:
-                code = self._read_with_includes(name)
-            if feature.is_used_in(code):
-                templates[name] = code
-                values |= self._list_references(code, name)
-        return FeatureUses(templates, frozenset(values))
+        for use in selections:
+            keys |= use.paths - texts if _TESTS_PRESENCE.fullmatch(use.action) else use.paths
+        return keys
 
     def find_read_in_line(self, name: str, line: int, paths: Sequence[ValuePath]) -> set[ValuePath]:
         """Return the values that one line of a template reads, also through a helper."""

@@ -158,7 +158,6 @@ async def _run_with_charts(
         name_affixes=tuple(build.name_affixes),
         notes=tuple(note for chart in charts.values() for note in chart.notes),
         charts=tuple(version for chart in charts.values() for version in chart.charts),
-        releases=tuple(release for chart in charts.values() for release in chart.releases),
     )
 
 

@@ -8,7 +8,11 @@ from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import CRD, read_hook_phases
 from foretell.kubernetes.diff.source_comments import split_crds_directory
 from foretell.kubernetes.helm.chart import Chart
-from foretell.kubernetes.helm.template_files import find_template_files
+from foretell.kubernetes.helm.template_files import (
+    ManifestKey,
+    find_template_files,
+    identify_manifest,
+)
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
@@ -42,7 +46,7 @@ def read_release_output(text: str, release: Release, chart: Chart) -> RenderResu
 def _read_documents(
     text: str, source: str, release: Release, chart: Chart
 ) -> tuple[YamlDocument, ...]:
-    files: Mapping[tuple[str, str], str] = {}
+    files: Mapping[ManifestKey, str] = {}
     if isinstance(release.chart, GitPath):
         files = find_template_files(text, chart, release.chart.path)
     if release.goes_through_kustomize:
@@ -54,7 +58,7 @@ def _read_documents(
     def make_documents(manifests: _Manifests, *, is_helm_crd: bool) -> Iterator[YamlDocument]:
         for manifest in manifests:
             if not _is_skipped_hook(manifest, release):
-                file = files.get(_get_kind_and_name(manifest), "")
+                file = files.get(identify_manifest(manifest), "")
                 yield _make_document(manifest, file, release, is_helm_crd=is_helm_crd)
 
     # `crds/` is special only if Helm installs the release. Argo CD applies it like any other file.

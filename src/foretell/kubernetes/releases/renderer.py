@@ -9,10 +9,11 @@ keys*. If the chart fails without one, `placeholders.py` substitutes a value.
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.diff.chart_versions import ChartVersion
+from foretell.kubernetes.diff.chart_versions import ChartVersion, digest_stable_lines
 from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.chart_version import describe_chart
@@ -23,6 +24,7 @@ from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, Helm
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.helm.value_reads import ValuePath
+from foretell.kubernetes.helm.value_uses import read_switches
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER, Inputs
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
@@ -52,6 +54,7 @@ from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field
+from foretell.text.paths import join
 
 _MAX_POST_RENDERERS = 20
 _OUTDATED_DEPENDENCY = RenderProblem(
@@ -91,7 +94,7 @@ class ReleaseRenderer(Renderer[Release]):
         if source.post_renderers:
             return await run_build(context, await run_isolated(prepare_post_renderer, source))
 
-        attempt = await run_release(context, source)
+        attempt = await _run_release(context, source)
         chart = attempt.inputs.chart
         if attempt.output is None:
             return RenderResult(problems=attempt.problems)
@@ -115,11 +118,10 @@ class ReleaseRenderer(Renderer[Release]):
             values=(*attempt.inputs.values_to_mask, *result.values),
             notes=tuple(_list_notes(source, attempt.inputs, attempt.output)),
             charts=(await _describe(context, source, attempt, result),),
-            releases=(source,),
         )
 
 
-async def run_release(context: RenderContext, release: Release) -> ChartRender:
+async def _run_release(context: RenderContext, release: Release) -> ChartRender:
     """Run helm, with placeholders for the values that the chart needs. Raises AgentRejected."""
     inputs = await _load_chart_and_values(context, release)
     ci_keys = _list_ci_keys(release, await _find_ci_settings(context, release, inputs.chart))
@@ -146,6 +148,14 @@ async def _describe(
     inputs = render.inputs
     description = describe_chart(inputs)
     ci_settings = await _find_ci_settings(context, release, inputs.chart)
+    missing_keys = set(render.ci_keys) - list_stated_placeholders(release)
+    switches = await _find_switches(context, inputs.chart, render.ci_keys)
+
+    location = release.chart
+    directory = None
+    if isinstance(location, GitPath) and context.is_local(location):
+        directory = join(location.path)
+    values_files = (file.path for file in release.values_files if context.is_local(file))
     return replace(
         description,
         # Editing the list of `valuesFiles` gives the chart a new version: see `VersionMetadata` in
@@ -153,8 +163,32 @@ async def _describe(
         version="+".join((description.version, *release.default_values)),
         is_random=result.second_render is not None,
         overridden_values=_hash_values(inputs, render.ci_keys),
+        missing_keys=tuple(sorted(map(".".join, missing_keys))),
+        missing_switches=tuple(sorted(map(".".join, switches))),
+        directory=directory,
+        values_files=tuple(map(join, (*release.default_values, *values_files))),
+        outputs={} if directory is None else _digest_templates(result),
         assumed_names=_find_assumed_names(inputs, ci_settings),
     )
+
+
+async def _find_switches(
+    context: RenderContext, chart: Chart, keys: Sequence[ValuePath]
+) -> set[ValuePath]:
+    if not keys:
+        return set()
+    return await context.tools.cache.get_or_create(
+        digest("switches", chart.info.content_digest, keys),
+        partial(context.tools.isolation.run, read_switches, chart, keys),
+    )
+
+
+def _digest_templates(result: RenderResult) -> dict[str, str]:
+    first, second = (
+        [(join(document.file), document.text) for document in documents]
+        for documents in (result.documents, result.second_render or result.documents)
+    )
+    return digest_stable_lines(first, second)
 
 
 def _hash_values(inputs: HelmInputs, keys: Sequence[ValuePath]) -> dict[str, str]:

@@ -14,7 +14,7 @@ from foretell.kubernetes.diff.identity import Identity, KubeObject, format_title
 from foretell.kubernetes.diff.manifests import RawRender, parse_renders
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.specs import Placeholder, Release
+from foretell.kubernetes.sources.specs import Placeholder
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import RemoteVersion
 from foretell.prose import ObjectKey
@@ -61,7 +61,6 @@ class RenderResult(Frozen):
         values: The Helm values of the charts, so that secrets in them can be masked.
         generators: The names of Kustomize's ConfigMap and Secret generators.
         name_affixes: The prefixes and suffixes that kustomize may have added to names.
-        releases: The settings with which each of the `charts` was rendered.
         remotes: The versions of the charts, repositories and files that were fetched.
         variants: Other objects that the source can deploy, for example on a Helm install instead
             of an upgrade. Policy rules check them, but the diff omits them.
@@ -75,7 +74,6 @@ class RenderResult(Frozen):
     name_affixes: tuple[str, ...] = ()
     notes: tuple[Diagnostic, ...] = ()
     charts: tuple[ChartVersion, ...] = ()
-    releases: tuple[Release, ...] = ()
     remotes: frozenset[RemoteVersion] = frozenset()
     variants: tuple[YamlDocument, ...] = ()
 

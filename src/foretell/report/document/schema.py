@@ -195,7 +195,8 @@ class ComparedDocument(Document, kw_only=True):
     InvocationState,
     Evidence,
     omit="evidence seconds failure outage job_variables uses lacks_only_deployers remotes "
-    "is_fully_shown observed_version environments apply_command enforces_policies",
+    "is_fully_shown observed_version environments apply_command enforces_policies "
+    "shown_files unseen_files changes_only_charts depends_on_cluster",
 )
 class AgentDocument(Document, kw_only=True):
     """The results of one agent for one target.

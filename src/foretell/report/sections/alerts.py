@@ -182,7 +182,9 @@ def _list_agent_notes(invocation: InvocationState) -> list[str]:
     informational = [
         diagnostic
         for diagnostic in evidence.diagnostics
-        if diagnostic.is_note and not diagnostic.is_preexisting
+        if diagnostic.is_note
+        and not diagnostic.is_preexisting
+        and diagnostic.reason is not Reason.MISSING_VALUES  # a rule's denial has it, if any applies
     ]
     notes = [text.styled for text in describe_diagnostics(informational)]
     if not invocation.results:  # no agent has run, and the message has the reason

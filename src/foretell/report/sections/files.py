@@ -13,6 +13,7 @@ from foretell.model.plan import PlanStatus
 from foretell.report.sections.findings import FindingLine
 from foretell.text.wording import format_count, join_names
 
+_MAX_PATHS = 10
 _LABELS = {
     Coverage.PLANNED: "read by targets",
     Coverage.CONFIGURATION: "of the inventory or rules",
@@ -48,6 +49,8 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
 
     yield from _list_uncovered_lines(report)
 
+    if paths := [f"`{file.path}`" for file in report.unseen_files]:
+        yield FindingLine(Severity.NOTE, "No visible effect", f": {join_names(paths, _MAX_PATHS)}")
     for file in report.files:
         if file.coverage in (Coverage.NO_INPUT, Coverage.PLANNED) and file.note:
             yield FindingLine(Severity.NOTE, "Note", f" on `{file.path}`: {file.note}")

@@ -380,7 +380,7 @@ def test_a_subchart_reads_values_under_its_name_or_aliases(
 
     switches = read_switches(chart, [("db", "on"), ("a", "on"), ("b", "on")])
 
-    assert set(map(".".join, switches.keys)) == set(keys)
+    assert set(map(".".join, switches)) == set(keys)
 
 
 @pytest.mark.parametrize("file", ["values.yaml", "charts/db/values.yaml"])

@@ -108,7 +108,8 @@ class ClusterComparer(Frozen):
             result.resources,
         )
         diagnostics = (*diff.diagnostics, *updates.diagnostics)
-        if updates.has_unused_values and result.has_changes is False:
+        # If the changed files are known, the commit's report names them instead.
+        if updates.has_unused_values and result.has_changes is False and not target.changes:
             diagnostics += (UNUSED_VALUES,)
 
         if cluster != OWN_CLUSTER:

@@ -190,14 +190,30 @@ class ApplicationComparer(Frozen):
         """Add the files and remote versions that an application uses, and mask its diagnostics."""
         mask = self.target.make_mask(secrets | list_target_secrets())
         files = {file for pair in application.pairs for file in pair.changed_files}
+        affected = [pair for pair in application.pairs if pair.is_affected]
+        effects = [pair.effects for pair in affected] if self.pairs.tracks_files else []
         return replace(
             outcome,
             remotes=tuple(_list_masked_remote_changes(application, mask)),
             diagnostics=tuple(_mask_diagnostics(outcome.diagnostics, application, mask)),
             changed_files=tuple(sorted(files)) if self.pairs.tracks_files else None,
+            shown_files=tuple(sorted({path for one in effects for path in one.shown})),
+            unseen_files=tuple(sorted({path for one in effects for path in one.unseen})),
+            changes_only_charts=bool(files) and all(one.changes_only_charts for one in effects),
+            depends_on_cluster=any(map(_changes_querying_chart, affected)),
             uses=tuple(list_uses(self.target, self.pairs, application, mask)),
             lacks_only_deployers=is_unknown_only_by_unfollowed_deployers(application, outcome),
         )
+
+
+def _changes_querying_chart(pair: SourcePair) -> bool:
+    """Return whether a chart that queries the cluster gets other templates or values."""
+    old, new = pair.charts
+    inputs = {(chart.templates_digest, chart.values, chart.defaults) for chart in old}
+    return any(
+        chart.cluster_reads and (chart.templates_digest, chart.values, chart.defaults) not in inputs
+        for chart in new
+    )
 
 
 async def _compare_application(

@@ -6,6 +6,6 @@ Start reading at `find.py`. Its `find_diagnostics` runs the checks of these modu
     hidden_values.py     values that only the cluster has, such as those of a Secret
     repositories.py      git repositories and OCI artifacts that may contain the changed files
 
-`change.py` has the input that all checks share. The agent calls `chart_edits.py` itself, because
-its checks run helm again.
+`change.py` has the input that all checks share. The agent also calls `edits.py`, for the edits of a
+chart that have no visible effect.
 """

@@ -32,7 +32,7 @@ def diagnose_hidden_values(pair: SourcePair, change: TargetChange) -> Iterator[D
     if change.pairs.has_base:
         for obj in head.objects:
             yield from _diagnose_object(obj, change)
-        yield from _diagnose_chart_values(pair.base, head, change)
+        yield from _diagnose_chart_values(pair, head, change)
 
     # A pull request could evade a blocking policy rule by taking a field from a hidden value.
     if change.has_mandatory_rules:
@@ -56,7 +56,7 @@ def _diagnose_object(new: RenderedObject, change: TargetChange) -> Iterator[Diag
 
 
 def _diagnose_chart_values(
-    base: Render | None, head: Render, change: TargetChange
+    pair: SourcePair, head: Render, change: TargetChange
 ) -> Iterator[Diagnostic]:
     """Check the placeholders in a release's values, which may not appear in any of its objects."""
     if not head.charts:
@@ -65,6 +65,7 @@ def _diagnose_chart_values(
     if not new_placeholders:
         return
 
+    base = pair.base
     subject = head.source.deployed_by
     old_placeholders = _list_placeholders(base) if base and base.charts else ()
     old_texts = {placeholder.text for placeholder in old_placeholders}
@@ -73,7 +74,8 @@ def _diagnose_chart_values(
 
     # Equal objects don't prove that an edit of the chart or its values has no effect: with the real
     # value, a template may take another branch, as in `{{ if eq .Values.tier "gold" }}`.
-    if base is None or not old_placeholders:
+    # `edits.py` has the rule for edited files.
+    if base is None or not old_placeholders or pair.effects.changes_only_charts:
         return
     if head.source.deployed_by in change.deployers_with_edits:
         return

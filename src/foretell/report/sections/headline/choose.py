@@ -133,9 +133,8 @@ def _describe_empty_result(context: HeadlineContext) -> Headline:
         return headline.with_status(DisplayStatus.CHANGED)
     if report.inventory_changes:
         return Headline("The inventory changes", DisplayStatus.CHANGED)
-    if paths := [file.path for file in report.overridden_files]:
-        verb = "changes" if len(paths) == 1 else "change"
-        return Headline(f"{join_files(paths)} {verb}, but no rendered object does")
+    if report.unseen_files:
+        return Headline("No rendered changes")
     if paths := [file.path for file in report.excluded_files]:
         verb = "is" if len(paths) == 1 else "are"
         text = f"{join_files(paths)} {verb} excluded, and not planned"
