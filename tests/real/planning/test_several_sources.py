@@ -36,19 +36,16 @@ async def test_an_unchanged_chart_is_preexisting(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize(
-    ("files", "edits"),
+    "edits",
     [
-        ({}, {"db.yaml": "size: 2"}),
-        ({}, make_application("2.0.0")),
-        ({}, {"last/config.yaml": ""}),
-        ({}, {"last/config.yaml": ONE, "first/config.yaml": TWO}),
-        ({"db.yaml": f"repository: {URL}"}, {}),
+        {"db.yaml": "size: 2"},
+        make_application("2.0.0"),
+        {"last/config.yaml": ""},
+        {"last/config.yaml": ONE, "first/config.yaml": TWO},
     ],
-    ids=["values", "version", "removed override", "moved override", "deploys files"],
+    ids=["values", "version", "removed override", "moved override"],
 )
-async def test_a_chart_that_may_be_affected_is_unknown(
-    shop: Shop, files: dict[str, str], edits: dict[str, str]
-) -> None:
-    result = await shop.plan(FILES | files, BUMP | edits, "--no-validate")
+async def test_a_chart_that_may_be_affected_is_unknown(shop: Shop, edits: dict[str, str]) -> None:
+    result = await shop.plan(FILES, BUMP | edits, "--no-validate")
 
     assert result.risk == "unknown"

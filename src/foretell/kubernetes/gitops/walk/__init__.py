@@ -26,7 +26,6 @@ The other modules each compute one thing, and keep no state:
     word_search.py         the objects that an unrendered source may have
     policies.py            the sources that matter to Kyverno and Gatekeeper
     local_charts.py        the unchanged charts that a directory's HelmReleases deploy
-    deploying_charts.py    the remote charts that deploy this repository
     own_repositories.py    the undefined GitRepositories that are this repository
     cluster_facts.py       the CRDs, clusters and variables that change other renders
     pairing.py             the counterpart of each source on the other side

@@ -20,20 +20,17 @@ from foretell.kubernetes.flux import references as flux
 from foretell.kubernetes.gitops.name_references import is_original_name
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import is_deployer, wraps_deployer
-from foretell.kubernetes.gitops.walk.deploying_charts import DeployingChart
 from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem, UnreadableDeployers
 from foretell.kubernetes.sources.specs import GitPath, Variables
-from foretell.model.file_formats import is_renderer_code
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.text.nested import get_field
 from foretell.text.yaml import dump, load_documents
 
 _GIT_SOURCE = re.compile(rb"""repoURL|kind"?: *+["']?GitRepository""")
-_DATA_FILE = re.compile(r".*\.(?:ya?ml|json|tpl|env|properties|conf|toml|ini)")
 
 
 async def find_source_inputs(
@@ -59,10 +56,7 @@ async def find_source_inputs(
 
 
 async def find_hidden_inputs(
-    inspector: SourceInspector,
-    render: Render,
-    chart: DeployingChart | None,
-    definitions: Sequence[RenderedObject],
+    inspector: SourceInspector, render: Render, definitions: Sequence[RenderedObject]
 ) -> Inputs:
     """Return the files that the deployers which are missing from an incomplete render may read.
 
@@ -72,20 +66,7 @@ async def find_hidden_inputs(
     inputs = Inputs()
     for deployer in _list_unfollowed_deployers(render):
         inputs |= await _estimate_from_paths(inspector, deployer, definitions)
-
-    # A remote chart that failed may have deployers too: see `deploying_charts.py`.
-    if chart is None or not render.lacks_objects:
-        return inputs
-    if chart.may_deploy_any_file:
-        return inputs | Inputs(frozenset(filter(_may_be_deployed, inspector.finder.changes.files)))
-    return inputs | await inspector.find_possible_inputs(map(GitPath, chart.directories))
-
-
-def _may_be_deployed(path: str) -> bool:
-    """Return whether a file can hold manifests or values, outside of places like `.github/`."""
-    if path.startswith((".", "doc/", "docs/")):
-        return False
-    return bool(_DATA_FILE.fullmatch(path)) or is_renderer_code(path)
+    return inputs
 
 
 async def _estimate_unreadable_source(

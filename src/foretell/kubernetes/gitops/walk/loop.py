@@ -199,9 +199,7 @@ async def _with_render(tree: Tree, node: Node, render: Render) -> Node:
         return replace(node, render=render)
 
     inspector = SourceInspector(tree.finder, tree.context)
-    hidden = await find_hidden_inputs(
-        inspector, render, node.deploying_chart, tree.definitions.objects
-    )
+    hidden = await find_hidden_inputs(inspector, render, tree.definitions.objects)
     inputs = node.inputs | hidden
     others = (other.source for other in tree.nodes if other is not node)
     if changed := await find_indirect_changes(inspector, render, inputs, others):

@@ -24,10 +24,6 @@ from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.compare.application_names import APPLICATION_KINDS
 from foretell.kubernetes.gitops.pairs import PEER_KIND, list_objects
 from foretell.kubernetes.gitops.walk.cluster_facts import reads_cluster_apis
-from foretell.kubernetes.gitops.walk.deploying_charts import (
-    list_repository_names,
-    may_have_deploying_chart,
-)
 from foretell.kubernetes.gitops.walk.own_repositories import find_missing_repositories
 from foretell.kubernetes.gitops.walk.related import (
     select_crd_charts,
@@ -119,15 +115,11 @@ async def _select_all_if_required(state: WalkState) -> Reasons:
 
 async def _select_parents_of_local_sources(state: WalkState) -> Reasons:
     """The sources whose deployers may read this repository, and so may lead to a changed file."""
-    trees = [tree for tree in state.trees if tree.context.config.follow]
-    if not (trees and state.finder and state.skipped):
+    follows = any(tree.context.config.follow for tree in state.trees)
+    if not (follows and state.finder and state.skipped):
         return {}
 
     nodes = await state.search(partial(may_deploy_files, await state.finder.list_charts()))
-    for tree in trees:
-        repository = list_repository_names(tree.context.config, tree.definitions.objects)
-        nodes += await state.search(partial(may_have_deploying_chart, repository))
-    nodes += (node for node in state.skipped if node.deploying_chart)
     return with_reason(nodes, RenderReason.DEPLOYS_FILES)
 
 

@@ -30,15 +30,8 @@ from foretell.kubernetes.flux.references import (
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, list_objects
 from foretell.kubernetes.gitops.readers import DeployerReading, is_deployer, read_deployers
 from foretell.kubernetes.gitops.walk.definitions import Definitions
-from foretell.kubernetes.gitops.walk.deploying_charts import (
-    ChartValues,
-    DeployingChart,
-    find_deploying_charts,
-    list_repository_names,
-)
 from foretell.kubernetes.gitops.walk.inputs import find_source_inputs
 from foretell.kubernetes.gitops.walk.local_charts import find_unchanged_charts
-from foretell.kubernetes.gitops.walk.values import list_values
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject
@@ -74,7 +67,6 @@ class Node:
         inputs: The files and settings that it reads. Empty while it waits, or if the changed files
             are unknown.
         has_hidden_inputs: `inputs` includes the files that its unrendered deployers may read.
-        deploying_chart: Its remote chart, if that may deploy files of this repository.
         replaced_by: A Kustomization in it that deploys this same directory.
     """
 
@@ -85,7 +77,6 @@ class Node:
     is_waiting: bool = True
     inputs: Inputs = field(default_factory=Inputs)
     has_hidden_inputs: bool = False
-    deploying_chart: DeployingChart | None = None
     render: Render | None = None
     replaced_by: ObjectKey | None = None
 
@@ -356,12 +347,7 @@ async def admit(tree: Tree, min_readiness: SpecReadiness) -> Tree:
     """End the wait of the nodes that are at least this ready, and find their inputs."""
     ready = [node for node in tree.waiting if node.readiness >= min_readiness]
     inputs = await _find_inputs(tree, ready)
-    charts = await _find_deploying_charts(tree, inputs)
-
-    admitted = {}
-    for node in ready:
-        chart = charts.get(node.fingerprint)
-        admitted[node] = replace(node, is_waiting=False, inputs=inputs[node], deploying_chart=chart)
+    admitted = {node: replace(node, is_waiting=False, inputs=inputs[node]) for node in ready}
     return tree.with_nodes(admitted)
 
 
@@ -395,21 +381,3 @@ def _is_flux_directory(node: Node) -> bool:
 def _check_input_size(size_bytes: int) -> None:
     if size_bytes > MAX_INPUT_BYTES:
         raise AgentRejected("the sources read too many files together: plan a smaller directory")
-
-
-async def _find_deploying_charts(
-    tree: Tree, inputs_by_node: Mapping[Node, Inputs]
-) -> dict[str, DeployingChart]:
-    """Return by fingerprint the remote charts whose values name this repository."""
-    context = tree.context
-    charts = {
-        node.fingerprint: ChartValues(list(list_values(node.source)), inputs.paths)
-        for node, inputs in inputs_by_node.items()
-        if inputs.has_remote_charts
-    }
-    if not (charts and context.config.follow):
-        return {}
-    repository = list_repository_names(context.config, tree.definitions.objects)
-    return await context.tools.isolation.run(
-        find_deploying_charts, context.root, charts, repository
-    )
