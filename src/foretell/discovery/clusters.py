@@ -9,8 +9,6 @@ objects of the same name, so such *rivals* belong to different clusters:
     argocd/tools.yaml        Application `tools`                  a target without a cluster name
     argocd/project.yaml      AppProject                           all three, as each may need it
 
-`stage_files.py` finds further rivals, among files whose names differ only by stage.
-
 Policies select targets by name, so only the base decides where its files belong. A file that the
 change edits or moves keeps its cluster.
 """
@@ -19,17 +17,19 @@ import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain, pairwise, product
+from contextlib import suppress
+from itertools import pairwise, product
 from typing import NamedTuple
 
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.names import PathNames, is_stage, read_names
-from foretell.discovery.stage_files import find_stage_clusters, read_manifests
+from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files import RevisionTree
 from foretell.model.plan import JsonObject
-from foretell.text.nested import get_field, get_map
+from foretell.text.nested import get_field, get_map, get_maps
 from foretell.text.stages import rank_stage
+from foretell.text.yaml import load_documents
 
 _INPUT_FIELDS = {
     "Application": ("source", "sources"),
@@ -82,16 +82,6 @@ def assign_clusters(
     head = _read_deployers(revisions.latest, files)
     clusters = _assign_deployers(graph, base, paths, known={})
 
-    divided = {cluster.path for cluster in clusters.values() if cluster.label}
-    undivided = {file: path for file, path in paths.items() if path not in divided}
-    stage_clusters = {
-        path: [ManifestCluster(path, stage) for stage in sorted(stages)]
-        for path, stages in find_stage_clusters(graph, undivided).items()
-    }
-    for file in base:
-        if named := _find_named_cluster(file, stage_clusters.get(paths[file], [])):
-            clusters[file] = named
-
     # A file's *home* is its `ManifestCluster.path`. A directory that only the head has, and that a
     # deployer moves into, continues the deployer's old directory.
     origins = _MoveFinder(graph, base, head, paths, clusters).find_origins()
@@ -105,14 +95,8 @@ def assign_clusters(
         clusters[new] = clusters[old]
     clusters = _assign_deployers(graph, head, homes, known=clusters)
 
-    # A deployer that names none of its directory's stages may conflict with any, so it joins all.
-    clusters = {
-        file: cluster
-        for file, cluster in clusters.items()
-        if cluster.label or cluster.path not in stage_clusters
-    }
     clusters_by_path = defaultdict[str, set[ManifestCluster]](set)
-    for cluster in chain(clusters.values(), *stage_clusters.values()):
+    for cluster in clusters.values():
         clusters_by_path[cluster.path].add(cluster)
 
     manifests = defaultdict(list)
@@ -122,6 +106,13 @@ def assign_clusters(
         for cluster in [named] if named else neighbors:
             manifests[cluster].append(file)
     return manifests
+
+
+def read_manifests(revision: RevisionTree, file: str) -> Iterator[object]:
+    """Yield the objects in a file, including the items of a list."""
+    with suppress(InvalidRequest):  # the plan reports an invalid file
+        for document in load_documents(revision.read(file) or b"", source=file):
+            yield from get_maps(document.value, "items") or [document.value]
 
 
 def _read_deployers(revision: RevisionTree, files: Sequence[str]) -> dict[str, _Deployers]:

@@ -8,9 +8,9 @@ import posixpath
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 
+from foretell.discovery.clusters import read_manifests
 from foretell.discovery.guessed import find_directory
 from foretell.discovery.manifest_directories import ManifestDirectories
-from foretell.discovery.stage_files import read_manifests
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder
 from foretell.frozen import replace
