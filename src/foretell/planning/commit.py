@@ -21,6 +21,7 @@ from foretell.planning.change import DeploymentSet, PlannedChange
 from foretell.planning.coverage import (
     compute_coverage,
     find_unplanned_readers,
+    flag_edited_pipelines,
     flag_variable_files,
     list_entry_problems,
 )
@@ -110,6 +111,8 @@ async def conclude_commit(
     if readers := find_unplanned_readers(draft.reports):
         flagged = await planner.isolation.run(flag_variable_files, change, draft.files, readers)
         draft = replace(draft, files=flagged)
+    flagged = await planner.isolation.run(flag_edited_pipelines, change, draft.files, reports)
+    draft = replace(draft, files=flagged)
 
     # Only CI pipelines use these hashes, to authorize an apply. A server's lack the first round.
     approvals = {

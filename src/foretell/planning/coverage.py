@@ -7,13 +7,15 @@
 import os
 import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 
+from foretell.discovery.targets import build_graph
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
-from foretell.engine.coverage.inputs import InputType, may_set_variable
+from foretell.engine.coverage.inputs import InputType, classify_file, may_set_variable
 from foretell.engine.coverage.lines import locate_findings
+from foretell.engine.coverage.readers import ReaderIndex
 from foretell.engine.coverage.unread import (
     UNLIKELY_INPUTS,
     exempt_if_undeployed,
@@ -23,8 +25,13 @@ from foretell.engine.coverage.unread import (
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.helm.metadata import parse_dependency_entries
-from foretell.kubernetes.releases.ci_commands import find_edited_commands, find_passed_files
-from foretell.kubernetes.sources.files import open_checkouts
+from foretell.kubernetes.releases.ci_commands import find_passed_files, is_ci_file
+from foretell.kubernetes.releases.ci_edits import (
+    list_named_files,
+    runs_deploying_command,
+    select_edited_pipelines,
+)
+from foretell.kubernetes.sources.files import is_within, open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import EntryProblem
 from foretell.model.evidence import SourceUse
@@ -32,16 +39,11 @@ from foretell.model.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses, remove_targets
 from foretell.text.globs import matches_any
+from foretell.text.paths import join
 from foretell.text.wording import join_names
 
 _FILE_FROM_VARIABLE = re.compile(r'[eE]nv "[^\n]{0,80}?\.ya?ml')
 """Matches a helmfile's `{{ env "VALUES" | default "dev.yaml" }}`, which can select any file."""
-_EDITED_ASSIGNMENTS = (
-    "it changes helm's `--set` values, which the plan doesn't use: review it yourself"
-)
-_EDITED_COMMAND = (
-    "it changes a helm command, but the plan uses `discovery.apps`: check that they still agree"
-)
 _NEWLY_LISTED_NOTE = "only this pull request's inventory plans it: merge that change first"
 
 
@@ -112,24 +114,82 @@ def _mark_files_of_helm_commands(
 
     repository = open_checkouts(change.changes.base, change.changes.head)
     passed = find_passed_files(repository).intersection(dismissed)
-    edited = find_edited_commands(repository)
-    # Auto-detection reads options such as `-f` from the command, but a list has its own copy.
-    may_be_outdated = change.lists_apps and not change.list_review.is_edited
 
-    marked = []
+    def mark(file: ChangedFile) -> ChangedFile:
+        return ChangedFile(
+            file.path,
+            Coverage.NOT_COVERED,
+            note="your CI may pass it to helm, but no plan has that release: review it yourself",
+            is_unread=True,
+            input_type=str(InputType.HELM),
+            may_have_objects=True,
+        )
+
+    return tuple(mark(file) if file.path in passed else file for file in files)
+
+
+def flag_edited_pipelines(
+    change: PlannedChange, files: Sequence[ChangedFile], reports: Sequence[PlanReport]
+) -> tuple[ChangedFile, ...]:
+    """Report the edited CI files and scripts that deploy, or that name a target's input.
+
+    They block nothing: no target could cover them. Run this in the sandbox.
+    """
+    repository = open_checkouts(change.changes.base, change.changes.head)
+    candidates = []
     for file in files:
-        uncovered = ChangedFile(file.path, Coverage.NOT_COVERED, may_have_objects=True)
-        if file.path in passed:
-            note = "your CI may pass it to helm, but no plan has that release: review it yourself"
-            file = replace(uncovered, note=note, is_unread=True, input_type=str(InputType.HELM))
-        elif file.path in dismissed and not matches_any(file.path, change.discovery.exclude):
-            if file.path in edited.assignments:
-                file = replace(uncovered, note=_EDITED_ASSIGNMENTS)
-            elif file.path in edited.settings and may_be_outdated:
-                # This doesn't block, because the command may only catch up with the list.
-                file = replace(uncovered, note=_EDITED_COMMAND, may_have_objects=False)
-        marked.append(file)
-    return tuple(marked)
+        is_ignored_by_chart = file.coverage is Coverage.PLANNED and _is_ignored(file, reports)
+        is_script = (file.is_unread or is_ignored_by_chart) and is_ci_file(repository, file.path)
+        is_candidate = is_script or file.coverage is Coverage.NO_INPUT
+        if is_candidate and not matches_any(file.path, change.discovery.exclude):
+            candidates.append(file.path)
+
+    notes = {}
+    for path in select_edited_pipelines(repository, candidates) if candidates else ():
+        if runs_deploying_command(repository, path):
+            notes[path] = "it deploys, and a plan doesn't run it: review it yourself"
+        elif named := _select_target_inputs(change, reports, list_named_files(repository, path)):
+            notes[path] = f"it names `{min(named)}`, and a plan doesn't run it: review it yourself"
+
+    return tuple(
+        ChangedFile(file.path, Coverage.NOT_COVERED, note=notes[file.path])
+        if file.path in notes
+        else file
+        for file in files
+    )
+
+
+def _is_ignored(file: ChangedFile, reports: Sequence[PlanReport]) -> bool:
+    """Return whether a file is only in the directory of charts that don't use it."""
+    readers = [rollup for rollup in list_targets(reports) if rollup.target.id in file.targets]
+    return all(
+        rollup.uses
+        and rollup.has_changes is not None
+        and file.path not in rollup.shown_files | rollup.unseen_files
+        for rollup in readers
+    )
+
+
+def _select_target_inputs(
+    change: PlannedChange, reports: Sequence[PlanReport], paths: Iterable[str]
+) -> list[str]:
+    """Return those of the files that a target reads, judging by its config and their references."""
+    checkouts = ComparedCheckouts(change.changes.base, change.changes.head)
+    inputs = [path for path in paths if classify_file(path, checkouts)]
+    if not inputs:
+        return []
+
+    repository = open_checkouts(change.changes.base, change.changes.head)
+    graph, _ = build_graph(repository, change.origin.url, change.discovery)
+    roots = _list_target_paths(change)
+    reached = {path for root in roots for path in graph.find_reach(join(root)).paths}
+    readers = ReaderIndex(reports, change.all_inputs, checkouts)
+    return [path for path in inputs if is_within(path, reached) or readers.may_be_configured(path)]
+
+
+def _list_target_paths(change: PlannedChange) -> set[str]:
+    resources = (resource for one in change.all_inputs for resource in one.inventory.resources)
+    return {str(resource.config["path"]) for resource in resources if "path" in resource.config}
 
 
 def find_unplanned_readers(reports: Sequence[PlanReport]) -> dict[str, set[str]]:
@@ -235,12 +295,7 @@ def _find_likely_inputs(
     if any(checkouts.contains(name, _FILE_FROM_VARIABLE) for name in helmfiles):
         return set(candidates)
 
-    target_paths = {
-        str(resource.config.get("path", ""))
-        for inputs in change.all_inputs
-        for resource in inputs.inventory.resources
-    }
-    keys_per_target = [_read_chart_keys(path, checkouts) for path in target_paths]
+    keys_per_target = [_read_chart_keys(path, checkouts) for path in _list_target_paths(change)]
 
     likely_inputs = checkouts.select_named_by_deploy_code(candidates)
     for path in candidates:

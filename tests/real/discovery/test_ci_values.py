@@ -6,7 +6,6 @@ import pytest
 
 from foretell.reasons import Reason
 from tests.support.canary import assert_absent
-from tests.support.everyday.lists import freeze, write_inventory
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
@@ -322,19 +321,6 @@ async def test_a_command_can_gain_or_lose_its_only_values_file(shop: Shop, is_ad
     assert len((await plan(shop, files | old, new)).changes) == 1
 
 
-@pytest.mark.parametrize(
-    ("options", "uncovered"), [("--set a=canary-Zq81", [WORKFLOW]), ("--wait --set a=1", [])]
-)
-async def test_an_edited_set_option_is_not_covered(
-    shop: Shop, options: str, uncovered: list[str]
-) -> None:
-    files = run_in_ci("helm upgrade web chart --set a=1") | {TEMPLATE: CONFIG_MAP}
-
-    result = await plan(shop, files, run_in_ci(f"helm upgrade web chart {options}"))
-
-    assert result.uncovered_paths == uncovered
-
-
 @pytest.mark.parametrize(("key", "is_set"), [("a=1,sites[0].name", True), ("image.tag", False)])
 async def test_an_edit_of_a_value_that_ci_sets_may_have_no_effect(
     shop: Shop, key: str, is_set: bool
@@ -428,39 +414,3 @@ async def test_a_substituted_variable_may_be_overridden(shop: Shop, ci: dict[str
     result = await plan(shop, files | ci, {"misc/south.yaml": "a: 2"})
 
     assert "misc/south.yaml" in result.uncovered_paths
-
-
-@pytest.mark.parametrize(
-    ("command", "is_covered"),
-    [
-        ("web ./chart --wait -f chart/values-prod.yaml", True),
-        ("web $GITHUB_WORKSPACE/chart -f chart/values-prod.yaml", True),
-        ("web chart", False),
-        ("web chart -f chart/values-prod.yaml -n shop", False),
-        ("shop chart -f chart/values-prod.yaml --set a=canary-Zq81", False),
-    ],
-)
-async def test_a_list_does_not_cover_an_edited_command(
-    shop: Shop, command: str, is_covered: bool
-) -> None:
-    entry = {"environments": ["prod"], "valuesFiles": ["values-prod.yaml"]}
-    files = write_inventory({"chart": entry}, freeze()) | {TEMPLATE: CONFIG_MAP}
-    files |= run_in_ci("helm upgrade web chart -f chart/values-prod.yaml")
-
-    result = await plan(shop, files, run_in_ci(f"helm upgrade {command}"))
-
-    assert result.uncovered_paths == ([] if is_covered else [WORKFLOW])
-    assert result.code == 0
-
-
-async def test_a_command_can_change_together_with_its_entry(shop: Shop) -> None:
-    def deploy_to(namespace: str) -> dict[str, str]:
-        entry = {"environments": ["prod"], "valuesFiles": [], "namespace": namespace}
-        return write_inventory({"chart": entry}) | run_in_ci(
-            f"helm upgrade web chart -n {namespace}"
-        )
-
-    result = await plan(shop, deploy_to("blog") | {TEMPLATE: CONFIG_MAP}, deploy_to("shop"))
-
-    assert result.changes
-    assert not result.uncovered_paths

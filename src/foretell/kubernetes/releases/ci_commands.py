@@ -2,8 +2,7 @@
 
 import posixpath
 import re
-from collections import Counter
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -137,13 +136,13 @@ def _list_commands_for(
 
 def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:
     """Yield the commands of the workflows and task files, and of the scripts that they name."""
-    used_outside_tests = set(_list_ci_files(files, follow_tests=False))
-    for path in _list_ci_files(files):
-        for command in _read_commands(files, path):
+    used_outside_tests = set(list_ci_files(files, follow_tests=False))
+    for path in list_ci_files(files):
+        for command in read_commands(files, path):
             yield command if path in used_outside_tests else replace(command, may_be_test=True)
 
 
-def _read_commands(
+def read_commands(
     files: RepositoryFiles, path: str, *, substitute: bool = True
 ) -> Iterator[HelmCommand]:
     """Yield the commands of one file. Without `substitute`, every variable stays unknown."""
@@ -186,9 +185,9 @@ def find_passed_files(files: RepositoryFiles) -> set[str]:
     """Return the files that CI may pass to helm for any chart, even a remote one."""
     patterns = set[str]()
     nearby = set[str]()
-    for path in _list_ci_files(files):
+    for path in list_ci_files(files):
         # A variable can be overridden, as in `make deploy STAGE=prod`.
-        variants = [*_read_commands(files, path), *_read_commands(files, path, substitute=False)]
+        variants = [*read_commands(files, path), *read_commands(files, path, substitute=False)]
         commands = [command for command in variants if not command.may_be_test]
         if commands:
             patterns.update(find_values_in_variables(files.read(path)))
@@ -197,7 +196,7 @@ def find_passed_files(files: RepositoryFiles) -> set[str]:
             nearby.update(_resolve_bare_names(command, files))
             assignments = command.options.get("--set-file", ())
             patterns.update(assignment.partition("=")[2] for assignment in assignments)
-    return nearby | {path for pattern in patterns for path in _resolve(pattern, files)}
+    return nearby | {path for pattern in patterns for path in resolve_pattern(pattern, files)}
 
 
 def _resolve_bare_names(command: HelmCommand, files: RepositoryFiles) -> Iterator[str]:
@@ -212,73 +211,7 @@ def _resolve_bare_names(command: HelmCommand, files: RepositoryFiles) -> Iterato
                 yield path
 
 
-class EditedCommands(Frozen):
-    """The CI files in which a change edits a helm command.
-
-    Attributes:
-        assignments: Those in which a release gets other `--set` options.
-        settings: Those with any other edit that affects the objects, such as one of `-f`.
-    """
-
-    assignments: set[str]
-    settings: set[str]
-
-
-def find_edited_commands(files: RepositoryFiles) -> EditedCommands:
-    """Compare the commands of the base and the head in each changed CI file."""
-    edited = EditedCommands(assignments=set(), settings=set())
-    changed = list(filter(files.has_changed, _list_ci_files(files)))
-    if not changed:
-        return edited
-
-    base, head = (RepositoryFiles([tree]) for tree in files.revisions)
-    for path in changed:
-        old = _list_deploying_commands(base, path)
-        new = _list_deploying_commands(head, path)
-        if _differ_in_assignments(old, new):
-            edited.assignments.add(path)
-        elif _differ_in_settings(old, new):
-            edited.settings.add(path)
-    return edited
-
-
-def _list_deploying_commands(files: RepositoryFiles, path: str) -> list[HelmCommand]:
-    return [command for command in _read_commands(files, path) if not command.may_be_test]
-
-
-def _differ_in_assignments(base: Iterable[HelmCommand], head: Iterable[HelmCommand]) -> bool:
-    old, new = _count_assignments(base), _count_assignments(head)
-    return any(old[release] != new[release] for release in old.keys() & new.keys())
-
-
-def _count_assignments(commands: Iterable[HelmCommand]) -> dict[str, Counter[str]]:
-    """Return the `--set` options by release name."""
-    assignments: dict[str, Counter[str]] = {}
-    for command in commands:
-        assignments.setdefault(command.release, Counter()).update(command.list_assignments())
-    return assignments
-
-
-def _differ_in_settings(base: Sequence[HelmCommand], head: Sequence[HelmCommand]) -> bool:
-    """Return whether a command replaces one that deploys something else."""
-    old, new = set(map(_identify_release, base)), set(map(_identify_release, head))
-    # A command that is only added or only removed may have moved between files.
-    return bool(old - new and new - old)
-
-
-def _identify_release(command: HelmCommand) -> Hashable:
-    paths = command.chart, *command.options.get("--values", ())
-    return (
-        command.release,
-        command.namespace or "default",
-        tuple(command.options.get("--version", ())),
-        # A leading variable is usually the top of the repository.
-        tuple(join(path).removeprefix("*/") for path in paths),
-        frozenset(command.list_assignments()),
-    )
-
-
-def _resolve(pattern: str, files: RepositoryFiles) -> list[str]:
+def resolve_pattern(pattern: str, files: RepositoryFiles) -> list[str]:
     """Return the matches from the top of the repository, or else from any working directory."""
     suffix = join(pattern).rpartition("../")[2].removeprefix("*/")
     if not posixpath.splitext(suffix)[0].strip("*/"):
@@ -289,8 +222,14 @@ def _resolve(pattern: str, files: RepositoryFiles) -> list[str]:
     return [path for path in matches if "/workflows/" not in path]
 
 
-def _list_ci_files(files: RepositoryFiles, *, follow_tests: bool = True) -> list[str]:
-    entry_points = sorted(filter(_is_entry_point, files.files))
+def list_ci_files(
+    files: RepositoryFiles, *, follow_tests: bool = True, start: str | None = None
+) -> list[str]:
+    """Return the workflows and task files, or else `start`, and the files that they name.
+
+    Those are scripts, actions and YAML files.
+    """
+    entry_points = [start] if start else sorted(filter(_is_entry_point, files.files))
     scripts = frozenset(filter(_SCRIPT.fullmatch, files.files))
     visited = set(entry_points)
     pending = list(entry_points)
@@ -329,6 +268,14 @@ def _match_paths(pattern: str, paths: frozenset[str]) -> Iterable[str]:
         return paths & {pattern}
     depth = pattern.count("/")
     return [path for path in paths if path.count("/") == depth and fnmatchcase(path, pattern)]
+
+
+def is_ci_file(files: RepositoryFiles, path: str) -> bool:
+    """Return whether a file is a workflow, an action, a task file or a script, except for tests."""
+    if _TEST_DIRECTORY.search(path) or _EXAMPLE_DIRECTORY.search(path):
+        return False
+    is_script = path.endswith((".sh", ".bash")) or files.read(path).startswith("#!")
+    return is_script or _is_entry_point(path) or f"/{path}".endswith(_ACTIONS)
 
 
 def _is_entry_point(path: str) -> bool:
