@@ -361,6 +361,11 @@ class DispatchContext:
         return bool(self.assumption and self.assumption.kind is AssumptionKind.THIS_REVISION)
 
     @property
+    def is_listed(self) -> bool:
+        """Whether the target comes from `discovery.apps`."""
+        return self._names is not None and self._names.is_listed
+
+    @property
     def is_guessed(self) -> bool:
         """Whether auto-detection has found the target, instead of a list or an inventory."""
         return self._names is not None and not self._names.is_listed

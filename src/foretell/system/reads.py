@@ -197,11 +197,14 @@ class Reads:
                 files.append(path)
         return files
 
-    def add_possible_inputs(self, pattern: str) -> None:
+    def add_possible_inputs(self, pattern: str, follows_root: bool = True) -> None:
         """Record the files that an unknown tool may read if it starts at `pattern`.
 
         These are the files below that path, and the paths that they link to or name as `../…`,
         recursively. A variable or a wildcard in `pattern` matches the rest of any path.
+
+        Args:
+            follows_root: Whether a path that leads to the top, as in `cd ..`, adds all files.
         """
         pending = self._expand(pattern)
         seen: set[str] = set()
@@ -216,7 +219,9 @@ class Reads:
                 pending += self.list_files(path)
                 continue
             for reference in references:
-                pending += self._expand(posixpath.join(posixpath.dirname(path), reference))
+                target = posixpath.join(posixpath.dirname(path), reference)
+                if follows_root or posixpath.normpath(target) != ".":
+                    pending += self._expand(target)
 
     def _expand(self, pattern: str) -> list[str]:
         """Return the files that a pattern may match, or the pattern itself if it's a plain path.

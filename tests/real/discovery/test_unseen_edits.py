@@ -266,6 +266,24 @@ async def test_an_entry_accounts_for_the_keys_from_ci(
     assert result.code == 0 if passes else f"`{key}`" in get_denial(result)
 
 
+@pytest.mark.parametrize("release", ["$NAME", "web-$NUMBER"])
+@pytest.mark.parametrize("edits", [NEW_IMAGE, REFACTORED], ids=["visible", "unseen"])
+async def test_a_listed_entry_ignores_the_keys_and_names_of_another_command(
+    shop: Shop, release: str, edits: Files
+) -> None:
+    preview = {"name": "preview", "releaseName": "web-1", "values": {"extra": {"enabled": True}}}
+    files = CHART | list_chart(POLICY, environments=["prod", preview], releaseName="web")
+    files |= deploy_with("")
+    files[".github/workflows/preview.yml"] = (
+        f"run: helm upgrade {release} chart -f {PROD} --set extra.enabled=true"
+    )
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert result.code == 0
+    assert "your CI" not in result.comment
+
+
 async def test_a_pull_request_cannot_account_for_a_key(shop: Shop) -> None:
     files = CHART | deploy_with("--set image.tag=$A") | list_chart(POLICY)
     edits = NEW_COLOR | list_chart(POLICY, placeholders=["image.tag"])

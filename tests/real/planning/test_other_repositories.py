@@ -3,6 +3,7 @@
 import pytest
 
 from foretell.reasons import Reason
+from tests.support.everyday.lists import write_inventory
 from tests.support.everyday.plans import Shop, get_diagnostic
 from tests.support.everyday.routes import URL
 from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
@@ -33,6 +34,7 @@ def kustomization(name: str, repository: str) -> str:
     )
 
 
+@pytest.mark.parametrize("is_listed", [False, True])
 @pytest.mark.parametrize(
     ("deployers", "path"),
     [
@@ -54,14 +56,16 @@ def kustomization(name: str, repository: str) -> str:
     ids=["Argo CD", "Flux", "GitRepository outside of git"],
 )
 async def test_only_the_own_deployer_of_a_path_changes(
-    shop: Shop, deployers: str, path: str
+    shop: Shop, deployers: str, path: str, is_listed: bool
 ) -> None:
     files = {"clusters/prod/apps.yaml": deployers, path: DEPLOYMENT}
+    files |= write_inventory({"clusters/prod": ["prod"]} if is_listed else None)
 
-    result = await shop.plan_pull_request(shop.propose(files, {path: SCALED}), "--no-validate")
+    result = await shop.plan(files, {path: SCALED}, "--no-validate")
 
     assert [change["namespace"] for change in result.changes] == ["shop"]
-    assert "from another repository" in result.comment
+    assert ("repoAliases" in result.comment) is not is_listed
+    assert result.risk == "review"
 
 
 @pytest.mark.parametrize("file", ["sites/west/tram.yaml", "sites/west/apps/tram.yaml"])
@@ -77,6 +81,20 @@ async def test_a_path_of_another_repository_displaces_no_root(shop: Shop, file: 
     result = await shop.plan(files, edits, "--no-validate")
 
     assert result.risk == "blocked", result.comment
+
+
+async def test_a_script_in_a_namesake_of_a_foreign_path_affects_nothing(shop: Shop) -> None:
+    deployers = application("root", URL, "argocd") + application("shop", URL, "web")
+    files = {
+        "argocd/apps.yaml": deployers + application("other", OTHER_URL, "config"),
+        "config/test.sh": 'cd "$(dirname "$0")/.."',
+        "web/web.yaml": DEPLOYMENT,
+    }
+
+    result = await shop.plan(files, {"web/web.yaml": SCALED}, "--no-validate")
+
+    assert result.changes
+    assert "warehouse" not in result.comment
 
 
 async def test_a_mirror_of_the_same_name_is_not_dismissed(shop: Shop) -> None:

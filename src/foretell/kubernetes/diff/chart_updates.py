@@ -45,8 +45,14 @@ def assess_chart_updates(
     current: Sequence[ReleaseObjects],
     proposed: Sequence[ReleaseObjects],
     changes: Sequence[ResourceChange],
+    *,
+    is_guessed: bool,
 ) -> ChartUpdates:
-    """Check the charts and values of the releases against the `changes` of their objects."""
+    """Check the charts and values of the releases against the `changes` of their objects.
+
+    Args:
+        is_guessed: Auto-detection has chosen the releases' names, so CI may pass others.
+    """
     old_releases = {release.deployer: release for release in current}
     updates = []
     caveats: list[Diagnostic] = []
@@ -67,6 +73,7 @@ def assess_chart_updates(
             updates.append(_assess_chart(old, new, head, release_changes))
             if release_changes:
                 caveats += _diagnose_overridden_values(old, new)
+            if is_guessed:
                 caveats += _note_assumed_names(new, release_changes)
 
     diagnostics = [diagnostic for update in updates for diagnostic in update.diagnostics]

@@ -359,6 +359,7 @@ class SourceAgent(KubernetesAgent[C]):
             compare=dispatch.compare,
             assumes_sources=dispatch.assumes_sources,
             base=dispatch.base,
+            is_listed=dispatch.is_listed,
         )
 
 

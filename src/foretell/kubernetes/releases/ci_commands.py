@@ -18,6 +18,7 @@ from foretell.kubernetes.releases.command_parser import (
     remove_test_jobs,
 )
 from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.specs import Release
 from foretell.text.nested import get_field
 from foretell.text.paths import join
 from foretell.text.stages import is_production, rank_stage
@@ -31,6 +32,7 @@ _SCRIPT = re.compile(r"(?:.*/)?[\w-]++(?:\.sh|\.bash)?")  # `ci/deploy.sh` or `b
 _TASK_FILE = re.compile(r"(?:.*/)?(?:Makefile|[Jj]ustfile|Taskfile\.ya?ml|[\w-]++\.mk)")
 _TEST_DIRECTORY = re.compile(r"(?:^|/)(?:tests|e2e)/")
 _EXAMPLE_DIRECTORY = re.compile(r"(?:^|/)examples?/")
+_SCRIPT_ENDINGS = (".sh", ".bash", ".ps1", "Jenkinsfile")
 _ACTIONS = ("/action.yml", "/action.yaml")
 _WORD = re.compile(r"[\w./-]++")
 
@@ -40,11 +42,13 @@ class CiSettings(Frozen):
 
     Attributes:
         keys: The values that it passes with `--set`.
+        own_keys: Those of the commands that fit the release best.
         passes_namespace: It names a namespace other than `default`.
         has_unknown_release: Its release name has a variable.
     """
 
     keys: tuple[tuple[str, ...], ...] = ()
+    own_keys: frozenset[tuple[str, ...]] = frozenset()
     passes_namespace: bool = False
     has_unknown_release: bool = False
 
@@ -63,15 +67,50 @@ def read_chart_commands(root: Path, directory: str, chart_name: str) -> ChartCom
     return ChartCommands(commands, frozenset(map(posixpath.basename, files.files)))
 
 
-def find_ci_settings(chart: ChartCommands, values_files: Iterable[str]) -> CiSettings:
-    """Summarize the CI commands that may install a chart with these values files."""
+def find_ci_settings(chart: ChartCommands, release: Release) -> CiSettings:
+    """Summarize the CI commands that may install a release of a chart."""
+    values_files = [file.path for file in release.values_files]
     commands = _omit_other_releases(chart.commands, values_files, chart.file_names)
     deploying = [command for command in commands if not command.may_be_test]
+    own = _select_own_commands(commands, release)
     return CiSettings(
         keys=tuple(sorted({key for command in commands for key in command.list_set_keys()})),
+        own_keys=frozenset(key for command in own for key in command.list_set_keys()),
         passes_namespace=any(command.namespace not in ("", "default") for command in deploying),
         has_unknown_release=any(UNKNOWN_TEXT in command.release for command in deploying),
     )
+
+
+def _select_own_commands(commands: list[HelmCommand], release: Release) -> list[HelmCommand]:
+    """Narrow the commands by values files, release name and namespace, as long as one is left."""
+    expected = [posixpath.basename(file.path) for file in release.values_files]
+
+    def passes_files(command: HelmCommand) -> bool:
+        patterns = map(posixpath.basename, command.options.get("--values", ()))
+        layers = [
+            pattern for pattern in patterns if pattern != "values.yaml" or pattern in expected
+        ]
+        is_pipeline = not (command.may_be_test or command.is_in_task_file)
+        return (
+            is_pipeline and len(layers) == len(expected) and all(map(fnmatchcase, expected, layers))
+        )
+
+    own = list(filter(passes_files, commands))
+    if not own:
+        return [command for command in commands if not command.may_be_test]
+
+    for field, name in (("release", release.name), ("namespace", release.namespace or "default")):
+        patterns = [(getattr(command, field) or "default", command) for command in own]
+        literal = [command for pattern, command in patterns if pattern == name]
+        fitting = [command for pattern, command in patterns if fnmatchcase(name, pattern)]
+        own = literal or fitting or own
+
+    # A later command can add keys to the same release, with `--reuse-values`.
+    names = {(command.release, command.namespace) for command in own}
+    for command in commands:
+        if (command.release, command.namespace) in names and "--values" not in command.options:
+            own.append(command)
+    return own
 
 
 def _omit_other_releases(
@@ -274,7 +313,7 @@ def is_ci_file(files: RepositoryFiles, path: str) -> bool:
     """Return whether a file is a workflow, an action, a task file or a script, except for tests."""
     if _TEST_DIRECTORY.search(path) or _EXAMPLE_DIRECTORY.search(path):
         return False
-    is_script = path.endswith((".sh", ".bash")) or files.read(path).startswith("#!")
+    is_script = path.endswith(_SCRIPT_ENDINGS) or files.read(path).startswith("#!")
     return is_script or _is_entry_point(path) or f"/{path}".endswith(_ACTIONS)
 
 

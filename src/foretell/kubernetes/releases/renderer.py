@@ -148,8 +148,9 @@ async def _describe(
     inputs = render.inputs
     description = describe_chart(inputs)
     ci_settings = await _find_ci_settings(context, release, inputs.chart)
-    missing_keys = set(render.ci_keys) - list_stated_placeholders(release)
-    switches = await _find_switches(context, inputs.chart, render.ci_keys)
+    placeholders = list_stated_placeholders(release)
+    keys = [key for key in render.ci_keys if key in ci_settings.own_keys or key in placeholders]
+    switches = await _find_switches(context, inputs.chart, keys)
 
     location = release.chart
     directory = None
@@ -162,8 +163,8 @@ async def _describe(
         # helmchart_controller.go (source-controller 1.10.3).
         version="+".join((description.version, *release.default_values)),
         is_random=result.second_render is not None,
-        overridden_values=_hash_values(inputs, render.ci_keys),
-        missing_keys=tuple(sorted(map(".".join, missing_keys))),
+        overridden_values=_hash_values(inputs, keys),
+        missing_keys=tuple(sorted(map(".".join, set(keys) - placeholders))),
         missing_switches=tuple(sorted(map(".".join, switches))),
         directory=directory,
         values_files=tuple(map(join, (*release.default_values, *values_files))),
@@ -234,7 +235,7 @@ async def _find_ci_settings(context: RenderContext, release: Release, chart: Cha
         digest("ci-keys", context.plan_id, repr(arguments)),
         lambda: context.tools.isolation.run(read_chart_commands, *arguments),
     )
-    return find_ci_settings(commands, [file.path for file in release.values_files])
+    return find_ci_settings(commands, release)
 
 
 def _find_assumed_names(inputs: HelmInputs, settings: CiSettings) -> dict[str, str]:

@@ -14,9 +14,15 @@ from typing import TypeVar
 from foretell.errors import ForetellError, NotRenderable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.sources.allowed_sources import is_unlisted
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.includes import find_includes
-from foretell.kubernetes.sources.remotes import Remote, is_named_after_repository
+from foretell.kubernetes.sources.remotes import (
+    Remote,
+    is_named_after_repository,
+    list_planned_urls,
+    may_be_mirror,
+)
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import Directory, GitPath, Release, SourceSpec
 from foretell.system.reads import Reads
@@ -50,7 +56,9 @@ class SourceInspector(Frozen):
         for location in locations:
             if not isinstance(location, GitPath) or not self.may_be_local(location):
                 continue
-            at_path, _ = await self.record(Reads.add_possible_inputs, location.path)
+            # If only the directory's name matches, a `cd ..` in it must not claim all files.
+            follows_root = not self._seems_foreign(location)
+            at_path, _ = await self.record(Reads.add_possible_inputs, location.path, follows_root)
             inputs |= at_path
             if location.archive:
                 inputs |= await self._find_artifact_inputs(location)
@@ -93,7 +101,8 @@ class SourceInspector(Frozen):
     def may_be_local(self, location: GitPath) -> bool:
         """Return whether a path is in the planned revision, or may get its files from there.
 
-        An unknown URL may be a mirror, and CI may build an artifact from this repository.
+        An unknown URL may be a mirror, and CI may build an artifact from this repository. Without
+        a list, the URL may also be this repository's old one.
         """
         # Every repository has the path ".", so it's no evidence of a link to this one.
         is_subpath = posixpath.normpath(location.path) != "."
@@ -103,7 +112,13 @@ class SourceInspector(Frozen):
         try:
             return self.context.is_in_planned_revision(location)
         except NotRenderable:  # the config doesn't list its URL or branch
-            return is_subpath
+            return is_subpath and not (self.context.is_listed and self._seems_foreign(location))
+
+    def _seems_foreign(self, location: GitPath) -> bool:
+        """Return whether a URL is neither one of this repository's, nor named like a mirror."""
+        config = self.context.config
+        is_unknown = bool(list_planned_urls(config)) and is_unlisted(location, config)
+        return is_unknown and not may_be_mirror(location, config)
 
 
 def add_ignore_files(inputs: Inputs) -> Inputs:

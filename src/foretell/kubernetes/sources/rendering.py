@@ -48,6 +48,7 @@ class RenderContext(SourceFetcher):
         assumed_values: Paths of Helm values that CI sets, such as `("image", "tag")`. One revision
             needs a placeholder for them, so both get it. Otherwise, the diff would show a change.
         clusters: The clusters that are registered in Argo CD, or None if they're unknown.
+        is_listed: The target is in `discovery.apps`, which also states this repository's URLs.
         finds_random_values: Render a chart twice if it may generate values, such as passwords.
         tracks_origins: Make kustomize report the file that each object comes from.
         crd_apis: For each cluster, the API versions that its CRDs add.
@@ -59,6 +60,7 @@ class RenderContext(SourceFetcher):
     unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
     assumed_values: tuple[tuple[str, ...], ...] = ()
     clusters: Sequence[ArgoCluster] | None = None
+    is_listed: bool = False
     finds_random_values: bool = True
     tracks_origins: bool = False
     crd_apis: Mapping[str, tuple[str, ...]] = field(default_factory=dict)

@@ -77,7 +77,7 @@ async def render_remaining_files(
         listed_files = await planner.isolation.run(find_listed_files, change)
 
     # These files need no render, even though one of their deployers can't be followed.
-    draft, foreign_files = _dismiss_other_repositories(draft)
+    draft, foreign_files = _dismiss_other_repositories(draft, is_listed=change.lists_apps)
     draft, accepted_files = accept_listed(draft, listed_files, change.changes.head)
     resolved = foreign_files | accepted_files
 
@@ -95,7 +95,9 @@ async def render_remaining_files(
     return keep_uncovered(draft, before_standalone) if change.lists_apps else draft
 
 
-def _dismiss_other_repositories(draft: DraftReport) -> tuple[DraftReport, set[str]]:
+def _dismiss_other_repositories(
+    draft: DraftReport, *, is_listed: bool
+) -> tuple[DraftReport, set[str]]:
     """Return the draft without the targets that only seem to read some files, and those files.
 
     Their deployers read another repository:
@@ -112,7 +114,8 @@ def _dismiss_other_repositories(draft: DraftReport) -> tuple[DraftReport, set[st
     paths = set(notes)
 
     foreign = {rollup.target.id for rollup in targets if is_only_unknown_for(rollup, paths)}
-    return draft.without_targets(foreign).flagged_for_review(notes), paths
+    draft = draft.without_targets(foreign)
+    return draft if is_listed else draft.flagged_for_review(notes), paths
 
 
 def _find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:

@@ -106,6 +106,7 @@ class ClusterComparer(Frozen):
             [release for release in old_releases if release.deployer in own_deployers],
             [release for release in new_releases if release.deployer in own_deployers],
             result.resources,
+            is_guessed=target.context.is_guessed,
         )
         diagnostics = (*diff.diagnostics, *updates.diagnostics)
         # If the changed files are known, the commit's report names them instead.
