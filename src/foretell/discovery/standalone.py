@@ -27,7 +27,7 @@ from foretell.discovery.standalone_sources import (
 )
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at
-from foretell.discovery.values import has_other_purpose
+from foretell.discovery.values import has_other_purpose, may_be_values
 from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
@@ -145,7 +145,10 @@ def _may_be_unused_values_file(
 
     is_rendered = any(target.path == chart for target in targets)
     is_passed = any(file in target.files for target in targets)
-    return is_rendered and not is_passed and is_data_file(posixpath.relpath(file, chart or "."))
+    is_unused = (
+        is_rendered and not is_passed and is_data_file(posixpath.relpath(file, chart or "."))
+    )
+    return is_unused and may_be_values(graph.layout.files, file, chart)
 
 
 def _list_with_values_file(

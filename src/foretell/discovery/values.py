@@ -8,10 +8,12 @@
 `find_values_files` matches files to charts, and `EnvironmentFiles` groups one chart's files.
 """
 
+import json
 import posixpath
 import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from foretell.discovery.layout import RepositoryLayout, is_skipped
@@ -33,6 +35,8 @@ _STANDARD_CHART_FILE = re.compile(
 _COMPOSE_FILE = re.compile(r"\A(?:docker-compose[.-]|compose\.)")
 _NOT_AN_ENVIRONMENT = {"values", "example", "sample", "schema", "template"}
 _TOP_LEVEL_KEY = re.compile(r"""(?m)^\{?["']?([\w-]++)["']?:""")
+_DEPENDENCY = re.compile(r"""[ {](?:name|alias): *+["']?([\w-]++)""")
+_VALUE = re.compile(r"\.Values\.(\w++)")
 _WORD = re.compile(r"[\w-]++")
 
 
@@ -55,7 +59,7 @@ def find_values_files(layout: RepositoryLayout) -> dict[str, list[str]]:
         if has_other_purpose(file, parent):
             continue
         if parent is not None:
-            if parent in files_by_chart and _is_values_file_in(parent, file):
+            if parent in files_by_chart and _is_values_file_in(layout.files, parent, file):
                 files_by_chart[parent].append(file)
         elif is_skipped(file) or any(map(layout.is_package, list_parents(file))):
             continue  # an example, or the input of a kustomization
@@ -63,7 +67,8 @@ def find_values_files(layout: RepositoryLayout) -> dict[str, list[str]]:
             files_by_chart[charts[0]].append(file)
         else:
             for chart in _find_named_charts(file, charts_by_name):
-                files_by_chart[chart].append(file)
+                if may_be_values(layout.files, file, chart):
+                    files_by_chart[chart].append(file)
     return files_by_chart
 
 
@@ -78,7 +83,7 @@ def list_other_values(
     files_by_chart = {chart: set(files) for chart, files in guessed.items()}
     for file in layout.data_files:
         chart = layout.find_chart(file)
-        if chart is not None and _is_values_file_in(chart, file):
+        if chart is not None and _is_values_file_in(layout.files, chart, file):
             files_by_chart.setdefault(chart, set()).add(file)
 
     def is_likely(file: str, chart: str) -> bool:
@@ -90,6 +95,64 @@ def list_other_values(
         chart: sorted(file for file in files & revision.files if is_likely(file, chart))
         for chart, files in files_by_chart.items()
     }
+
+
+def may_be_values(files: RepositoryFiles, file: str, chart: str) -> bool:
+    """Return whether a file is named like values, or else has mostly the keys of a chart's values.
+
+    One revision is enough, so that a pull request can't remove a target by adding keys.
+    """
+    path = file.removeprefix(f"{chart}/")
+    if "values" in path or is_in_environments_directory(path):
+        return True
+
+    chart_keys = read_chart_keys(files, chart)
+    for content in (revision.read(file) for revision in files.revisions):
+        keys = _list_top_level_keys((content or b"").decode(errors="replace"))
+        if content is not None and (not keys or resembles_values(keys, chart_keys)):
+            return True
+    return False
+
+
+def _list_top_level_keys(text: str) -> set[str]:
+    with suppress(ValueError, RecursionError):
+        if isinstance(value := json.loads(text), dict):
+            return set(value)
+    return set(_TOP_LEVEL_KEY.findall(text))
+
+
+def read_chart_keys(files: RepositoryFiles, chart: str) -> set[str]:
+    """Return the top-level keys of a chart's defaults, templates and subcharts."""
+    keys = set(_TOP_LEVEL_KEY.findall(files.read(join(chart, "values.yaml"))))
+    for name in ("Chart.yaml", "requirements.yaml"):
+        keys.update(_DEPENDENCY.findall(files.read(join(chart, name))))
+    if join(chart, "Chart.yaml") in files.files:
+        keys.update(map(posixpath.basename, files.list_children(join(chart, "charts"))))
+        for template in files.list_files(join(chart, "templates")):
+            keys.update(_VALUE.findall(files.read(template)))
+    return keys
+
+
+def resembles_values(keys: set[str], chart_keys: set[str]) -> bool:
+    """Return whether at least half of a file's keys are among those of a chart.
+
+    >>> resembles_values({"replicas", "extraEnv"}, {"replicas", "image"})
+    True
+    >>> resembles_values({"name", "steps", "image"}, {"replicas", "image"})
+    False
+    >>> resembles_values({"global", "scrape_configs"}, {"replicas", "image"})
+    False
+    >>> resembles_values({"global", "nameOverride"}, {"global"})
+    True
+    """
+    if not keys or not chart_keys:
+        return False
+
+    # Every chart accepts `global`, but so do other tools, such as Prometheus.
+    if keys.isdisjoint(chart_keys):
+        return keys == {"global"}
+    shared_keys = keys & {*chart_keys, "global"}
+    return len(shared_keys) >= len(keys) / 2
 
 
 def shares_a_key(files: RepositoryFiles, file: str, chart: str) -> bool:
@@ -136,12 +199,13 @@ def _may_be_for_only_chart(file: str, chart: str) -> bool:
     return any("values" in directory for directory in directories[:2])
 
 
-def _is_values_file_in(chart: str, file: str) -> bool:
+def _is_values_file_in(files: RepositoryFiles, chart: str, file: str) -> bool:
     """Accept `values-prod.yaml` or `envs/prod.yaml` in a chart, but not `ci/test-values.yaml`."""
     path = file.removeprefix(f"{chart}/")
     if _STANDARD_CHART_FILE.fullmatch(path) or is_skipped(path):
         return False
-    return "values" in path or bool(read_values_environment(path))
+    has_fitting_name = "values" in path or bool(read_values_environment(path))
+    return has_fitting_name and may_be_values(files, file, chart)
 
 
 class _NamedFile(NamedTuple):

@@ -8,9 +8,9 @@ import os
 import posixpath
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 
 from foretell.discovery.targets import build_graph
+from foretell.discovery.values import read_chart_keys, resembles_values
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import InputType, classify_file, may_set_variable
@@ -22,9 +22,7 @@ from foretell.engine.coverage.unread import (
     mark_blocking_files,
     read_top_level_keys,
 )
-from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.kubernetes.helm.metadata import parse_dependency_entries
 from foretell.kubernetes.releases.ci_commands import find_passed_files, is_ci_file
 from foretell.kubernetes.releases.ci_edits import (
     list_named_files,
@@ -295,12 +293,13 @@ def _find_likely_inputs(
     if any(checkouts.contains(name, _FILE_FROM_VARIABLE) for name in helmfiles):
         return set(candidates)
 
-    keys_per_target = [_read_chart_keys(path, checkouts) for path in _list_target_paths(change)]
+    repository = open_checkouts(change.changes.base, change.changes.head)
+    keys_per_target = [read_chart_keys(repository, path) for path in _list_target_paths(change)]
 
     likely_inputs = checkouts.select_named_by_deploy_code(candidates)
     for path in candidates:
         keys = read_top_level_keys(path, checkouts)
-        if any(_resembles_values(keys, default_keys) for default_keys in keys_per_target):
+        if any(resembles_values(keys, chart_keys) for chart_keys in keys_per_target):
             likely_inputs.add(path)
     return likely_inputs
 
@@ -311,35 +310,3 @@ def _is_plain_yaml(file: ChangedFile) -> bool:
     # Everything below a Compose file gets its type, although that may only be for local use.
     name = posixpath.basename(file.path)
     return name.endswith((".yaml", ".yml")) and "compose" not in name
-
-
-def _read_chart_keys(directory: str, checkouts: ComparedCheckouts) -> set[str]:
-    """Return the keys of a chart's default values and subcharts, or none if it isn't a chart."""
-    keys = read_top_level_keys(posixpath.join(directory, "values.yaml"), checkouts)
-    for text in checkouts.read(posixpath.join(directory, "Chart.yaml")):
-        with suppress(AgentRejected):  # the chart's own plan reports an invalid file
-            subcharts = parse_dependency_entries({"Chart.yaml": text.encode()}, "Chart.yaml")
-            keys.update(str(entry.get("alias") or entry.get("name")) for entry in subcharts)
-    return keys
-
-
-def _resembles_values(keys: set[str], default_keys: set[str]) -> bool:
-    """Return whether at least half of a file's keys are among a chart's default values.
-
-    >>> _resembles_values({"replicas", "extraEnv"}, {"replicas", "image"})
-    True
-    >>> _resembles_values({"name", "steps", "image"}, {"replicas", "image"})
-    False
-    >>> _resembles_values({"global", "scrape_configs"}, {"replicas", "image"})
-    False
-    >>> _resembles_values({"global", "nameOverride"}, {"global"})
-    True
-    """
-    if not keys or not default_keys:
-        return False
-
-    # Every chart accepts `global`, but so do other tools, such as Prometheus.
-    if keys.isdisjoint(default_keys):
-        return keys == {"global"}
-    shared_keys = keys & {*default_keys, "global"}
-    return len(shared_keys) >= len(keys) / 2

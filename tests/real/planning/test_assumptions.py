@@ -242,9 +242,10 @@ def test_files_that_nothing_would_deploy_need_no_cover(plan: Plan) -> None:
     ids=["unread", "plug-in", "ownerless"],
 )
 def test_a_certain_error_is_a_finding(plan: Plan, files: dict[str, str], path: str) -> None:
-    code, (target,), _ = plan(files, {path: "resources: [missing.yaml]"})
+    code, targets, _ = plan(files, {path: "resources: [missing.yaml]"})
 
-    assert (code, target["hasChanges"], bool(target["assumptions"])) == (3, None, True)
+    (target,) = (target for target in targets if target["assumptions"])
+    assert (code, target["hasChanges"]) == (3, None)
     (finding,) = target["findings"]
     assert (finding["severity"], finding["check"]) == ("fails", "render-error")
     assert "missing.yaml" in finding["message"]

@@ -15,6 +15,7 @@ from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, detach_application, is_blocked
 from foretell.planning.reports import list_targets, list_uses, remove_targets, replace_targets
+from foretell.reasons import Reason
 
 
 class DraftReport(Frozen):
@@ -49,7 +50,9 @@ class DraftReport(Frozen):
             for rollup in deployment.targets
             if identify_across_rounds(rollup) in new_keys and not is_blocked(rollup)
         }
-        rendered = {path for rollup in new_targets for path in rollup.changed_files}
+        # A render that has failed doesn't replace the reason why the deployer wasn't followed.
+        shown = [one for one in new_targets if one.has_changes is not None or awaits_download(one)]
+        rendered = {path for rollup in shown for path in rollup.changed_files}
         # The render of one deployer doesn't show what another one makes of the same files. It only
         # resolves a target that tracks another revision, such as the parent of that deployer.
         standalone = rendered.difference(
@@ -82,6 +85,11 @@ def identify_across_rounds(rollup: TargetRollup) -> tuple[str, bool]:
     """Return a key that, unlike the id, stays the same when the target is planned again."""
     # A target is planned under both configs if the pull request edits its config.
     return rollup.target.ref, rollup.target.is_base_config
+
+
+def awaits_download(rollup: TargetRollup) -> bool:
+    """Return whether a render was stopped by a failed download, which no deployer could avoid."""
+    return any(diagnostic.reason is Reason.NOT_FETCHED for diagnostic in rollup.diagnostics)
 
 
 def lacks_only_deployers(rollup: TargetRollup) -> bool:

@@ -39,6 +39,7 @@ from foretell.model.rollup import (
 from foretell.planning.change import PlannedChange
 from foretell.planning.fallback.draft import (
     DraftReport,
+    awaits_download,
     identify_across_rounds,
     is_only_unknown_for,
     lacks_only_deployers,
@@ -115,7 +116,9 @@ def _dismiss_other_repositories(
 
     foreign = {rollup.target.id for rollup in targets if is_only_unknown_for(rollup, paths)}
     draft = draft.without_targets(foreign)
-    return draft if is_listed else draft.flagged_for_review(notes), paths
+    if not is_listed:
+        draft = draft.flagged_for_review(notes)
+    return draft, paths
 
 
 def _find_foreign_files(targets: Sequence[TargetRollup]) -> dict[str, str]:
@@ -269,18 +272,21 @@ async def _render_without_deployers(
 
 
 def _adds_information(rollup: TargetRollup, unrendered: _UsesByFile) -> bool:
-    """Return whether a result of attempt 2 has changes, or a new reason to be Unknown."""
+    """Return whether a result of attempt 2 shows more than the deployer's own result.
+
+    If a deployer can't be followed, a render without it often fails for that very reason, for
+    example if a plug-in writes one of its files. That failure must not replace the real cause.
+    """
     if rollup.resources:
         return True
     if _is_proven_unchanged(rollup):
         return False
 
     reasons = {diagnostic.reason for diagnostic in rollup.diagnostics}
-    for path in rollup.changed_files:
-        for use in unrendered.get(path, ()):
-            if use.diagnostic and use.diagnostic.reason in reasons:
-                return False
-    return True
+    uses = (use for path in rollup.changed_files for use in unrendered.get(path, ()))
+    causes = {use.diagnostic.reason for use in uses if use.diagnostic}
+    is_conclusive = rollup.has_crashed or Reason.NEW_ERROR in reasons or awaits_download(rollup)
+    return not causes or (is_conclusive and causes.isdisjoint(reasons))
 
 
 def _explain_unread(
@@ -299,9 +305,11 @@ def _explain_unread(
     if file.path in sources.unlisted and is_skipped(file.path) and not file.blocks:
         return ChangedFile(file.path, Coverage.NO_INPUT)
 
-    readers = [rollup.target for rollup in tried if file.path in rollup.changed_files]
+    readers = [rollup for rollup in tried if file.path in rollup.changed_files]
     if readers:
-        source = readers[0].resource_name
+        if any(problem.hides_objects for rollup in readers for problem in rollup.diagnostics):
+            return file
+        source = readers[0].target.resource_name
         advice = f"rendering {source} on its own shows no change, but its deployment may differ"
     elif file.path in sources.unlisted:
         advice = _UNLISTED_NOTE
