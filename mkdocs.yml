@@ -91,6 +91,7 @@ nav:
           - guides/write-an-agent.md
   - Concepts:
       - concepts/plans.md
+      - concepts/contract.md
       - concepts/gitops.md
       - concepts/approvals.md
       - SECURITY.md

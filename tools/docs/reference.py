@@ -262,7 +262,7 @@ def format_consequences() -> Iterator[str]:
         consequences = reason.consequences
         headline = risk = rules = "No effect"
         if Consequence.UNKNOWN_IF_EMPTY in consequences:
-            headline = "Unknown if no object changes"
+            headline = "Unknown if no object changes, unless only a chart or its values do"
         if Consequence.OUTSIDE_DIFF in consequences:
             headline = 'Never "No changes"'
         if Consequence.REVIEW in consequences:
