@@ -42,6 +42,7 @@ from foretell.text.wording import join_names
 
 _FILE_FROM_VARIABLE = re.compile(r'[eE]nv "[^\n]{0,80}?\.ya?ml')
 """Matches a helmfile's `{{ env "VALUES" | default "dev.yaml" }}`, which can select any file."""
+_PASSED_NOTE = "your CI may pass it to helm, but no plan has that release: review it yourself"
 _NEWLY_LISTED_NOTE = "only this pull request's inventory plans it: merge that change first"
 
 
@@ -55,7 +56,7 @@ def compute_coverage(
 
     # The author chooses a new entry's environment, and so its policies. Listing `k8s/prod` as `dev`
     # must not lift the block from an edit of that directory.
-    without_edit = _classify_files(change, _omit_edited_targets(change, reports))
+    without_edit = _classify_files(change, omit_edited_targets(change, reports))
     marked = []
     for file, original in zip(files, without_edit, strict=True):
         is_uncovered = original.coverage is Coverage.NOT_COVERED
@@ -67,7 +68,7 @@ def compute_coverage(
     return tuple(marked)
 
 
-def _omit_edited_targets(change: PlannedChange, reports: Sequence[PlanReport]) -> list[PlanReport]:
+def omit_edited_targets(change: PlannedChange, reports: Sequence[PlanReport]) -> list[PlanReport]:
     """Return the reports with only the targets of the target branch's list."""
     targets = [rollup.target for rollup in list_targets(reports)]
     replanned = {target.resource_identifier for target in targets if target.is_base_config}
@@ -113,17 +114,19 @@ def _mark_files_of_helm_commands(
     repository = open_checkouts(change.changes.base, change.changes.head)
     passed = find_passed_files(repository).intersection(dismissed)
 
-    def mark(file: ChangedFile) -> ChangedFile:
-        return ChangedFile(
-            file.path,
-            Coverage.NOT_COVERED,
-            note="your CI may pass it to helm, but no plan has that release: review it yourself",
-            is_unread=True,
-            input_type=str(InputType.HELM),
-            may_have_objects=True,
-        )
-
-    return tuple(mark(file) if file.path in passed else file for file in files)
+    marked = []
+    for file in files:
+        if file.path in passed:
+            file = ChangedFile(
+                file.path,
+                Coverage.NOT_COVERED,
+                note=_PASSED_NOTE,
+                is_unread=True,
+                input_type=str(InputType.HELM),
+                may_have_objects=True,
+            )
+        marked.append(file)
+    return tuple(marked)
 
 
 def flag_edited_pipelines(
@@ -138,7 +141,9 @@ def flag_edited_pipelines(
     for file in files:
         is_ignored_by_chart = file.coverage is Coverage.PLANNED and _is_ignored(file, reports)
         is_script = (file.is_unread or is_ignored_by_chart) and is_ci_file(repository, file.path)
-        is_candidate = is_script or file.coverage is Coverage.NO_INPUT
+        # A `#!` in the first line of a manifest must not lift its block.
+        is_manifest = file.may_have_objects and file.path.endswith((".yaml", ".yml", ".json"))
+        is_candidate = (is_script and not is_manifest) or file.coverage is Coverage.NO_INPUT
         if is_candidate and not matches_any(file.path, change.discovery.exclude):
             candidates.append(file.path)
 

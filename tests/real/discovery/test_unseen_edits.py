@@ -129,6 +129,15 @@ async def test_another_file_is_a_helper_if_the_chart_reads_files(
     assert list_unseen(result) == (["chart/nginx.conf"] if reads_files else [])
 
 
+@pytest.mark.parametrize("path", ["chart/docs/a.txt", "chart/README.md"])
+async def test_documentation_is_a_helper_only_if_a_template_names_it(shop: Shop, path: str) -> None:
+    files = CHART | list_chart() | edit(EXTRA, "red", '{{ .Files.Get "docs/a.txt" }}')
+
+    result = await shop.plan(files, {path: "a"}, "--no-validate")
+
+    assert list_unseen(result) == ([path] if "docs" in path else [])
+
+
 @pytest.mark.parametrize(
     "web",
     [
@@ -169,19 +178,48 @@ async def test_a_template_with_an_effect_gets_no_note(shop: Shop, template: str)
     assert not list_unseen(result)
 
 
-@pytest.mark.parametrize("version", ["1.0.0", "1.1.0"])
-async def test_a_new_version_of_a_vendored_chart_is_no_edit(shop: Shop, version: str) -> None:
-    def vendor(version: str, color: str) -> dict[str, str]:
-        return {
-            "chart/charts/db/Chart.yaml": f"apiVersion: v2\nname: db\nversion: {version}",
-            "chart/charts/db/values.yaml": "extra: {enabled: false}",
-            "chart/charts/db/templates/db.yaml": CHART[EXTRA].replace("red", color),
-        }
+def write_dependency(
+    directory: str, version: str = "1.0.0", color: str = "red", enabled: str = "false"
+) -> dict[str, str]:
+    return {
+        f"{directory}/Chart.yaml": f"apiVersion: v2\nname: db\nversion: {version}",
+        f"{directory}/values.yaml": f"extra: {{enabled: {enabled}, size: small}}",
+        f"{directory}/templates/db.yaml": CHART[EXTRA].replace("red", color),
+    }
 
-    files = CHART | list_chart() | vendor("1.0.0", "red")
-    result = await shop.plan(files, vendor(version, "blue"), "--no-validate")
 
-    assert bool(list_unseen(result)) is (version == "1.0.0")
+@pytest.mark.parametrize(
+    ("old", "new", "is_edit"),
+    [("1.0.0", "1.0.0", True), (None, "1.0.0", True), ("1.0.0", "1.1.0", False)],
+)
+async def test_a_new_version_of_a_vendored_chart_is_no_edit(
+    shop: Shop, old: str | None, new: str, is_edit: bool
+) -> None:
+    files = CHART | list_chart() | (write_dependency("chart/charts/db", old) if old else {})
+
+    result = await shop.plan(
+        files, write_dependency("chart/charts/db", new, "blue"), "--no-validate"
+    )
+
+    assert bool(list_unseen(result)) is is_edit
+
+
+@pytest.mark.parametrize("enabled", ["true", "false"])
+@pytest.mark.parametrize(
+    ("directory", "fields"),
+    [("chart/charts/db", ""), ("chart/charts/db", "alias: a"), ("db", "repository: file://../db")],
+    ids=["unpacked", "alias", "beside"],
+)
+async def test_a_diff_does_not_hide_the_edit_of_a_dependency(
+    shop: Shop, directory: str, fields: str, enabled: str
+) -> None:
+    files = CHART | list_chart() | write_dependency(directory, enabled=enabled)
+    files["chart/Chart.yaml"] += f"\ndependencies: [{{name: db, version: 1.0.0, {fields} }}]"
+    edits = NEW_IMAGE | write_dependency(directory, color="blue", enabled=enabled)
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert list_unseen(result) == ([] if enabled == "true" else [f"{directory}/templates/db.yaml"])
 
 
 @pytest.mark.parametrize("is_listed", [True, False])
@@ -308,6 +346,23 @@ async def test_a_new_target_does_not_show_an_edit_to_the_rules_of_another(shop: 
     result = await shop.plan(CHART | GUESSED, NEW_SIZE | DEV, "--no-validate")
 
     assert result.code == 3
+
+
+async def test_nor_does_an_entry_that_the_pull_request_edits(shop: Shop) -> None:
+    def list_with_dev(**dev: Any) -> dict[str, str]:
+        return list_chart(POLICY, environments=["prod", {"name": "dev", **dev}])
+
+    files = CHART | list_with_dev() | deploy_with("--set image.tag=$A")
+    edits = NEW_COLOR | list_with_dev(values={"extra": {"enabled": True}})
+
+    assert (await shop.plan(files, edits, "--no-validate")).code == 3
+
+
+async def test_the_keys_of_a_test_installation_are_not_missing(shop: Shop) -> None:
+    test = "run: |\n  kind create cluster\n  helm install web ./chart --set image.tag=test"
+    files = CHART | list_chart(POLICY) | {".github/workflows/test.yml": test}
+
+    assert (await shop.plan(files, REFACTORED, "--no-validate")).code == 0
 
 
 async def test_a_guessed_diff_names_the_switch_that_its_render_lacks(shop: Shop) -> None:
