@@ -65,7 +65,7 @@ class ChangedFile:
         may_have_objects: Whether an uncovered file may deploy objects that bypass the policy rules.
         is_newly_listed: Whether it exists in the base, and the base's list doesn't cover it.
         is_overridden: Whether it's edited, but has no visible effect on any target, for example
-            because another file overrides it: see `planning/unseen_edits.py`.
+            because another file overrides it: see `flag_unseen_files`.
         blocks: Whether it fails the check, because it's uncovered and a mandatory rule may apply.
         finding_lines: Where to annotate findings (problems in rendered objects), as
             `(object, field, line)`, such as `("Deployment/shop/web", "spec.selector", 12)`.

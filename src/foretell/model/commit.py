@@ -77,7 +77,7 @@ class CommitReport:
         base: In CI, the id of the commit that the pull request was compared with.
         files_url: The prefix of links to files, such as `https://github.com/acme/shop/blob/SHA/`.
         risk: The result of `planning/risk.py`, or None if it hasn't been assessed.
-        lists_files: False with a server's own inventory. `files` then has only the uncovered ones.
+        lists_files: False with a server's own inventory. `files` then has only those with a remark.
         is_whole: Whether all targets are known to be planned, unlike with `--deployment`.
         change_digest: In a blocked CI job, a hash of the changed files' contents. Overrides are
             tied to it instead of the commit id, so they survive a squash.

@@ -128,7 +128,7 @@ class Evidence:
     shown_files: tuple[str, ...] = ()
     """The changed files that have a visible effect. Only the built-in agents set this."""
     unseen_files: tuple[str, ...] = ()
-    """The edited files that have none. `planning/unseen_edits.py` compares the targets."""
+    """The edited files that have none. `flag_unseen_files` compares the targets."""
     changes_only_charts: bool = False
     """Files change, but none outside of charts and their values files has an edit."""
     depends_on_cluster: bool = False

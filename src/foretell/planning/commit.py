@@ -37,10 +37,10 @@ from foretell.planning.options import (
 )
 from foretell.planning.peer_policies import note_peer_policies
 from foretell.planning.planner import Planner
-from foretell.planning.reports import list_targets
+from foretell.planning.reports import flag_unseen_files, list_targets
 from foretell.planning.reverts import exempt_reverts
 from foretell.planning.risk import assess_risk
-from foretell.planning.unseen_edits import accept_shown_edits, flag_unseen_files
+from foretell.planning.unseen_edits import accept_shown_edits
 from foretell.policy.validator import Validator
 from foretell.system.settings import Settings
 

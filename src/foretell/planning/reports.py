@@ -3,6 +3,7 @@
 from collections.abc import Sequence, Set
 
 from foretell.frozen import replace
+from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
@@ -11,6 +12,7 @@ from foretell.model.rollup import (
     arrange_targets,
 )
 from foretell.model.summary import summarize
+from foretell.reasons import Reason
 
 
 def list_targets(reports: Sequence[PlanReport]) -> list[TargetRollup]:
@@ -38,3 +40,25 @@ def replace_targets(report: PlanReport, targets: Sequence[TargetRollup]) -> Plan
     arranged = arrange_targets(targets)
     summary = summarize(arranged) if report.summary else None
     return replace(report, targets=arranged, summary=summary)
+
+
+def flag_unseen_files(
+    files: Sequence[ChangedFile], targets: Sequence[TargetRollup]
+) -> tuple[ChangedFile, ...]:
+    """Flag each edited file that has no visible effect on any target. Add it if it's missing."""
+    unseen = {path for rollup in targets for path in rollup.unseen_files}
+    for rollup in targets:
+        unseen -= rollup.shown_files
+        if rollup.has_changes is None or has_reason(rollup, Reason.UNSEEN_EDIT):
+            unseen -= rollup.changed_files  # the report already has an Unknown for them
+
+    by_path = {file.path: file for file in files}
+    for path in sorted(unseen):
+        file = by_path.get(path, ChangedFile(path, Coverage.PLANNED))
+        by_path[path] = replace(file, is_overridden=True, is_only_input=False)
+    return tuple(by_path.values())
+
+
+def has_reason(rollup: TargetRollup, *reasons: Reason) -> bool:
+    """Return whether a target has a diagnostic with one of these reasons."""
+    return any(diagnostic.reason in reasons for diagnostic in rollup.diagnostics)

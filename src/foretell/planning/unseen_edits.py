@@ -11,14 +11,13 @@ from collections.abc import Sequence, Set
 
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
-from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.planning.coverage import omit_edited_targets
 from foretell.planning.guessed_targets import remove_unproven_targets, remove_unused_defaults
 from foretell.planning.planner import Planner
-from foretell.planning.reports import list_targets
+from foretell.planning.reports import has_reason, list_targets
 from foretell.reasons import Reason
 
 
@@ -55,26 +54,5 @@ def _with_shown_files(inputs: PlanInputs, shown: frozenset[str]) -> PlanInputs:
 
 
 def _reports_unseen(rollup: TargetRollup, paths: Set[str]) -> bool:
-    has_diagnostic = _has_reason(rollup, Reason.UNSEEN_EDIT, Reason.MISSING_VALUES)
+    has_diagnostic = has_reason(rollup, Reason.UNSEEN_EDIT, Reason.MISSING_VALUES)
     return has_diagnostic and not rollup.unseen_files.isdisjoint(paths)
-
-
-def flag_unseen_files(
-    files: Sequence[ChangedFile], targets: Sequence[TargetRollup]
-) -> tuple[ChangedFile, ...]:
-    """Flag each edited file that has no visible effect on any target. Add it if it's missing."""
-    unseen = {path for rollup in targets for path in rollup.unseen_files}
-    for rollup in targets:
-        unseen -= rollup.shown_files
-        if rollup.has_changes is None or _has_reason(rollup, Reason.UNSEEN_EDIT):
-            unseen -= rollup.changed_files  # the report already has an Unknown for them
-
-    by_path = {file.path: file for file in files}
-    for path in sorted(unseen):
-        file = by_path.get(path, ChangedFile(path, Coverage.PLANNED))
-        by_path[path] = replace(file, is_overridden=True, is_only_input=False)
-    return tuple(by_path.values())
-
-
-def _has_reason(rollup: TargetRollup, *reasons: Reason) -> bool:
-    return any(diagnostic.reason in reasons for diagnostic in rollup.diagnostics)

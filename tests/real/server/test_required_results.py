@@ -312,6 +312,18 @@ async def test_recording_compares_names_while_git_is_down(
     assert_absent(CANARY, warnings)
 
 
+async def test_an_edit_without_a_visible_effect_gets_a_note(shop: HostedRepository) -> None:
+    await shop.deploy()
+    path = "charts/web/templates/theme.yaml"
+    pull = await shop.open({path: "{{ if true }}\n" + make_config_map("theme") + "\n{{ end }}"})
+
+    await shop.wait_for_check(pull.sha)
+
+    (comment,) = shop.read_comments(pull)
+    assert "No rendered changes" in comment
+    assert f"**No visible effect**: `{path}`" in comment
+
+
 async def add_cart(shop: HostedRepository) -> None:
     metadata = {"github/owner": "acme", "github/repo": "shop"}
     cart = {"name": "cart", "metadata": metadata, "jobAgentConfig": {"chart": "charts/cart"}}

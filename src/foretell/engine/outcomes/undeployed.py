@@ -41,7 +41,7 @@ async def exempt_undeployed_changes(
 ) -> Done | FinalStatus:
     """Set `matches_target_branch` on a response and its applications, wherever that is proven.
 
-    Also sets the response's `changed_files` to those of the pull request that the agent reads.
+    Also records which of the pull request's files the agent reads, and which have an effect.
     """
     if not _needs_comparison(invocation, response):
         return response
@@ -54,7 +54,13 @@ async def exempt_undeployed_changes(
 
     changed_files = _list_changed_files(vs_branch)
     if isinstance(response, Done):
-        response = replace(response, changed_files=changed_files)
+        outcomes = list_outcomes(vs_branch)
+        response = replace(
+            response,
+            changed_files=changed_files,
+            shown_files=tuple(path for outcome in outcomes for path in outcome.shown_files),
+            unseen_files=tuple(path for outcome in outcomes for path in outcome.unseen_files),
+        )
     if not all(map(is_conclusive, list_outcomes(vs_branch))):
         return response
     if _may_hide_change(response, vs_branch, invocation.context):

@@ -17,6 +17,7 @@ from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion, needs_comment
 from foretell.model.plan import DeploymentId, Plan, PlanRequest
 from foretell.model.plan_report import PlanReport
+from foretell.planning.reports import flag_unseen_files
 from foretell.planning.risk import assess_risk
 from foretell.server.plans.outages import describe_outage
 from foretell.server.plans.repository_plan import load_commit_report
@@ -113,6 +114,8 @@ async def load_head_report(
     merged = _merge_reports(plans[0].request, parts, all_submitted=all_submitted)
     uncovered = find_uncovered_files(plans) if all_submitted else ()
     merged = replace(merged, files=(*merged.files, *uncovered))
+    if all_submitted and not (merged.lists_files or merged.is_computing):
+        merged = replace(merged, files=flag_unseen_files(merged.files, merged.targets))
 
     # A single deployment gets a comment even for "No changes".
     is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
