@@ -204,6 +204,13 @@ async def test_a_new_version_of_a_vendored_chart_is_no_edit(
     assert bool(list_unseen(result)) is is_edit
 
 
+async def test_a_new_version_of_a_subchart_does_not_pass_on_guessed_values(shop: Shop) -> None:
+    files = CHART | GUESSED | write_dependency("chart/charts/db")
+    edits = write_dependency("chart/charts/db", "1.0.1", "blue")
+
+    assert (await shop.plan(files, edits, "--no-validate")).code == 3
+
+
 @pytest.mark.parametrize("enabled", ["true", "false"])
 @pytest.mark.parametrize(
     ("directory", "fields"),
@@ -400,6 +407,21 @@ async def test_secrets_of_a_helmfile_make_no_edit_unknown(
 
     assert result.code == code
     assert all(target["hasChanges"] is False for target in result.targets)
+
+
+async def test_another_release_does_not_show_an_edit_for_one_with_secrets(shop: Shop) -> None:
+    releases = (
+        "{name: web, chart: ./chart, secrets: [secrets.yaml]}",
+        "{name: dev, namespace: dev, chart: ./chart, values: [{extra: {enabled: true}}]}",
+    )
+    files = write_inventory({"helmfile.yaml": ["default"]}, POLICY) | {
+        "helmfile.yaml": f"releases: [{', '.join(releases)}]",
+        "secrets.yaml": "password: ENC[AES256_GCM,data:a,type:str]\nsops: {version: 3.9.0}",
+    }
+
+    result = await shop.plan(CHART | files, edit(EXTRA, "red", "blue"), "--no-validate")
+
+    assert "the values from" in get_denial(result)
 
 
 async def test_an_unseen_value_in_a_helmfile_gets_the_note(shop: Shop) -> None:

@@ -83,13 +83,15 @@ class EditTracer(Frozen):
         candidates = sorted((inputs.keys() - shown) | code)
         edited = await self._run(select_edited, candidates) if candidates else set()
         unseen = frozenset(edited - shown)
-        has_packaging = any(file.role is FileRole.PACKAGING for file in files.values())
+        packaging = [path for path, file in files.items() if file.role is FileRole.PACKAGING]
+        # A subchart with a new version may be the team's own, and not a vendored copy.
+        updates_code = any("/templates/" in path for path in packaging)
         return FileEffects(
             shown,
             unseen,
             cluster_reads={path: files[path].cluster_reads for path in unseen},
-            edits_code=not code.isdisjoint(edited),
-            changes_only_charts=pair.has_same_spec and not has_packaging,
+            edits_code=updates_code or not code.isdisjoint(edited),
+            changes_only_charts=pair.has_same_spec and not packaging,
         )
 
     async def _classify(self, pair: SourcePair, paths: Set[str]) -> dict[str, ChartFile]:

@@ -1,6 +1,6 @@
 """Report the edits of a chart whose effect depends on something that the plan lacks.
 
-An edit without a visible effect normally gets only a note, from `planning/unseen_edits.py`. It's
+An edit without a visible effect normally gets only a note, from `flag_unseen_files`. It's
 Unknown if its template queries the cluster. And a mandatory rule must not pass it if the real
 deployment has more values, which may switch it on.
 """
@@ -43,8 +43,9 @@ def diagnose_edits(pair: SourcePair, dispatch: DispatchContext) -> Iterator[Diag
     has_guessed_values = side.guesses.has_guessed_values and subject is None
     switches = _list_switches(pair)
     if dispatch.has_mandatory_rules:
-        # A switch may turn the edit on for this target too, whose rules then have to see it.
-        unchecked = pair.effects.unseen if switches else unseen
+        # Such a value may turn the edit on for this target too, whose rules then have to see it.
+        lacks_switch = switches or any(_list_hidden_values(pair.latest))
+        unchecked = pair.effects.unseen if lacks_switch else unseen
         missing = _describe_missing_values(pair, unchecked, has_guessed_values=has_guessed_values)
         if missing:
             yield Diagnostic.of(Reason.MISSING_VALUES, missing, subject)
