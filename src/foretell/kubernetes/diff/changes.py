@@ -160,7 +160,10 @@ class Differ:
         immutable_fields = _find_immutable(unmasked) if action is Action.MODIFY else ()
         display = self._prepare_display(masked)
         fields = _find_changed_fields(display.decoded, immutable_fields)
-        text_diff = self._diff_yaml(original, display.decoded, fields)
+        if original.predecessor:
+            text_diff = self._diff_against_predecessor(original, original.predecessor)
+        else:
+            text_diff = self._diff_yaml(original, display.decoded, fields)
 
         summary = self._summarize(original, action, notes)
         change = replace(
@@ -267,6 +270,11 @@ class Differ:
             context=self._options.context if has_context else 0,
             fields=fields,
         )
+
+    def _diff_against_predecessor(self, added: Pair, predecessor: Pair) -> TextDiff:
+        pair = replace(added, old=predecessor.old, renamed_from=predecessor.identity)
+        masked = self._dump_pair(*self._mask(pair))
+        return self._diff_yaml(pair, masked, _find_changed_fields(masked, immutable_fields=()))
 
     def _mask(self, pair: Pair) -> tuple[KubeObject | None, KubeObject | None]:
         """Return the masked old and new version. The new one marks each secret that changed."""
@@ -424,6 +432,8 @@ def _list_lifecycle_notes(pair: Pair) -> Iterator[str]:
         yield _describe_rename("to", pair.renamed_to, pair.identity)
     if pair.renamed_from is not None:
         yield _describe_rename("from", pair.renamed_from, pair.identity)
+    if pair.predecessor:
+        yield f"replaces {pair.predecessor.identity.kind} {pair.predecessor.identity.name}"
     if pair.prerequisites:
         names = " and ".join(pair.prerequisites)
         verb = "are" if len(pair.prerequisites) > 1 else "is"

@@ -8,6 +8,9 @@ kind count as a rename, so that the report can show a short diff. These rules ar
 3. Same namespace, and similar content.
 4. Same name in another namespace, and similar content.
 
+A workload that only keeps its name, as when a Deployment becomes a StatefulSet, isn't renamed. But
+its diff starts from that *predecessor* too.
+
 Each rule uses dictionary lookups, so the time grows almost linearly with the number of objects.
 """
 
@@ -44,6 +47,7 @@ _MAX_NAME_LENGTH = 253
 """The length of a DNS subdomain (RFC 1123), the longest name that the API server accepts."""
 _MIN_RENAME_SIMILARITY = 0.6
 """The fraction of lines that two objects must share to match by similarity."""
+_WORKLOAD_KINDS = ("Deployment", "StatefulSet", "DaemonSet", "Rollout", "DeploymentConfig")
 
 _LinesByIdentity = dict[Identity, Lines]
 
@@ -59,6 +63,7 @@ class Pair(Frozen):
     Attributes:
         prerequisites: For a new resource of a new CRD, the objects that must be created before it
             can be validated, as words for the report: "CRD", and possibly "namespace".
+        predecessor: For an added workload, the deleted one of another kind that has its name.
     """
 
     identity: Identity
@@ -67,6 +72,7 @@ class Pair(Frozen):
     renamed_from: Identity | None = None
     renamed_to: Identity | None = None
     prerequisites: tuple[str, ...] = ()
+    predecessor: "Pair | None" = None
 
 
 def pair_objects(old: Objects, new: Objects, uncertain: Set[Identity]) -> list[Pair]:
@@ -84,6 +90,17 @@ def pair_objects(old: Objects, new: Objects, uncertain: Set[Identity]) -> list[P
     renamed_from = {new_identity: old_identity for old_identity, new_identity in renamed_to.items()}
     added_crd_kinds = read_crd_scopes(new[identity] for identity in added)
 
+    deleted_workloads = {
+        (identity.namespace, identity.name): Pair(identity, old[identity], new=None)
+        for identity in sorted(deleted - uncertain - renamed_to.keys())
+        if identity.kind in _WORKLOAD_KINDS
+    }
+    predecessors = {
+        identity: deleted_workloads.get((identity.namespace, identity.name))
+        for identity in added - uncertain - renamed_from.keys()
+        if identity.kind in _WORKLOAD_KINDS
+    }
+
     def list_prerequisites(identity: Identity) -> tuple[str, ...]:
         if identity.group_kind not in added_crd_kinds or identity not in added:
             return ()
@@ -98,6 +115,7 @@ def pair_objects(old: Objects, new: Objects, uncertain: Set[Identity]) -> list[P
             renamed_from=renamed_from.get(identity),
             renamed_to=renamed_to.get(identity),
             prerequisites=list_prerequisites(identity),
+            predecessor=predecessors.get(identity),
         )
         for identity in sorted(old.keys() | new.keys())
     ]

@@ -19,6 +19,7 @@ from foretell.model.change import Action
 from foretell.model.summary import count_changes
 from foretell.policy.input import parse_manifests
 from foretell.report.markdown.comparison import format_comparison_comment
+from foretell.text.diff.hunks import Patch
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.manifests import (
     config_map,
@@ -227,6 +228,32 @@ def test_renamed_object_is_found_by_its_content() -> None:
         "gone": (),
         "new": (),
     }
+
+
+def test_a_workload_that_changes_its_kind_is_compared_with_its_predecessor() -> None:
+    old = deployment("web")
+    new = old | {"kind": "StatefulSet"}
+
+    delete, add = diff([old], [new]).changes
+
+    assert (delete.kind, delete.action, delete.tags) == ("Deployment", Action.DELETE, ())
+    assert (add.action, add.before, add.tags) == (Action.ADD, "", ("replaces Deployment web",))
+    assert Patch.read(add.diff).list_changed_lines() == ["-kind: Deployment", "+kind: StatefulSet"]
+
+
+def test_the_diff_against_a_predecessor_masks_both_sides() -> None:
+    def make(kind: str, password: str) -> dict[str, Any]:
+        container = {"name": "db", "env": [{"name": "DB_PASSWORD", "value": password}]}
+        return deployment("db") | {
+            "kind": kind,
+            "spec": {"template": {"spec": {"containers": [container]}}},
+        }
+
+    passwords = "canary-0ld-7Hq2xV", "canary-n3w-9Zk4mB"
+    result = diff([make("Deployment", passwords[0])], [make("StatefulSet", passwords[1])])
+
+    for password in passwords:
+        assert_absent(password, repr(result.changes))
 
 
 def test_dissimilar_objects_are_not_renamed() -> None:
