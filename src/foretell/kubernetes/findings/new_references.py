@@ -68,6 +68,8 @@ def check_new_references(cluster: Transition) -> Iterator[RawFinding]:
         message = compose("{} {} {}, which the manifests don't have", referrer, link.verb, name)
         if intended:
             message += compose(". They have {}", ObjectKey(*intended))
+        elif cluster.input.has_render_problems:
+            message += compose(", unless a source that isn't rendered has it")
 
         is_certain = _is_flux_dependency(referrer, link) and not cluster.input.has_render_problems
         severity = Severity.BREAKS if is_certain else Severity.NOTE

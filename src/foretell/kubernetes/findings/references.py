@@ -118,6 +118,8 @@ def check_changed_references(cluster: Transition) -> Iterator[RawFinding]:
             message = compose("{} now {} {}, which the manifests don't have", new, link.verb, name)
             if intended:
                 message += compose(". They have {}", intended.identity.key)
+            elif cluster.input.has_render_problems:
+                message += compose(", unless a source that isn't rendered has it")
 
             looks_accidental = intended is not None or link.verb is LinkVerb.SCALES
             is_certain = (

@@ -245,6 +245,14 @@ def test_unrendered_source_may_have_the_object() -> None:
     ]
 
 
+@pytest.mark.parametrize("is_incomplete", [True, False])
+def test_an_unknown_name_may_be_in_an_unrendered_source(is_incomplete: bool) -> None:
+    (finding,) = find(
+        [CONFIG, reader()], [CONFIG, reader("shared")], has_render_problems=is_incomplete
+    )[:1]
+    assert ("unless a source that isn't rendered" in finding.message) is is_incomplete
+
+
 def test_application_that_removes_the_object_gets_the_finding() -> None:
     applications = [
         compare_application([], [SECRET], name="first"),
