@@ -105,6 +105,14 @@ class Text:
         """Append a sentence with the fix, which replaces the general advice of a `Reason`."""
         return self + Text(". ", has_advice=True) + compose(wording, *facts)
 
+    def split_advice(self) -> tuple["Text", "Text"]:
+        """Return the observation, and the sentences that `advise` has appended."""
+        if not self.has_advice or ". " not in self.wording:
+            return self, Text()
+        observation, _, advice = self.wording.partition(". ")
+        count = observation.count(_SLOT)
+        return Text(observation, self.facts[:count]), Text(advice, self.facts[count:])
+
     def substitute(self, replacements: Mapping[str | ObjectKey, str | ObjectKey]) -> "Text":
         """Return the text with some of its facts replaced."""
         facts = tuple(replacements.get(fact, fact) for fact in self.facts)

@@ -40,8 +40,6 @@ _UNPLACED = _HIDDEN | Consequence.UNKNOWN_DESTINATION
 _ASSUMED = Consequence.ASSUMED | Consequence.REVIEW
 _GUESSED = _ASSUMED | Consequence.INCOMPLETE_INPUT | Consequence.UNPROVEN_FINDINGS
 
-_REVIEW = "Review this part of the change yourself"
-
 
 class Reason(StrEnum):
     """The reason why a plan is incomplete, or relies on an assumption."""
@@ -60,7 +58,7 @@ class Reason(StrEnum):
         """Create a member from its entry below.
 
         Args:
-            cause: Completes the headline "Can't tell what changes in web: ...".
+            cause: Completes the headline "Can't tell: ... for web on prod".
             advice: What to do, for diagnostics that have no advice of their own. Omit it if none
                 fits all of them: nobody needs to fix an error in a file that the change deletes.
         """
@@ -104,7 +102,7 @@ class Reason(StrEnum):
 
     If you do merge into that branch, set `discovery.branch` to its name. If you list the
     deployments yourself, set `branch` in the agent's config."""
-    MISSING_SOURCE = "missing-source", _UNPLACED, "a source isn't in git", _REVIEW
+    MISSING_SOURCE = "missing-source", _UNPLACED, "a source isn't in git"
     """Foretell can't find the files to render. They come from a bucket, a submodule, or a
     GitRepository that none of the planned files defines.
 
@@ -115,8 +113,7 @@ class Reason(StrEnum):
     OWN_ARTIFACT = (
         "own-artifact",
         _UNPLACED,
-        "its artifact isn't built yet",
-        "Review the changed files",
+        "an artifact isn't built yet",
     )
     """A Flux Kustomization deploys a path from an OCI artifact, and your change affects the same
     path in this repository. If your CI builds the artifact from this repository, the change will be
@@ -126,7 +123,7 @@ class Reason(StrEnum):
 
     To see the change, add the path to [your list of targets](../guides/discovery.md). The list
     replaces auto-detection, so if you have none, start with `foretell init`."""
-    UNSUPPORTED = "unsupported", _HIDDEN, "it uses a feature that Foretell doesn't support", _REVIEW
+    UNSUPPORTED = "unsupported", _HIDDEN, "a feature isn't supported"
     """Your files use a field, an option or a tool that Foretell doesn't support.
 
     `spec.upgrade.preserveValues isn't supported`
@@ -139,7 +136,7 @@ class Reason(StrEnum):
     `spec.source.helm.valuesFile isn't a field of Argo CD 3.5`
 
     Check the field's spelling."""
-    MALFORMED_YAML = "malformed-yaml", _HIDDEN, "its YAML is ambiguous"
+    MALFORMED_YAML = "malformed-yaml", _HIDDEN, "the YAML is ambiguous"
     """A file uses YAML syntax that kubectl, Helm, Kustomize or helmfile may parse differently than
     Foretell.
 
@@ -152,7 +149,7 @@ class Reason(StrEnum):
     `secrets.yaml is encrypted with git-crypt`
 
     Decrypt the file on your machine, and review the change there."""
-    PLUGIN = "plugin", _HIDDEN, "it needs a plug-in", _REVIEW
+    PLUGIN = "plugin", _HIDDEN, "a plug-in is needed"
     """A plug-in, a hook or another tool generates the objects, and Foretell doesn't run it.
 
     `only Argo CD can run the plug-in vault`
@@ -172,7 +169,7 @@ class Reason(StrEnum):
 
     [List the clusters](../guides/argo-cd.md#list-clusters-for-an-applicationset) in
     `foretell.yaml`."""
-    CLUSTER_DATA = "cluster-data", _UNPLACED, "it depends on data outside git", _REVIEW
+    CLUSTER_DATA = "cluster-data", _UNPLACED, "data outside git is needed"
     """Rendering needs data that is only available in the cluster or to Flux or Argo CD, such as a
     variable or the response of another service.
 
@@ -191,7 +188,6 @@ class Reason(StrEnum):
         "hidden-value",
         _HIDDEN,
         "the plan lacks a value",
-        "Check the effect of the real value yourself",
     )
     """An object or a chart uses a secret value that may change. Foretell renders with a placeholder
     instead of the real value, so it can't show the effect.
@@ -203,8 +199,7 @@ class Reason(StrEnum):
     UNSEEN_CHANGE = (
         "unseen-change",
         _HIDDEN,
-        "its inputs change, but no rendered object does",
-        _REVIEW,
+        "an edit may be hidden",
     )
     """You changed an input, and the rendered objects stay the same. But the render has a random
     field, a placeholder or an unevaluated function, which may hide the effect.
@@ -220,7 +215,7 @@ class Reason(StrEnum):
 
     For `.Capabilities`, [set](../guides/discovery.md#change-a-deployments-config) `apiVersions` and
     `kubeVersion`. Review an edit behind `lookup` yourself."""
-    NEW_USE = "new-use", _HIDDEN, "it uses a value that the plan lacks", _REVIEW
+    NEW_USE = "new-use", _HIDDEN, "a new value is missing"
     """Your change starts to use a secret, a variable, `lookup`, `.Capabilities` or a condition
     on the time. Policy rules can't see the resulting values. This reason only matters if a
     mandatory rule applies.
@@ -229,13 +224,13 @@ class Reason(StrEnum):
 
     Move that edit to a separate pull request, and ask someone who can override the rule to review
     it."""
-    RANDOM = "random", _HIDDEN, "it renders random values", "Pass a fixed value to the template"
+    RANDOM = "random", _HIDDEN, "random values are rendered", "Pass a fixed value to the template"
     """A template uses a random value or the current time, so its output differs on each render.
 
     `the ApplicationSet's template uses the time or a random value`
 
     Pass a fixed value to the template."""
-    NOT_COMPARABLE = "not-comparable", _HIDDEN, "an object can't be compared", _REVIEW
+    NOT_COMPARABLE = "not-comparable", _HIDDEN, "an object can't be compared"
     """Foretell can't compare the old and new versions of an object. For example, a changed field
     also has a random part.
 
@@ -247,7 +242,6 @@ class Reason(StrEnum):
         "hidden-secret",
         Consequence.UNKNOWN,
         "Argo CD hides the values of a Secret",
-        _REVIEW,
     )
     """An Argo CD server hides the values of Secrets, so they may have changed. Rules get each such
     Secret as a modification with unknown values.
@@ -267,7 +261,7 @@ class Reason(StrEnum):
     `several applications change this object, and only one of these changes is shown`
 
     Remove or rename one of the definitions."""
-    ONE_SIDE = "one-side", _HIDDEN, "only one of the two revisions can be rendered", _REVIEW
+    ONE_SIDE = "one-side", _HIDDEN, "only one of the two revisions can be rendered"
     """Foretell could render only one of the two revisions, so it can't compare them.
 
     `the object may be deleted, but the old or the new version can't be fully rendered`
@@ -277,8 +271,7 @@ class Reason(StrEnum):
     UNREADABLE_BASE = (
         "unreadable-base",
         Consequence.UNKNOWN,
-        "its old version can't be read",
-        _REVIEW,
+        "the old version can't be read",
     )
     """Your change repairs something that Foretell can't read in the base revision, such as
     ambiguous YAML or a Terraform backend. The new version is known, but the difference isn't.
@@ -286,14 +279,14 @@ class Reason(StrEnum):
     `cannot tell whether the backend changes, because init fails for the base's backend`
 
     Compare the repaired files yourself."""
-    UNUSABLE_RECORD = "unusable-record", _HIDDEN, "its deployed version can't be rendered"
+    UNUSABLE_RECORD = "unusable-record", _HIDDEN, "the deployed version can't be rendered"
     """A server can't render the version that is recorded as deployed. For example, its tag doesn't
     exist, a secret that it used is gone, or the target now has another type of job agent.
 
     `the recorded version 1.8.2 can't be rendered`
 
     [Replace or delete the record](../guides/record.md#replace-or-delete-a-record)."""
-    TIMING = "timing", _HIDDEN, "it depends on the order of deployment", _REVIEW
+    TIMING = "timing", _HIDDEN, "the order of deployment matters"
     """The result depends on the order in which two changes reach the cluster. For example, you
     change both a Flux Kustomization and its files, and Flux may deploy the new files with the old
     Kustomization.
@@ -301,7 +294,12 @@ class Reason(StrEnum):
     `apps/web/job.yaml may be deployed with the old spec`
 
     Change the Flux or Argo CD object in one pull request, and its files in the next."""
-    RESUMED = "resumed", _HIDDEN, "it's resumed", "Check what was merged while it was suspended"
+    RESUMED = (
+        "resumed",
+        _HIDDEN,
+        "a suspension ends",
+        "Check what was merged while it was suspended",
+    )
     """Your change resumes a suspended Flux or Argo CD object. The object will also apply every
     commit that was merged while it was suspended, and the plan doesn't show those commits.
 
@@ -321,7 +319,7 @@ class Reason(StrEnum):
     `a chart has an outdated dependency`
 
     Run `helm dependency update`, and commit `charts/`."""
-    OTHER_STACK = "other-stack", _HIDDEN, "it depends on another stack"
+    OTHER_STACK = "other-stack", _HIDDEN, "another stack's state is needed"
     """A Terraform stack reads or shares the state of another stack, and Foretell can't predict that
     state.
 
@@ -330,21 +328,21 @@ class Reason(StrEnum):
     Apply the other stack first, and plan again. [Terraform messages](#terraform-messages) covers
     the specific cases."""
 
-    INCOMPLETE_PLAN = "incomplete-plan", _HIDDEN, "Terraform's plan is incomplete", _REVIEW
+    INCOMPLETE_PLAN = "incomplete-plan", _HIDDEN, "Terraform's plan is incomplete"
     """Terraform's plan is incomplete, or contains something that Foretell doesn't recognize.
 
     `the plan has unknown actions, or does not prove that nothing changes`
 
     Review Terraform's own plan output."""
 
-    LIMIT = "limit", _HIDDEN, "it's too large", _REVIEW
+    LIMIT = "limit", _HIDDEN, "a limit is exceeded"
     """A chart, a kustomization or another source exceeds one of Foretell's limits on size or
     complexity.
 
     `the source uses more than 50 remote repositories and files`
 
     Split it into smaller parts."""
-    OLD_ERROR = "old-error", _HIDDEN, "Foretell already fails to render it before this change"
+    OLD_ERROR = "old-error", _HIDDEN, "rendering already fails"
     """A source can't be rendered, and your change doesn't seem to be the cause. Either the base
     revision has the same error, or the error occurs only in a plan.
 
@@ -352,7 +350,7 @@ class Reason(StrEnum):
 
     Review this part of the change yourself. If your real deployment works, give Foretell the same
     inputs in the [deployment's config](../guides/discovery.md#change-a-deployments-config)."""
-    NEW_ERROR = "new-error", _HIDDEN, "it fails to render"
+    NEW_ERROR = "new-error", _HIDDEN, "rendering fails"
     """A source renders without your change, and fails with it. This fails the check. The exception
     is a source that Foretell [rendered on an assumption](reports.md#assumptions), if a value, a
     variable or a git-ignored file could repair the error.

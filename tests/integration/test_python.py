@@ -42,9 +42,9 @@ def run_python(code: str) -> str:
 
 @pytest.mark.slow
 def test_the_examples_print_what_the_guide_says_and_nothing_else() -> None:
-    expected = read_code_block(PAGE, "routine neutral")
+    expected = read_code_block(PAGE, "review neutral")
     assert run_python(read_code_block(PAGE, "foretell.plan(")) == expected
-    assert run_python(read_code_block(PAGE, "foretell.plan_async(")) == "True\n"
+    assert run_python(read_code_block(PAGE, "foretell.plan_async(")) == "False\n"
 
 
 def test_importing_the_package_imports_nothing_else() -> None:

@@ -57,9 +57,9 @@ def read_output(target: str, env: dict[str, str]) -> str:
 
 def test_one_report_has_the_clusters_and_the_stack(env: dict[str, str]) -> None:
     output = read_output("demo", env | {"TF_WORKSPACE": "of-another-project"})
-    assert re.search(r"restarts with the image 1.8.2 → 1.9.0 +8 of 9 clusters", output)
+    assert re.search(r"gets the image 1.8.2 → 1.9.0 +.*production", output)
     assert "`terraform_data.database` changes `input` from `small` to `large`" in output
-    assert "Denied in storefront on production by `two-replicas`" in output
+    assert re.search("Denied .*on production by `two-replicas`", output)
     assert re.search(r"manifest +\+\d+ -\d+\n +values +\+\d+ -\d+", output)
 
 
@@ -121,7 +121,7 @@ def test_each_request_and_link_of_the_server_works(env: dict[str, str]) -> None:
         for workspace in ("argo-cd", "terraform-cloud"):
             assert "Not recorded" not in browser.get(home.url.join(f"/w/{workspace}")).text
         pages = [browser.get(url).text for url in re.findall(r"Page: +(\S+)", output)]
-        assert ["Risk:" in page for page in pages] == [True] * 5
+        assert ["Check:" in page for page in pages] == [True] * 5
         comments = [browser.get(url).text for url in re.findall(r"Comment: (\S+)", output)]
         assert ["Deployment Plan" in comment for comment in comments] == [True] * 4
 

@@ -35,7 +35,7 @@ from foretell.planning.local import describe_scope, locate_inventory
 from foretell.planning.options import LocalPlanOptions
 from foretell.report.markdown.annotations import make_annotations
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.report.markdown.next_steps import explain_why_no_override_helps
+from foretell.report.markdown.next_steps import Advice, explain_why_no_override_helps
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.clock import SystemClock
 from foretell.system.settings import Settings, make_agent_settings
@@ -45,9 +45,9 @@ ShowReport = Callable[[CommitReport], int]
 """Prints the final report, and returns the job's exit code."""
 
 _PASSING_CODES: Final = (EXIT_OK, EXIT_CHANGES)
-_SET_UP_KEY: Final = (
-    "Create one with `openssl rand -hex 32`, and save it as the repository's secret `PLAN_KEY`. "
-    "Pass it to this job as `FORETELL_PLAN_KEY`, in a workflow with "
+_SET_UP_KEY: Final = Advice(
+    "To allow overrides, create a key with `openssl rand -hex 32`, and save it as the repository's "
+    "secret `PLAN_KEY`. Pass it to this job as `FORETELL_PLAN_KEY`, in a workflow with "
     "`env: {FORETELL_PLAN_KEY: '${{ secrets.PLAN_KEY }}'}`."
 )
 
@@ -93,10 +93,8 @@ class Publisher(Frozen):
         """Publish the report of a job that has no plan key."""
         steps = self._list_required_fixes(report)
         if report.summary.blocking and not steps:
-            steps.append(
-                "Fix this and push. If it's intended, a second person can override it, but only "
-                f"if the job has a key. {self.client.job.missing_secrets or _SET_UP_KEY}"
-            )
+            steps.append("Fix this and push. An override needs a key, which this job doesn't have.")
+            steps.append(self.client.job.missing_secrets or _SET_UP_KEY)
 
         exit_code = self.show(report)
         await self._write(report, steps, passed=exit_code in _PASSING_CODES)
@@ -158,8 +156,8 @@ class Publisher(Frozen):
         _append_to_job_file("GITHUB_STEP_SUMMARY", f"{summary}\n")
         if not self.is_app:
             _save_annotations(report)
-        for step in steps:
-            self.log(step)
+        for line in (f"Risk: {report.risk}", *steps):
+            self.log(line)
 
         try:
             is_written = await publish_report(

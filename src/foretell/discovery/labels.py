@@ -1,74 +1,65 @@
 """Label guessed targets by what was rendered, because their environments are only guesses.
 
-    apps/web/overlays/prod              web in `overlays/prod`
-    charts/web with values-prod.yaml    web with `values-prod.yaml`
-    charts/web with eu/values.yaml      web with `eu/values.yaml`
+    apps/web/overlays/prod              in `overlays/prod`
+    charts/web with values-prod.yaml    with `values-prod.yaml`
+
+A label is the shortest end of its path that tells it from all others.
 
 Only reports show these labels. Policies, `--deployment` and JSON keep the derived names.
 """
 
 import posixpath
-from collections import defaultdict
-from collections.abc import Sequence, Set
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.discovery.target import DiscoveredTarget
 from foretell.frozen import replace
-from foretell.model.names import DEFAULTS_DESTINATION, TargetNames
+from foretell.model.names import TargetNames
 
 
 def label_targets(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarget]:
-    """Return the targets in order, each with a label that is unambiguous within its application."""
-    by_application = defaultdict[str, list[DiscoveredTarget]](list)
+    """Return the targets in order, each with its label."""
+    path_labels = find_distinct_ends((target.path or "." for target in targets), min_segments=2)
+    files = {file for target in targets for file in target.files}
+    files.update(posixpath.join(target.path, "values.yaml") for target in targets)
+    file_labels = find_distinct_ends(files, min_segments=1)
+
+    names_by_path = defaultdict[str, set[object]](set)
+    lists_by_last_file = defaultdict[str, set[tuple[str, ...]]](set)
     for target in targets:
-        by_application[_get_names(target).application].append(target)
+        names_by_path[target.path].add(target.names)
+        if target.files:
+            lists_by_last_file[target.files[-1]].add(target.files)
 
-    labeled = []
-    for target in targets:
-        siblings = by_application[_get_names(target).application]
-        labeled.append(replace(target, report_names=_add_label(target, siblings)))
-    return labeled
+    def add_label(target: DiscoveredTarget) -> TargetNames:
+        names = target.report_names or TargetNames(target.deployment, target.resource)
+        if target.files:
+            is_unique = len(lists_by_last_file[target.files[-1]]) == 1
+            shown = target.files[-1:] if is_unique else target.files
+            return replace(names, rendered_values=" + ".join(file_labels[file] for file in shown))
 
+        label = path_labels[target.path or "."]
+        # `web-dev.yaml` and `web-prod.yaml` divide one directory.
+        if target.exclude and len(names_by_path[target.path]) > 1:
+            label += f" ({names.destination or target.environment})"
+        return replace(names, rendered_path=label)
 
-def _get_names(target: DiscoveredTarget) -> TargetNames:
-    return target.report_names or TargetNames(target.deployment, target.resource)
-
-
-def _add_label(target: DiscoveredTarget, siblings: Sequence[DiscoveredTarget]) -> TargetNames:
-    names = _get_names(target)
-    others = [other for other in siblings if other.names != target.names]
-    if target.files:
-        return replace(names, rendered_values=_name_values_files(target, others))
-
-    paths = {other.path for other in others}
-    if target.is_beside_values_files and paths == {target.path}:
-        return replace(names, rendered_values=DEFAULTS_DESTINATION)
-
-    label = find_distinct_end(target.path or ".", paths, min_segments=2)
-    if target.exclude and target.path in paths:  # `web-dev.yaml` and `web-prod.yaml` divide it
-        label += f" ({names.destination or target.environment})"
-    return replace(names, rendered_path=label)
+    return [replace(target, report_names=add_label(target)) for target in targets]
 
 
-def _name_values_files(target: DiscoveredTarget, others: Sequence[DiscoveredTarget]) -> str:
-    """Name a release by its last file, or by all of them if another one ends with that too."""
-    last = target.files[-1:]
-    is_unique = all(other.files == target.files or other.files[-1:] != last for other in others)
-    all_files = {file for release in (target, *others) for file in release.files}
-    all_files.add(posixpath.join(target.path, "values.yaml"))
+def find_distinct_ends(paths: Iterable[str], *, min_segments: int) -> dict[str, str]:
+    """Map each path to its shortest end with which no other path ends.
 
-    shown = last if is_unique else target.files
-    return " + ".join(find_distinct_end(file, all_files, min_segments=1) for file in shown)
-
-
-def find_distinct_end(path: str, others: Set[str], *, min_segments: int) -> str:
-    """Return the shortest end of a path with which no other path ends.
-
-    >>> find_distinct_end("web/eu/values.yaml", {"web/us/values.yaml"}, min_segments=1)
-    'eu/values.yaml'
+    >>> find_distinct_ends(["web/eu/values.yaml", "web/us/values.yaml"], min_segments=1)
+    {'web/eu/values.yaml': 'eu/values.yaml', 'web/us/values.yaml': 'us/values.yaml'}
     """
-    segments = path.split("/")
-    for length in range(min_segments, len(segments)):
-        end = "/".join(segments[-length:])
-        if not any(other != path and f"/{other}".endswith(f"/{end}") for other in others):
-            return end
-    return path
+
+    def list_ends(path: str) -> Iterator[str]:
+        segments = path.split("/")
+        return ("/".join(segments[-length:]) for length in range(min_segments, len(segments) + 1))
+
+    distinct = dict.fromkeys(paths)
+    counts = Counter(end for path in distinct for end in list_ends(path))
+    return {
+        path: next((end for end in list_ends(path) if counts[end] == 1), path) for path in distinct
+    }

@@ -18,7 +18,7 @@ from foretell.discovery.gitops import mark_targets_without_deployer, share_clust
 from foretell.discovery.graph import SourceGraph
 from foretell.discovery.guessed import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
-from foretell.discovery.labels import find_distinct_end, label_targets
+from foretell.discovery.labels import find_distinct_ends, label_targets
 from foretell.discovery.list_edits import follow_renames
 from foretell.discovery.listed import build_listed_targets, find_list_problems
 from foretell.discovery.names import is_stage, make_slug, shorten
@@ -282,7 +282,7 @@ def _resolve_clashes(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarg
         names = target.report_names
         if names and target.cluster:  # the list states that the paths share this cluster
             paths = {other.path for other in targets if other.names == target.names}
-            end = find_distinct_end(target.path, paths, min_segments=1)
+            end = find_distinct_ends(paths, min_segments=1)[target.path]
             names = replace(names, application=shorten(f"{names.application}/{end}"))
         elif names:
             names = replace(names, destination=resource)

@@ -120,6 +120,7 @@ class ResourceChange:
         emptied_directories: The names of the directories above its former file from which no
             object remains, innermost first.
         needs_pruning: It's deleted only if the deployment prunes, which the manifests don't state.
+        chart: For a Flux or Argo CD object that selects another version of a chart, its name.
     """
 
     kind: str
@@ -155,6 +156,7 @@ class ResourceChange:
     leaves_nothing: bool = False
     emptied_directories: tuple[str, ...] = ()
     needs_pruning: bool = False
+    chart: str = ""
 
     @property
     def effect(self) -> Effect:

@@ -36,6 +36,7 @@ class Diagnostic(Message):
         brief: For "About this plan", the detail without the rest of a long list, if it has one.
         is_plain_note: Whether it comments on the change itself, and not on the plan. JSON lists
             these under `notes`.
+        condition: When the change takes effect, if not at the merge: "once it reaches `stable`".
     """
 
     reason: Reason
@@ -45,6 +46,7 @@ class Diagnostic(Message):
     is_certain: bool = field(default=False, compare=False)
     brief: str = field(default="", compare=False)
     is_plain_note: bool = field(default=False, compare=False)
+    condition: str = field(default="", compare=False)
 
     def __post_init__(self) -> None:
         self._match_strings(self.subject, self.detail)
@@ -73,7 +75,8 @@ class Diagnostic(Message):
     def masked(self, mask: Mask) -> "Diagnostic":
         """Return the diagnostic without secrets."""
         text = self.text.masked(mask)
-        masked = replace(self, text=text, detail=str(text), brief=mask(self.brief))
+        masked = replace(self, text=text, detail=str(text))
+        masked = replace(masked, brief=mask(self.brief), condition=mask(self.condition))
         return masked.with_subject(self.about and self.about.masked(mask))
 
     @property

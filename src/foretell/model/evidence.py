@@ -152,6 +152,8 @@ class Evidence:
     phases: tuple[Phase, ...] = ()
     names: TargetNames | None = None
     """Added by the engine for an auto-discovered target and its applications."""
+    cluster_name: str = ""
+    """The cluster to which a hub deploys the application, if its environment has several."""
     environments: tuple[str, ...] = ()
     """The environments whose policies apply, if an Argo CD hub deploys to others than its own.
     Reports use the first. `TARGET_ENVIRONMENT` stands for the target's own."""

@@ -1,4 +1,4 @@
-"""Display names for discovered targets, such as "web on prod" or "web in `overlays/prod`".
+"""Display names for discovered targets, such as "web on prod" or "in `overlays/prod`".
 
 `discovery/` chooses the names, and passes them to the reports in the metadata of the target's
 inventory resource. A server stores both the metadata keys and the fields of `TargetNames`: see
@@ -47,12 +47,11 @@ class TargetNames:
 
     Attributes:
         destination: The cluster or environment, or "" if it has no name.
-        is_declared: Whether the user has configured the application's name. Otherwise, reports
-            may prefer a name from the rendered objects.
+        is_declared: Whether the user has configured the application's name.
         is_listed: Whether the target comes from `discovery.apps`, and so isn't a guess.
         rendered_path: If nothing declares the destination, the end of the path that was rendered,
             such as `overlays/prod`. Reports show it in place of `destination`.
-        rendered_values: Likewise, a chart's values file, or `DEFAULTS_DESTINATION`.
+        rendered_values: Likewise, a chart's values file.
     """
 
     application: str

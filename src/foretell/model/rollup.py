@@ -37,7 +37,7 @@ from foretell.model.state import (
     remove_approvals,
 )
 from foretell.model.verdict import Verdict, evaluate_findings
-from foretell.reasons import Consequence, Reason
+from foretell.reasons import Consequence
 
 ASSUMED = "assumed"
 """The placeholder deployment or environment of a chart or directory that is rendered standalone."""
@@ -332,15 +332,6 @@ def pair_findings_with_files(rollup: TargetRollup) -> Iterator[tuple[Finding, st
 def is_blocked(rollup: TargetRollup) -> bool:
     """Return whether a rule blocks the target."""
     return any(verdict.blocks for verdict in rollup.verdicts)
-
-
-def fails_on_assumption(rollup: TargetRollup) -> bool:
-    """Return whether the commit breaks a render whose settings Foretell had to guess.
-
-    The source may not be deployed that way, so the target is completed instead of errored.
-    """
-    has_new_error = any(problem.reason is Reason.NEW_ERROR for problem in rollup.diagnostics)
-    return has_new_error and rollup.status is Status.COMPLETED
 
 
 def list_open_diagnostics(rollup: TargetRollup) -> list[Diagnostic]:

@@ -2,19 +2,17 @@
 
 A commit's report has these parts:
 
-    headline        web will fail on staging
+    headline        Service `web` will fail on staging
     alerts          Will fail on staging: Service `web` can't change its `clusterIP`
-    list_effects    Deployment `web` restarts.
-    changes         Ingress `web` is added | production (4)
+    restarts        Deployment `web` restarts.
+    changes         Ingress `web` is added | production
     diffs           ...
-    format_footer   Blocked · 70c5f16
+    relabeled       the objects in which only version labels change
+    about           limitations and advice
+    footer          Nothing changes on dev · 70c5f16 compared with 5d77023
 
-`sections/` writes the parts. This module combines them so that nothing is reported twice (ADR 47):
-
-    a removed application    the headline, or else an alert
-    a deleted object         an alert, but neither a row in `changes` nor a diff
-    a restart                the object's row, or else a sentence in `list_effects`
-    a new version label      counted in `list_effects`, without a diff
+`sections/` writes the parts. Each statement holds for each object and destination that it names,
+and each changed object is named (ADR 47). A deleted one has an alert, but no row and no diff.
 
 The RFCs' comment and checks, the drift issue and `foretell diff` have a table instead of sentences.
 They take the parts under "Reports with a table".
@@ -23,61 +21,49 @@ They take the parts under "Reports with a table".
 from collections.abc import Sequence
 from functools import cached_property
 
-from foretell.frozen import replace
 from foretell.model.commit import CommitReport
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, select_affected
-from foretell.model.versions import NewVersions
-from foretell.report.changes.applications import ApplicationChange, list_applications
 from foretell.report.changes.change_groups import (
     ChangeGroup,
     SharedChange,
     group_by_changes,
     list_shared_changes,
 )
-from foretell.report.changes.destinations import Destinations, is_guessed
+from foretell.report.changes.destinations import Destinations, Scopes, is_guessed
+from foretell.report.changes.sentences import join_objects, wrap_names
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
-from foretell.report.sections.alerts import list_alerts
+from foretell.report.sections.alerts import list_alerts, list_unfinished_lines
 from foretell.report.sections.approvals import list_approvals
 from foretell.report.sections.baselines import describe_baselines
-from foretell.report.sections.cells import CellPart
-from foretell.report.sections.change_table import (
-    ChangeAndDestination,
-    list_distinct_changes,
-    spell_out_counts,
-)
-from foretell.report.sections.commit_alerts import (
-    limit_items,
-    list_missing_results,
-    list_removals,
-    name_destinations_once,
-)
+from foretell.report.sections.cells import CellPart, FoldedList
+from foretell.report.sections.change_table import ChangeAndDestination, list_distinct_changes
 from foretell.report.sections.commit_diffs import (
     changes_only_version_labels,
-    find_repeated_inputs,
-    is_redundant_deployer_diff,
+    is_needless_input,
     title_diffs,
 )
-from foretell.report.sections.deletions import is_deleted_or_kept, list_expected_deletions
+from foretell.report.sections.deletions import is_deleted_or_kept
 from foretell.report.sections.effects import (
-    count_relabeled,
-    describe_location,
-    describe_new_charts,
-    describe_restarts,
-    explain_no_changes,
+    is_state_only,
+    list_relabeled,
+    list_restart_lines,
+    list_restarts,
+    list_state_lines,
 )
 from foretell.report.sections.files import list_commit_notices
 from foretell.report.sections.findings import FindingLine, list_finding_lines, sort_lines
 from foretell.report.sections.footer import write_footer
 from foretell.report.sections.headline.choose import write_headline
-from foretell.report.sections.headline.model import Headline
+from foretell.report.sections.headline_model import Headline
 from foretell.report.sections.highlights import list_highlights
 from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.sections.undeployed import list_undeployed_diffs, list_undeployed_notes
+from foretell.text.wording import format_count
 
 MAX_ITEMS = 20
-"""The maximum length of a list, such as that of the files that aren't covered."""
+"""The maximum number of changes that a report states in words. Its diffs show the others."""
 
 
 class ReportLayout:
@@ -94,11 +80,7 @@ class ReportLayout:
     def __init__(self, report: CommitReport, shown: Sequence[TargetRollup] | None = None) -> None:
         self.report = report
         default_deployment = report.title if len(report.plans) == 1 else ""
-        self.destinations = Destinations(
-            report.targets or shown or (),
-            default_deployment,
-            has_guessed_stacks=report.has_guessed_stacks,
-        )
+        self.destinations = Destinations(report.targets or shown or (), default_deployment)
 
         undeployed = []
         if shown is None:
@@ -129,48 +111,53 @@ class ReportLayout:
 
     @cached_property
     def headline(self) -> Headline:
-        return write_headline(self.report, self.destinations, self._applications)
+        return write_headline(self.report, self.groups, self._located_alerts, self.destinations)
 
     @cached_property
-    def _applications(self) -> list[ApplicationChange]:
-        return list_applications(self.groups, self.destinations, self.report.files)
+    def _everywhere(self) -> Scopes:
+        """The destinations with a change."""
+        changed = (rollup for rollup in self.targets if rollup.has_changes or rollup.resources)
+        return self.destinations.list_scopes(changed)
 
     @cached_property
-    def _removed_names(self) -> set[str]:
-        return {application.name for application in self._applications if application.is_removed}
+    def _implied_scopes(self) -> Scopes | None:
+        """The destinations that no statement repeats, because the headline names all of them."""
+        targets = [row.targets for row in self.changes]
+        targets += (line.targets for line in self._located_alerts if line.targets)
+        scopes = set(map(self.destinations.list_scopes, targets))
+        is_uniform = scopes | {self._everywhere} == {self.headline.scopes}
+        has_one_stack = len({stack for stack, _ in self._everywhere}) <= 1
+        return self._everywhere if is_uniform and has_one_stack else None
 
-    @cached_property
-    def _versions(self) -> NewVersions:
-        return find_new_versions(shared.change for shared in self._shared_changes)
-
-    @cached_property
-    def _changed_targets(self) -> list[TargetRollup]:
-        return [rollup for rollup in self.targets if rollup.has_changes]
+    def _locate(self, targets: Sequence[TargetRollup]) -> str:
+        return self.destinations.locate_unless(targets, self._implied_scopes)
 
     # Alerts
 
     @cached_property
+    def _located_alerts(self) -> list[FindingLine]:
+        lines = list_alerts(self.targets, self.destinations, self.report.files)
+        lines += list_unfinished_lines(self.targets, self.destinations)
+        lines += list_state_lines(self.targets, self.destinations)
+        return sort_lines([*lines, *self.notices])
+
+    @cached_property
     def alerts(self) -> list[FindingLine]:
         """The findings, denials, errors, deletions, diagnostics and notes, most urgent first."""
-        lines = list_alerts(self.targets, self.destinations, self.report.files, self._removed_names)
-        # `list_effects` and `changes` report the restarts.
-        lines = [line for line in lines if not line.is_restart_note]
-        lines += list_missing_results(self.groups, self.destinations)
-        if not self.headline.names_removal:  # a more urgent problem has taken the headline
-            lines += list_removals(self._applications, self.destinations)
-        lines += (limit_items(line, MAX_ITEMS) for line in self.notices)
-        return name_destinations_once(
-            sort_lines(lines), self.headline, self._changed_targets, self.destinations
-        )
+        if self._implied_scopes is None:
+            return self._located_alerts
+        # A place such as " in web on prod" says more than the headline, and stays.
+        return [
+            line._replace(place="")
+            if line.place == self.destinations.locate(line.targets)
+            else line
+            for line in self._located_alerts
+        ]
 
     @property
     def notices(self) -> list[FindingLine]:
         """The alerts that belong to no target."""
         return list(list_commit_notices(self.report))
-
-    def list_deleted_with_application(self) -> list[str]:
-        """Return the objects of the removed applications that no alert names."""
-        return list_expected_deletions(self.targets, self.destinations, self._removed_names)
 
     # Changes
 
@@ -181,62 +168,42 @@ class ReportLayout:
 
     @cached_property
     def has_table(self) -> bool:
-        """Whether `changes` differ between destinations. If not, a plain list is enough."""
-        everywhere = self.destinations.list_scopes(self._changed_targets)
-        return any(self.destinations.list_scopes(row.targets) != everywhere for row in self.changes)
+        """Whether `changes` differ between destinations."""
+        list_scopes = self.destinations.list_scopes
+        return any(list_scopes(row.targets) != self._everywhere for row in self.changes)
 
-    def list_effects(self, *, lists_changes: bool) -> list[str]:
-        """Return the sentences between the alerts and the changes, such as those about restarts.
+    def state_change(self, row: ChangeAndDestination) -> str:
+        """Return a row of `changes` as a sentence, for a report without the table."""
+        return f"{row.sentence}{self._locate(row.targets)}."
 
-        Args:
-            lists_changes: Whether the output shows `changes`, whose rows mention restarts too.
-        """
-        if all(rollup.has_changes is False for rollup in self.targets):
-            # With changes that no diff shows, "the same objects as before" would be false.
-            if (
-                not self.targets
-                or self.report.summary.suppressed
-                or self.report.changed_outside_diff
-            ):
-                return []
-            file_count = len(self.report.files) if self.report.lists_files else 0
-            return [explain_no_changes(self.targets, self.destinations, file_count)]
-
-        sentences: list[str] = []
-        if self.changes and not self.has_table:  # a table has a column for the destinations
-            sentences += describe_location(
-                self._changed_targets,
-                self.destinations,
-                in_headline=self.headline.destination,
-                has_other_diffs=any(
-                    group.changes and group.targets[0].has_changes is None for group in self.groups
-                ),
-            )
-        sentences += describe_restarts(
-            self.targets,
-            self.destinations,
-            skip_changed_objects=lists_changes,
-            name_destinations=self.has_table,
-            limit=MAX_ITEMS,
-        )
-        sentences += describe_new_charts(
-            self._applications, in_headline=self.headline.new_value, limit=MAX_ITEMS
-        )
-        # A workload that restarts for its new labels is both described and counted.
-        described = {shared for group in self.groups for shared, _ in group.facts}
-        has_others = bool(self.changes) and described.isdisjoint(self._version_label_changes)
-        sentences += count_relabeled(
-            self._version_label_changes, self.destinations, has_others=has_others
-        )
+    @cached_property
+    def restarts(self) -> list[str]:
+        """Sentences about the restarts that no alert and no new image implies."""
+        sentences = []
+        for names, targets in list_restarts(self.targets, self.destinations, skip_obvious=True):
+            verb = "restart" if names[1:] else "restarts"
+            sentences.append(f"{join_objects(names)} {verb}{self._locate(targets)}.")
         return sentences
 
-    def list_counted_destinations(self) -> list[str]:
-        """Spell out each count in the headline or the table: "4 of 9 clusters: a, b, c, d"."""
-        counted = [row.targets for row in self.changes[:MAX_ITEMS]]
-        everywhere = self.destinations.describe(self._changed_targets)
-        if not self.has_table or self.headline.destination == everywhere:
-            counted.insert(0, self._changed_targets)
-        return spell_out_counts(counted, self.destinations)
+    @cached_property
+    def relabeled(self) -> FoldedList:
+        """The objects in which only version labels change."""
+        statements = list_relabeled(self._version_label_changes, self.destinations)
+        count = len({name for statement in statements for name in statement.names})
+        items = [
+            line + self._locate(targets)
+            for names, targets in statements
+            for line in wrap_names(names)
+        ]
+        return FoldedList(f"In {format_count(count, 'object')}, only version labels change", items)
+
+    @cached_property
+    def counted_destinations(self) -> FoldedList:
+        """The names behind each count in the other parts, such as "12 clusters"."""
+        # `destinations` records a count when it writes one, so write all parts first.
+        _ = self.headline, self.alerts, self.changes, self.restarts, self.relabeled
+        _ = self.diffs, self.undeployed_notes, self.footer
+        return FoldedList("Where exactly", list(self.destinations.list_counted()))
 
     @cached_property
     def undeployed_notes(self) -> list[FindingLine]:
@@ -248,47 +215,44 @@ class ReportLayout:
     @cached_property
     def diffs(self) -> list[DiffGroup]:
         """The diffs, the most dangerous first. An object that is deleted or kept has none."""
-        deletions = {shared for shared in self._shared_changes if is_deleted_or_kept(shared.change)}
-        omitted = (
-            deletions | self._version_label_changes | find_repeated_inputs(self._shared_changes)
-        )
+        omitted = set(self._version_label_changes)
+        for shared in self._shared_changes:
+            if is_deleted_or_kept(shared.change) or is_needless_input(shared):
+                omitted.add(shared)
         groups = group_diffs(self.groups, is_brief=True, omitted=omitted)
-
-        everywhere = self.destinations.list_scopes(self._changed_targets)
-        titles = title_diffs(groups, self.destinations, everywhere)
-
-        diffs = []
-        for group, title in zip(groups, titles, strict=True):
-            is_collapsed = group.is_collapsed or is_redundant_deployer_diff(group, self._versions)
-            diffs.append(replace(group, title=title, target_names=(), is_collapsed=is_collapsed))
-        return [*diffs, *list_undeployed_diffs(self.undeployed)]
+        titled = title_diffs(groups, self.destinations, self._implied_scopes)
+        return [*titled, *list_undeployed_diffs(self.undeployed, self.destinations)]
 
     @cached_property
-    def _version_label_changes(self) -> set[SharedChange]:
-        """The changes that `list_effects` counts, and that get no diff."""
-        return {
+    def _version_label_changes(self) -> list[SharedChange]:
+        versions = find_new_versions(shared.change for shared in self._shared_changes)
+        return [
             shared
             for shared in self._shared_changes
-            if changes_only_version_labels(shared.change, self._versions)
-        }
+            if changes_only_version_labels(shared.change, versions)
+        ]
 
     @property
     def diffs_show_all_values(self) -> bool:
-        """Whether every change has a diff, so that the diffs can replace the list of `changes`."""
+        """Whether each row of `changes` has a diff, so that the diffs can replace the rows."""
         return all(
-            shared.change.diff for group in self.groups for shared in group.significant_changes
+            shared.change.diff or is_deleted_or_kept(shared.change) or is_state_only(shared.change)
+            for group in self.groups
+            for shared in group.significant_changes
         )
 
     # Reports with a table
 
     @property
     def target_alerts(self) -> list[FindingLine]:
-        """The targets' alerts, including those that a commit's report has elsewhere."""
-        return list_alerts(self.targets, self.destinations)
+        """The targets' alerts, and their restarts."""
+        restarts = list_restart_lines(self.targets, self.destinations)
+        return [*list_alerts(self.targets, self.destinations), *restarts]
 
     @property
     def finding_alerts(self) -> list[FindingLine]:
-        return list_finding_lines(self.targets, self.destinations)
+        restarts = list_restart_lines(self.targets, self.destinations)
+        return [*list_finding_lines(self.targets, self.destinations), *restarts]
 
     def list_highlights(self, *, only_images: bool) -> dict[str, list[CellPart]]:
         """Return the new images, and optionally the new charts and the replaced objects."""
@@ -305,9 +269,17 @@ class ReportLayout:
     def approvals(self) -> list[tuple[str, str]]:
         return list_approvals(self.targets)
 
-    def list_preexisting_facts(self) -> list[str]:
-        """Return the plan's limitations that the base branch has too."""
-        return list_preexisting_facts(self.targets)[:MAX_ITEMS]
+    @property
+    def preexisting_facts(self) -> list[str]:
+        """The plan's limitations that the base branch has too."""
+        return list_preexisting_facts(self.targets)
+
+    @property
+    def about(self) -> FoldedList:
+        """The advice of the alerts, and `preexisting_facts`."""
+        advice = (f"{line.advice.rstrip('.')}." for line in self._located_alerts if line.advice)
+        items = [*dict.fromkeys(advice), *self.preexisting_facts]
+        return FoldedList("About this plan", items)
 
     @cached_property
     def guess_notice(self) -> str:
@@ -322,6 +294,7 @@ class ReportLayout:
         """The words after "compared with", such as "the live state", or "" if that is unknown."""
         return describe_baselines(self.report.targets, self.destinations)
 
-    def format_footer(self) -> str:
-        """Return the report's last line, with the risk and the compared revisions."""
-        return write_footer(self.report, self.targets, self.destinations, self.baselines)
+    @cached_property
+    def footer(self) -> str:
+        """The report's last line."""
+        return write_footer(self.report, self.destinations, self.baselines)

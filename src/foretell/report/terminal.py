@@ -64,9 +64,8 @@ def print_report(console: Console, report: CommitReport) -> None:
     """Print the diffs, and end with the verdict, because a terminal is read from the bottom."""
     layout = ReportLayout(report)
     print_diffs(console, layout.diffs, untruncated_format="json")
-    _print_list(console, "Deleted with the application:", layout.list_deleted_with_application())
-    _print_list(console, "Where exactly:", layout.list_counted_destinations())
-    _print_list(console, "About this plan:", layout.list_preexisting_facts())
+    for title, items in (layout.relabeled, layout.counted_destinations, layout.about):
+        _print_list(console, f"{title}:", items)
     _print_approvals(console, layout.approvals)
 
     _print_headline(console, layout)
@@ -79,7 +78,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     _print_finding_lines(console, layout.undeployed_notes)
 
     console.print()
-    for line in filter(None, (layout.guess_notice, layout.format_footer())):
+    for line in filter(None, (layout.guess_notice, layout.footer)):
         _print_wrapped(console, Text(escape_invisible(line), style="dim"))
     for plan in report.plans:
         if plan.url:
@@ -103,10 +102,8 @@ def _print_list(console: Console, title: str, items: Sequence[str]) -> None:
 
 def _print_changes(console: Console, layout: ReportLayout) -> None:
     """Print the changes as sentences, or as a table if they differ between clusters or stacks."""
-    sentences = layout.list_effects(lists_changes=True)
     rows = layout.changes[:MAX_ITEMS]
-    if not layout.has_table:
-        sentences += (f"{row.sentence}." for row in rows)
+    sentences = [*(() if layout.has_table else map(layout.state_change, rows)), *layout.restarts]
 
     if sentences:
         console.print()
@@ -210,8 +207,8 @@ def _print_diff(console: Console, group: DiffGroup, untruncated_format: str) -> 
         console.print(Text(hint, style="dim"))
     else:
         print_omitted_line_count(console, omitted, untruncated_format)
-    if group.note:
-        console.print(Text(escape_invisible(group.note), style="bold"))
+    for note in filter(None, (*group.others, group.note)):
+        console.print(Text(escape_invisible(note), style="bold"))
 
 
 def _format_line(line: DiffLine) -> Text:

@@ -463,7 +463,7 @@ FIELDS = [
     "isForgotten",
     "isRegenerated",
     *("planText", "keepsExternalResource", "deployerKey", "cluster", "successor"),
-    *("leavesNothing", "needsPruning", "emptiedDirectories"),
+    *("leavesNothing", "needsPruning", "emptiedDirectories", "chart"),
     "isSuppressed",
     *("isApplied", "effect", "reason", "deployer"),
 ]

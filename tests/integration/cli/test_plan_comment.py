@@ -100,7 +100,7 @@ async def test_all_deployments_share_one_comment_and_one_check(github, branches)
     assert "### Foretell: Broken can't be rendered" in web
     assert "**Error** in Broken: the test runner failed" in web
     assert f"-version: {branches.main}\n+version: {branches.merge}" in web
-    assert f" · {branches.head[:7]} · compared with {branches.main[:7]}</sub>" in web
+    assert f" at {branches.head[:7]} compared with {branches.main[:7]}</sub>" in web
     assert read_statuses(github, branches.head) == {"foretell / plan": "failure"}
 
 
@@ -281,7 +281,7 @@ async def test_a_note_runs_no_quick_actions(gitlab) -> None:
 
 async def test_a_note_refers_to_no_merge_request(gitlab) -> None:
     await run_plan("-d", "web", "--tag", "!12")
-    assert " · !\u200b12 · " in gitlab.notes[1]["body"]
+    assert "<sub>!\u200b12 at " in gitlab.notes[1]["body"]
 
 
 @pytest.mark.parametrize(("seconds", "code"), [("0", 0), ("3600", 1)])

@@ -38,15 +38,7 @@ def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> No
     assert plan() == 0
     output = capsys.readouterr().out
     assert output.startswith("\nNo changes\n")
-    assert "2 applications are unaffected" in output
-    assert "1 changed file: 1 read by none" in output
-
-
-def test_a_review_without_changes_has_a_reason(capsys: pytest.CaptureFixture[str]) -> None:
-    Path("README.md").write_text("The shop")
-    Path("tools.toml").write_text("linter = 2")
-    assert plan() == 0
-    assert "Review, because 1 file may have effects outside this plan" in capsys.readouterr().out
+    assert "Nothing changes on eu-1" in output
 
 
 def test_coverage_is_computed_for_each_file(capsys: pytest.CaptureFixture[str]) -> None:

@@ -28,7 +28,7 @@ from foretell.model.inventory import Guesses
 from foretell.model.plan import CommitRef
 from foretell.model.result import Done
 from foretell.reasons import Reason
-from foretell.report.sections.diagnostics import explain_diagnostic
+from foretell.report.sections.diagnostics import get_advice
 from foretell.system.settings import Settings, make_settings
 from foretell.system.toolchain import HELM, KUSTOMIZE
 from foretell.terraform.local.schedule import StackSchedule
@@ -488,11 +488,13 @@ async def planner(settings: Settings, tmp_path: Path) -> AsyncIterator[Planner]:
 
 
 def format_snapshot(diagnostics: Sequence[Diagnostic]) -> str:
-    """Return the sentences of a target's message, and the alerts of a report, which add advice."""
+    """Return the sentences of a target's message, and the alerts and advice of a report."""
     lines = [f"message: {sentence}\n" for sentence in describe_diagnostics(diagnostics)]
     for diagnostic in diagnostics:
         if is_unknown([diagnostic]):
-            lines.append(f"alert: {explain_diagnostic(diagnostic)}\n")
+            lines.append(f"alert: {diagnostic.text.split_advice()[0].styled}\n")
+            if advice := get_advice(diagnostic):
+                lines.append(f"advice: {advice}\n")
 
     return "".join(dict.fromkeys(lines))
 

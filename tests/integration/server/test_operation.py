@@ -65,7 +65,7 @@ async def test_plans_are_found_by_their_first_line_and_pull_request(server: Live
     for name, more in (("prod", {"github": github}), ("stage", {})):
         request = {"tag": "2", "environmentSelector": f"environment.name == '{name}'", **more}
         ids.append((await server.plan(WEB, request))["id"])
-    for words, expected in (("", ids), ("%237", ids[:1]), ("CHANGES+place-2", ids[1:])):
+    for words, expected in (("", ids), ("%237", ids[:1]), ("ADDED+place-2", ids[1:])):
         page = await server.read_page(f"/w/shop/web?q={words}")
         assert [id for id in ids if id in page] == expected
 

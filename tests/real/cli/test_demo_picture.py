@@ -45,7 +45,7 @@ def run_demo(helm: Path, tofu: Path, data_directory: str) -> list[Text]:
 def select_verdict(lines: Sequence[Text]) -> list[Text]:
     """Return the lines from the first line of the verdict to its footer."""
     start = next(index for index, line in enumerate(lines) if " will fail on " in line.plain)
-    end = next(index for index, line in enumerate(lines) if line.plain.startswith("Blocked · "))
+    end = next(index for index, line in enumerate(lines) if " compared with " in line.plain)
     return list(lines[start : end + 1])
 
 

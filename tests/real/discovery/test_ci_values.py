@@ -335,7 +335,7 @@ async def test_an_edit_of_a_value_that_ci_sets_may_have_no_effect(
     assert (result.code, result.risk) == (0, "review")
     assert "site: south" in result.comment
     assert ("your CI sets sites" in result.comment.partition("<details>")[0]) is is_set
-    assert ("(CI may override a value)" in result.comment) is is_set
+    assert ("(unless CI overrides it)" in result.comment) is is_set
 
 
 @pytest.mark.parametrize("name", ["$NAME", "shop"])

@@ -55,14 +55,16 @@ async def test_a_guessed_target_is_named_by_its_input(
 
 
 @pytest.mark.parametrize("is_listed", [True, False])
-async def test_only_listed_targets_are_counted(shop: Shop, database: str, is_listed: bool) -> None:
+async def test_only_listed_targets_are_called_unchanged(
+    shop: Shop, database: str, is_listed: bool
+) -> None:
     files = {"web/a.yaml": RED, "db/a.yaml": DEPLOYMENT}
     if is_listed:
-        files |= write_inventory({"web": ["prod"], "db": ["prod"]})
+        files |= write_inventory({"web": ["prod"], "db": ["dev"]})
 
     result = await plan_in_both(shop, database, shop.propose(files, {"web/a.yaml": BLUE}))
 
-    assert ("1 other application is unaffected" in result.comment) is is_listed
+    assert ("Nothing changes on dev" in result.comment) is is_listed
     assert ("foretell init" in result.comment) is not is_listed
 
 
@@ -128,7 +130,7 @@ async def test_an_unreferenced_release_does_not_block(
     result = await shop.plan(FLUX | {CLUSTER: old}, edits, "--no-validate")
 
     assert result.code == code, result.comment
-    assert ("(if deployed)" in result.document["headline"]) is is_assumed
+    assert ("(if deployed)" in result.document["headline"]) is (is_assumed or old != new)
 
 
 @pytest.mark.parametrize(("replicas", "risk"), [("0", "review"), ("6 # six", "none")])

@@ -36,7 +36,7 @@ def test_a_corrected_draft_resolves_the_ambiguities(capsys) -> None:
     assert "uncomment the draft in foretell.yaml" in output
     write_files(Path(), {"charts/web/values-base.yaml": "a: c"})
     report = plan(capsys)
-    assert report.startswith("### Foretell: web: a b → c with `values-base.yaml`")
+    assert report.startswith("### Foretell: ConfigMap `web`: a b → c with `values-base.yaml`")
     inventory = Path("foretell.yaml")
     modeline, _, schema = inventory.read_text().splitlines()[0].partition("=")
     assert modeline == "# yaml-language-server: $schema"
@@ -115,7 +115,7 @@ def test_a_chart_of_applications_is_followed_with_one_target_for_each(url: str, 
     commit_files(Path(), CHART | OVERLAY | files, tag="first")
     write_files(Path(), SCALED)
     report = plan(capsys)
-    assert report.startswith("### Foretell: web: replicas 1 → 2\n")
+    assert report.startswith("### Foretell: Deployment `web`: replicas 1 → 2\n")
     assert "if deployed" not in report
 
 
@@ -152,8 +152,7 @@ def test_editing_the_listed_applications_neither_hides_nor_invents_a_change(caps
     commit_files(Path(), {**files, **make_inventory("eu", "web")}, tag="first")
     write_files(Path(), SCALED)
     report = plan_with("eu", "db")
-    assert report.startswith("### Foretell: web: replicas 1 → 2\n")
-    assert "other application is unaffected" in report
+    assert report.startswith("### Foretell: Deployment `web`: replicas 1 → 2\n")
     assert "isn't a target" in plan_with("web", "db")
     commit_files(Path(), make_inventory("eu", "web", label="other"), tag="second")
     assert "becomes a part" in plan_with("eu", "web")

@@ -63,7 +63,7 @@ async def test_a_declared_directory_covers_its_vendor_directory(shop: Shop) -> N
 async def test_production_may_use_the_defaults_of_a_chart(shop: Shop) -> None:
     result = await shop.plan(CHART, {"chart/values.yaml": "tag: '2'"})
 
-    assert result.document["headline"] == "web 1 → 2 with the default values"
+    assert result.document["headline"] == "Image `web` 1 → 2 in `chart`"
 
 
 @pytest.mark.parametrize(
@@ -95,7 +95,7 @@ async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
 
     (errored,) = (target for target in result.targets if target["status"] == "errored")
     assert (result.code, errored["resourceName"]) == (1, "web")
-    assert "default values" in result.document["headline"]
+    assert "rendered in `chart`" in result.document["headline"]
     assert not get_diagnostic(Reason.NEW_ERROR, errored).is_preexisting
 
 
@@ -132,7 +132,7 @@ async def test_a_base_that_changes_only_on_its_own_needs_review(
     result = await plan_in_both(shop, database, branches, policies)
 
     assert (result.code, result.risk) == (0, "review")
-    assert "**No visible effect**: `deploy/base/web.yaml`" in result.comment
+    assert "No visible effect from the edit of `deploy/base/web.yaml`" in result.comment
 
 
 async def test_a_list_establishes_that_a_base_is_only_a_base(shop: Shop) -> None:

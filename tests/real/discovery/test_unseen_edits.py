@@ -62,13 +62,13 @@ def list_chart(*policies: Any, **options: Any) -> dict[str, str]:
 
 def list_unseen(result: Run) -> list[str]:
     paths = [path for path, file in result.changed_files.items() if file.get("isOverridden")]
-    assert result.comment.count("**No visible effect**") == bool(paths)
+    assert result.comment.count("No visible effect") == bool(paths)
     return paths
 
 
 def get_denial(result: Run) -> str:
     assert result.code == 3
-    (line,) = (line for line in result.comment.splitlines() if "**Denied**" in line)
+    (line,) = (line for line in result.comment.splitlines() if "**Blocked**" in line)
     return line
 
 

@@ -78,7 +78,7 @@ async def test_a_merge_request_is_planned_applied_and_checked_for_drift(
 
     assert "Saved 1 Terraform target" in await run_pipeline("merge_request_event", branches.head)
     (note,) = gitlab.notes.values()
-    assert "infra: 1 to add" in note["body"]
+    assert "`terraform_data.db` is added" in note["body"]
     assert gitlab.statuses["foretell / plan"].state == "success"
     assert not state.exists()
 

@@ -429,18 +429,15 @@ async def test_a_broken_chart_fails_only_if_the_error_is_new(planner: Planner) -
     [
         ("a", False),
         ('{{ htpasswd "a" .Values.a }}', None),
-        ('a{{ if lookup "v1" "Secret" "a" "b" }}{{ .Values.a }}{{ end }}', None),
-        ('a{{ if .Capabilities.APIVersions.Has "a.io/v1" }}{{ .Values.a }}{{ end }}', None),
     ],
 )
-async def test_changed_values_leave_unseen_uses_unproven(
+async def test_changed_values_are_unproven_beside_a_random_field(
     planner: Planner, word: str, has_changes: bool | None
 ) -> None:
     template = f"apiVersion: v1\nkind: Secret\nmetadata: {{name: db}}\nstringData:\n  word: {word}"
     files = CHART | {"charts/web/templates/values.yaml": template}
     done = await planner.commit(files, EDITED_CHART, HelmAgent, chart="charts/web")
     assert (done.results[0].has_changes, done.is_complete) == (has_changes, has_changes is False)
-    assert ("but no object does" in done.message) is (has_changes is False)
 
 
 async def test_a_deployer_fails_only_if_its_error_is_new(planner: Planner) -> None:

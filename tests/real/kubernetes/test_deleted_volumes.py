@@ -15,15 +15,17 @@ CLAIM = manifest(
 
 
 @pytest.mark.parametrize(
-    ("policy", "label"), [("Retain", "Deletes"), (None, "Deletes"), ("Delete", "Loses data")]
+    ("policy", "impact"), [("Retain", "deletion"), (None, "deletion"), ("Delete", "data-loss")]
 )
-async def test_a_retained_volume_keeps_its_data(shop: Shop, policy: str | None, label: str) -> None:
+async def test_a_retained_volume_keeps_its_data(
+    shop: Shop, policy: str | None, impact: str
+) -> None:
     volume = manifest("PersistentVolume", "disk", spec={"persistentVolumeReclaimPolicy": policy})
     files = {"k8s/disk.yaml": volume, **FLAGS}
 
     result = await shop.plan(files, {"k8s/disk.yaml": None}, "--no-validate")
 
-    assert f"**{label}**" in result.comment
+    assert [change["impact"] for change in result.changes] == [impact]
 
 
 def test_the_default_policy_is_that_of_the_api_server(kubernetes: Kubernetes) -> None:
@@ -112,4 +114,4 @@ async def test_only_the_removal_without_helm_is_conditional(shop: Shop) -> None:
     result = await shop.plan(removed | inventory, dict.fromkeys(removed), "--no-validate")
 
     (conditional,) = (line for line in result.comment.splitlines() if "prunes" in line)
-    assert conditional.endswith("mail, if your deployment prunes")
+    assert conditional.endswith("`mail`, if your deployment prunes")

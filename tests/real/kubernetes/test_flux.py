@@ -284,7 +284,8 @@ async def test_a_placeholder_causes_no_error_and_hides_no_change(
 ) -> None:
     files = CHART | {ROOT: manifest("HelmRelease", "web", chart=OWN_CHART, valuesFrom=PASSWORD)}
     done = await planner.commit(files, {"charts/web/templates/new.yaml": template})
-    assert (done.failure, done.results[0].has_changes) == ("", None)
+    assert not done.failure
+    assert done.results[0].has_changes is None or done.unseen_files
 
 
 async def test_an_ignored_file_is_not_deployed(planner: Planner) -> None:

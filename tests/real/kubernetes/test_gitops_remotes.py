@@ -26,6 +26,7 @@ from foretell.system.memory_cache import MemoryCache
 from foretell.system.settings import make_settings
 from foretell.system.tree import WORKTREE
 from foretell.testing.agents import plan_until_done
+from tests.support.everyday.lists import write_inventory
 from tests.support.forges.git_server import serve_git
 from tests.support.git import Files, commit_files, write_files
 from tests.support.helm.remote import CANARY, FakeRemote, publish_chart, push_chart
@@ -283,8 +284,9 @@ async def test_the_risk_has_the_versions_of_charts_that_no_object_shows(
     entries = [{"version": text, "urls": [archive.name]} for text in ("1.2.3", "1.2.4", "2.0.0")]
     remote.pages["/index.yaml"] = json.dumps({"entries": {"web": entries}}).encode()
     charts = "helmCharts: [{name: web, repo: '%s', version: '%s'}]"
+    listed = write_inventory({KUSTOMIZATION.rpartition("/")[0]: ["prod"]})
     directory = planner.directory / "shop"
-    commit_files(directory, {KUSTOMIZATION: charts % (remote.url, "1.2.3")}, tag="base")
+    commit_files(directory, {KUSTOMIZATION: charts % (remote.url, "1.2.3")} | listed, tag="base")
     monkeypatch.chdir(directory)
     tools = {"helm": real_tool("helm4"), "kustomize": real_tool("kustomize")}
     settings = make_settings(cache_dir=planner.directory / "c", data_dir=planner.directory, **tools)

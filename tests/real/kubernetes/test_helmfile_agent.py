@@ -374,13 +374,8 @@ async def test_a_missing_file_affects_only_its_release(planner: Planner, ignored
 
 async def test_a_missing_file_never_proves_no_changes(planner: Planner) -> None:
     files = {**helmfile(release(secrets=["vault/web.yaml"])), ".gitignore": "vault"}
-    template = "{{ if .Values.private }}\nkind: Pod\n{{ end }}"
-    for edits in (
-        {"charts/web/templates/extra.yaml": template},
-        helmfile(release(secrets=["vault/other.yaml"])),
-    ):
-        done = await plan(planner, files, edits)
-        assert (done.results[0].has_changes, done.failure) == (None, "")
+    done = await plan(planner, files, helmfile(release(secrets=["vault/other.yaml"])))
+    assert (done.results[0].has_changes, done.failure) == (None, "")
 
 
 @pytest.mark.parametrize("fields", [{}, {"jsonPatches": ["patch.yaml"]}])

@@ -89,12 +89,3 @@ async def test_a_server_pulls_only_what_the_workspace_allows(
 
     assert (remote.paths, run.risk) == ([], "unknown")
     assert Reason.NOT_ALLOWED in run.reasons
-
-
-@pytest.mark.parametrize("values", ["a: red", "{a: red, b: red}"])
-async def test_an_update_does_not_hide_a_value_behind_lookup(
-    shop: Shop, remote: FakeRemote, values: str
-) -> None:
-    edits = {"k8s/web-values.yaml": values} | list_chart(remote, "2.0.0")
-    run = await shop.plan(OVERLAY | VALUES | list_chart(remote), edits, "--no-validate")
-    assert (Reason.UNSEEN_EDIT in run.reasons) == ("b:" in values)

@@ -138,11 +138,12 @@ async def test_only_a_function_makes_helm_run_again(
     assert work.tools["helm template"] == runs
 
 
-async def test_guessed_releases_share_the_runs_that_test_an_edit(shop: Shop, work: Work) -> None:
+async def test_each_guessed_release_is_rendered_once_for_each_revision(
+    shop: Shop, work: Work
+) -> None:
     values = {f"chart/values-{stage}.yaml": f"a: {stage}" for stage in ("dev", "qa", "prod")}
     assert (await plan(shop, CHART | values, {TEMPLATE: BLUE})).changes
-    # Both revisions of each release, and a copy of the chart with and without the edit.
-    assert work.tools["helm template"] == 2 * len(values) + 2
+    assert work.tools["helm template"] == 2 * len(values)
 
 
 @pytest.mark.parametrize(("api", "walks"), [("other.test/v1", 1), ("example.com/v1", 2)])

@@ -296,7 +296,7 @@ async def test_a_certain_error_is_reported_once_and_can_be_overridden(shop: Shop
     result = await shop.plan_pull_request(branches, "--no-validate")
 
     assert result.comment.count("missing.yaml doesn't exist") == 1
-    assert "a second person can override it" in result.comment
+    assert "An override needs a key" in result.comment
 
 
 def test_too_many_sources_leave_the_deployer_unknown(plan: Plan) -> None:

@@ -107,7 +107,7 @@ async def test_a_job_that_deletes_itself_gets_an_ordinary_update(shop: Shop) -> 
     branches = shop.propose({"k8s/job.yaml": job % "1.0"}, {"k8s/job.yaml": job % "1.1"})
     run = await shop.plan_pull_request(branches)
     assert (run.code, list_findings(run)) == (0, ["note immutable-field"])
-    assert "a 1.0 → 1.1" in run.comment.split("\n")[1]
+    assert "`a:1.0` → `a:1.1`" in run.comment.split("\n")[1]
     assert "[!CAUTION]" not in run.comment
 
 
@@ -133,7 +133,7 @@ async def test_a_large_number_in_a_secret_is_masked_in_the_values(shop: Shop) ->
             {k: after[k] for k in after if "-prod" in k},
         )
     )
-    assert "greeting" in run.comment
+    assert "greeting" in run.text
     for digits in ("151623421", "210314159"):
         assert digits not in run.text
 

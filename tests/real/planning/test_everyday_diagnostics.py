@@ -270,17 +270,17 @@ async def test_a_new_error_comes_first_also_on_an_assumption(shop: Shop) -> None
     removal = {"clusters/prod/api.yaml": None}
     run = await shop.plan_pull_request(shop.propose(write_flux(APPS) | tools, {**edit, **removal}))
     assert run.code == 3
-    assert "tools will fail" in get_headline(run)
+    assert "will fail in `tools`" in get_headline(run)
     assert run.comment.index("b.yaml") < run.comment.index("deleted")
     assert "b.yaml" in "".join(run.comment.split("\n")[:8])
 
 
-async def test_a_repair_renders_again(shop: Shop) -> None:
+async def test_a_repair_states_its_baseline(shop: Shop) -> None:
     files = {"prod/kustomization.yaml": "resources: [wbe.yaml]", "prod/web.yaml": DEPLOYMENT % "1"}
     branches = shop.propose(files, {"prod/kustomization.yaml": "resources: [web.yaml]"})
     run = await shop.plan_pull_request(branches)
     assert (run.risk, list_changes(run)) == ("review", ["Deployment/web"])
-    assert "renders again" in get_headline(run)
+    assert "(compared with a failed render)" in get_headline(run)
     assert "unknown" not in run.comment.lower()
 
 

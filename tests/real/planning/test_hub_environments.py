@@ -135,3 +135,15 @@ async def test_unknown_applications_get_the_policies_of_all_environments(shop: S
     guard["rules"][0]["planValidationOpa"]["rego"] = 'package guard\ndeny contains "no" if false'
 
     assert (await shop.plan(make_hub(guard), {"hub/previews.yaml": text})).code == 3
+
+
+@pytest.mark.parametrize(("names", "where"), [("a", "live/blue"), ("ab", "live")])
+async def test_an_environment_stands_only_for_all_its_clusters(
+    shop: Shop, names: str, where: str
+) -> None:
+    hub = make_hub(clusters=[cluster | {"environment": "live"} for cluster in CLUSTERS])
+
+    run = await shop.plan(hub, {f"apps/{name}/web.yaml": SCALED for name in names})
+
+    assert run.document["headline"].endswith(f" on {where}")
+    assert run.comment.count("+  replicas: 5") == 1

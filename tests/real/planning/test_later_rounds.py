@@ -135,7 +135,7 @@ async def test_an_override_changes_the_risk(shop: Shop, database: str) -> None:
         overridden = await server.read_newest_plan()
         brief = (await server.live.client.get(f"{path}?diff=none")).json()
     assert (blocked.risk, overridden.risk, brief["risk"]) == ("blocked", "review", "review")
-    assert "<sub>Review · " in overridden.comment
+    assert "overridden by admin" in overridden.comment
 
 
 async def test_a_canceled_plan_stops_its_later_rounds(shop: Shop, database: str) -> None:

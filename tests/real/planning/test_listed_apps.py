@@ -179,7 +179,7 @@ async def test_a_headline_counts_only_the_releases_whose_objects_change(plan: Pl
     edits |= {"chart/values-a.yaml": "color: pink", "chart/values-b.yaml": "color: green"}
     run = await plan(CHART | files | write_inventory(list_chart(*names)), edits)
 
-    assert run.document["headline"] == "web changes on a and b"
+    assert run.document["headline"] == "ConfigMap `web` changes on a and b"
 
 
 # An entry that matches nothing
@@ -441,7 +441,8 @@ async def test_an_excluded_change_passes_as_not_planned(
     run = await plan(PROD | STAGING | write_inventory(paths, freeze(), exclude=["k8s/prod"]), EDIT)
 
     assert (run.code, run.document["conclusion"]) == (0, "success")
-    assert run.document["headline"].endswith("not planned")
+    assert run.document["headline"] == "No rendered changes"
+    assert not run.comment or "Excluded, and not planned: `k8s/prod/web.yaml`" in run.comment
     assert "No changes" not in run.comment + run.log
 
 

@@ -229,7 +229,7 @@ async def test_different_old_versions(shop: Shop) -> None:
     files = make_cluster("dev", "dev/web") | make_cluster("prod", "prod/web")
     old = {"dev/web/a.yaml": make_deployment("2.0.0"), "prod/web/a.yaml": make_deployment("1.4.0")}
     run = await shop.plan(files | old, dict.fromkeys(old, make_deployment("2.0.1")))
-    assert read_headline(run) == "web goes to 2.0.1 on dev and prod"
+    assert read_headline(run) == "Image `web` → 2.0.1 on dev and prod"
 
 
 async def test_another_image_with_the_same_versions_is_other_news(shop: Shop) -> None:
@@ -237,13 +237,13 @@ async def test_another_image_with_the_same_versions_is_other_news(shop: Shop) ->
     files |= make_cluster("prod", "prod/web")
     files |= {"dev/web/a.yaml": web, "prod/web/a.yaml": web.replace("/web:", "/proxy:")}
     run = await shop.plan(files, edit(files, "1.0.0", "1.0.1"))
-    assert read_headline(run) == "web 1.0.0 → 1.0.1 on dev, with other changes also on prod"
+    assert read_headline(run) == "Deployment `web` changes on dev and prod"
 
 
-async def test_a_major_image_outranks_the_patch_of_its_chart(shop: Shop) -> None:
+async def test_a_major_image_does_not_pass_for_the_patch_of_its_chart(shop: Shop) -> None:
     new = write_flux({"web": App({"replicas": 2, "tag": "2.0.0"}, "1.0.1")})
     run = await shop.plan(write_flux({"web": App()}), new)
-    assert read_headline(run) == "web: app 1.0.0 → 2.0.0, with other changes"
+    assert read_headline(run) == "Chart `web` 1.0.0 → 1.0.1, and Deployment `web` changes"
 
 
 DATABASE = """\
@@ -257,8 +257,8 @@ spec: {instances: 3}
 @pytest.mark.parametrize(
     ("database", "headline"),
     [
-        (DATABASE.replace("3", "1"), "db changes on prod, with other changes also on staging"),
-        ("", "db loses the database orders on prod"),
+        (DATABASE.replace("3", "1"), "Cluster `orders` changes on prod, and "),
+        ("", "Cluster `orders` is deleted on prod, and "),
     ],
     ids=["edited", "deleted"],
 )
@@ -266,7 +266,7 @@ async def test_a_database_outranks_an_image(shop: Shop, database: str, headline:
     files = make_cluster("staging", "web") | make_cluster("prod", "db")
     files |= {"web/web.yaml": make_deployment("1.0.0"), "db/db.yaml": DATABASE}
     run = await shop.plan(files, edit(files, "1.0.0", "1.0.1") | {"db/db.yaml": database})
-    assert read_headline(run) == headline
+    assert read_headline(run).startswith(headline)
 
 
 @pytest.mark.parametrize("is_repaired", [True, False])
@@ -274,7 +274,7 @@ async def test_a_removal_is_told_beside_other_news(shop: Shop, is_repaired: bool
     files, broken = write_flux({"web": App(), "api": App()}), "charts/web/templates/new.yaml"
     before, after = ("{{ if }}", "") if is_repaired else ("", "{{ if }}")
     run = await shop.plan(files | {broken: before}, {broken: after, "clusters/prod/api.yaml": None})
-    expected = "Foretell: api is removed, with other changes" if is_repaired else "**Removed**: api"
+    expected = "`api` is removed, and " if is_repaired else "**Deletes**: Kustomization `api`"
     assert expected in run.comment
 
 

@@ -178,7 +178,7 @@ async def test_the_named_setting_ends_the_diagnostic(shop: Shop, name: str) -> N
     branches = shop.propose(files, {path: files[path].replace("red", "blue")})
     first = await shop.plan_pull_request(branches, "--no-validate")
     (key,) = settings = SETTINGS[name]
-    assert key in first.comment
+    assert (key if key != "branch" else "once it reaches `develop`") in first.comment
     assert "```yaml" not in first.comment
 
     if path == TEMPLATE:
@@ -208,7 +208,7 @@ async def test_a_server_names_and_accepts_the_same_settings(shop: Shop, database
     files = flux() | argo(path="scratch/db", targetRevision="develop") | STRAY | CHART | inventory
     branches = shop.propose(files, dict.fromkeys((MANIFEST, TEMPLATE, *STRAY), BLUE))
     comment = (await plan_in_both(shop, database, branches)).comment
-    assert "discovery.branch" in comment
+    assert "once it reaches `develop`" in comment
     assert "GitRepository" not in comment
 
 
@@ -224,7 +224,8 @@ async def test_a_server_names_and_accepts_the_same_settings(shop: Shop, database
 async def test_a_line_names_its_path(shop: Shop, files: Files, path: str, file: str) -> None:
     line = "{name: till, environments: [live], namespace: 'shop-{{ environment.name }}'}"
     result = await plan(shop, files, {file: BLUE}, f"'{path}': {line}")
-    assert re.fullmatch(r"till\b.* on live", result.document["headline"])
+    assert result.document["headline"].endswith(" on live")
+    assert [plan["deployment"]["slug"] for plan in result.plans] == ["till"]
     assert [change["namespace"] for change in result.changes] == ["shop-live"]
 
 

@@ -79,7 +79,7 @@ async def test_a_deletion_by_an_unknown_tool_states_its_condition(
     result = await shop.plan(files | {path: LAB + WIKI + MAIL}, {path: LAB})
 
     statements = [line for line in result.comment.splitlines() if line.startswith(("###", "> -"))]
-    losses = [line for line in statements if "loses" in line.lower()]
+    losses = [line for line in statements if "delete" in line.lower()]
     assert losses or not is_conditional
     assert all(("if your deployment prunes" in line) is is_conditional for line in losses)
 

@@ -481,7 +481,7 @@ LEGITIMATE = {
     "new-app": Case(CHART | listed(app(), web()), ("deployment web added", "Pod web (new")),
     "removed-app": Case(
         {"web": None} | listed(),
-        ("deployment web deleted", "- Pod `web`"),
+        ("deployment web deleted", "**Deletes**: Pod `web`"),
         files=APP | CHART | listed(app(), web()),
     ),
     "repaired-chart": Case(
@@ -510,10 +510,12 @@ LEGITIMATE = {
         ("more",),
         files=CHART | render_if(".Release.IsInstall") | listed(web()),
     ),
-    "removed-discovered-app": Case({"web": None}, ("- Pod `web`",), files=CHART | discovered()),
+    "removed-discovered-app": Case(
+        {"web": None}, ("**Deletes**: Pod `web`",), files=CHART | discovered()
+    ),
     "moved-app": Case(
         {"app": None, "new/pod.yaml": GOOD} | listed(app(path="new")),
-        ("the same objects as before",),
+        ("The inventory changes", "app changed"),
     ),
     "deleted-policies": Case(listed(policies=[]), ("The inventory changes", "guard deleted")),
     "new-rule-is-not-run": Case(

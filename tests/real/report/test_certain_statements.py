@@ -28,54 +28,14 @@ async def plan(shop: Shop, files: Files, edits: Files) -> Run:
     return await shop.plan(files, edits, "--no-validate")
 
 
-@pytest.mark.parametrize(
-    ("survivor", "headline"),
-    [
-        ("wiki", "wiki deletes Deployment `wiki`"),
-        ("base/wiki", "wiki deletes Deployment `wiki`"),
-        ("blog", "wiki is removed"),
-    ],
-)
-async def test_only_an_emptied_application_is_removed(
-    shop: Shop, survivor: str, headline: str
-) -> None:
-    files = cluster("apps") | {
-        "apps/wiki/web.yaml": workload("wiki") + config_map("wiki"),
-        f"apps/{survivor}/worker.yaml": workload("worker"),
-    }
-    run = await plan(shop, files, {"apps/wiki/web.yaml": None})
-    assert run.document["headline"].startswith(headline)
-
-
-async def test_an_object_is_not_named_after_its_neighbor(shop: Shop) -> None:
-    files = cluster("apps") | {"apps/all.yaml": workload("web") + config_map("billing")}
-    run = await plan(shop, files, {"apps/all.yaml": workload("web", replicas=2)})
-    assert run.document["headline"].startswith("apps deletes ConfigMap `billing`")
-
-
-@pytest.mark.parametrize(
-    ("new", "clause"),
-    [
-        (config_map("toggles"), "replaces ConfigMap `flags` with `toggles`"),
-        (config_map("flags", "store"), "moves ConfigMap `flags` to another namespace"),
-    ],
-)
-async def test_a_rename_is_not_headlined_as_a_deletion(shop: Shop, new: str, clause: str) -> None:
-    files = cluster("web") | {"web/flags.yaml": config_map("flags")}
-    run = await plan(shop, files, {"web/flags.yaml": new})
-    assert run.document["headline"] == f"web {clause}"
-    assert "**Deletes**" in run.comment
-
-
-async def test_the_headline_names_the_application_that_breaks(shop: Shop) -> None:
+async def test_the_headline_names_the_object_that_breaks(shop: Shop) -> None:
     files = cluster("settings", "web", "blog") | {
         "settings/all.yaml": config_map("flags") + config_map("other"),
         "web/web.yaml": workload("server", "shop", 1, **READS_FLAGS),
         "blog/blog.yaml": workload("blog"),
     }
     run = await plan(shop, files, {"settings/all.yaml": config_map("other")})
-    assert run.document["headline"].startswith("web breaks")
-    assert "1 other application is unaffected" in run.comment
+    assert run.document["headline"] == "Deployment `server` breaks on prod"
 
 
 async def test_copies_in_two_namespaces_are_two_objects(shop: Shop) -> None:
@@ -83,7 +43,8 @@ async def test_copies_in_two_namespaces_are_two_objects(shop: Shop) -> None:
         return {f"{name}/a.yaml": workload("web", name, image=image) for name in ("eu", "us")}
 
     run = await plan(shop, cluster("eu", "us") | deploy("app:1.0"), deploy("app:1.1"))
-    assert "Deployment `eu/web` and Deployment `us/web` restart" in run.comment
+    assert "@@ Deployment eu/web " in run.comment
+    assert "# The same in Deployment us/web." in run.comment
 
 
 async def test_a_duplicate_has_one_line(shop: Shop) -> None:
@@ -109,42 +70,20 @@ async def test_removing_the_roots_does_not_claim_that_everything_is_deleted(shop
     root = write("argoproj.io/v1alpha1", "Application", "web", "argocd", spec=spec)
     root += config_map("settings")
     run = await plan(shop, {ROOT: root, "web/web.yaml": workload("web")}, {ROOT: None})
-    assert "Stays" in run.comment
-    assert "web" not in run.document["headline"]
+    assert "Deployment `web` stays" in run.comment
     assert "everything is deleted" not in run.comment
 
 
-@pytest.mark.parametrize("first", ["api", "web"])
-async def test_one_of_two_new_images_does_not_pass_for_all(shop: Shop, first: str) -> None:
-    old = workload("a", image=f"{first}:1.0") + workload("b", image="worker:1.0")
-    new = workload("a", image=f"{first}:1.1") + workload("b", image="worker:1.1")
-    run = await plan(shop, cluster("web") | {"web/a.yaml": old}, {"web/a.yaml": new})
-    assert run.document["headline"].endswith("with other changes")
-
-
-async def test_releases_that_differ_by_their_environment_share_a_sentence(shop: Shop) -> None:
+async def test_releases_that_differ_by_their_environment_share_a_version(shop: Shop) -> None:
     stages = ["dev", "test", "prod"]
     entry = {"environments": stages, "releaseName": "{{ environment.name }}-web"}
     old = workload("NAME").replace("NAME", "{{ .Release.Name }}")
-    old = old.replace("  replicas:", "  strategy: {type: Recreate}\n  replicas:")
     files = CHART | write_inventory({"chart": entry}) | {TEMPLATE: old}
     run = await plan(shop, files, {TEMPLATE: old.replace("app:1.0", "app:1.1")})
-    assert run.comment.count("is down while") == 1
-    assert "| Change |" not in run.comment
-    assert all(f"`{stage}-web`" in run.comment for stage in stages)
-
-
-async def test_releases_that_differ_by_their_environment_share_their_alerts(shop: Shop) -> None:
-    entry = {"environments": ["dev", "prod"], "releaseName": "{{ environment.name }}-web"}
-    user = workload("NAME", envFrom=[{"configMapRef": {"name": "NAME"}}])
-    old, new = (
-        text.replace("NAME", "{{ .Release.Name }}") for text in (user + config_map("NAME"), user)
+    assert run.document["headline"] == "Image `app` 1.0 → 1.1 on dev, prod and test"
+    assert all(
+        f"`{stage}-web` gets the image app 1.0 → 1.1 | {stage} |" in run.comment for stage in stages
     )
-    run = await plan(
-        shop, CHART | write_inventory({"chart": entry}) | {TEMPLATE: old}, {TEMPLATE: new}
-    )
-    assert run.document["headline"] == "web breaks on dev and prod"
-    assert run.comment.count("> - **") == 2
 
 
 async def test_paths_with_one_label_are_one_cluster(shop: Shop) -> None:
@@ -164,23 +103,6 @@ async def test_equally_named_overlays_are_counted_separately(shop: Shop) -> None
     files |= {f"{path}/a.yaml": config_map("flags") for path in paths}
     edits = {f"{path}/a.yaml": config_map("flags", color="blue") for path in paths}
     assert "5 paths" in (await plan(shop, files, edits)).comment
-
-
-async def test_listed_paths_beside_a_root_count_as_applications(shop: Shop) -> None:
-    files = cluster("web", "blog") | write_inventory({"clusters/prod": ["prod"], "jobs": ["prod"]})
-    files |= {f"{name}/a.yaml": config_map(name) for name in ("web", "blog", "jobs")}
-    run = await plan(shop, files, {"web/a.yaml": config_map("web", color="blue")})
-    assert "2 other applications are unaffected" in run.comment
-
-
-async def test_each_deployer_of_a_changed_object_is_affected(shop: Shop) -> None:
-    files = cluster("web", "copy", "blog") | {
-        "web/a.yaml": config_map("web"),
-        "copy/kustomization.yaml": "resources: [../web/a.yaml]",
-        "blog/a.yaml": config_map("blog"),
-    }
-    run = await plan(shop, files, {"web/a.yaml": config_map("web", color="blue")})
-    assert "1 other application is unaffected" in run.comment
 
 
 @pytest.mark.parametrize(("new", "is_reencrypted"), [("xy", True), ("xb", False)])
@@ -233,7 +155,7 @@ async def test_the_diffs_of_an_unknown_target_get_no_other_destination(shop: Sho
         "web/prod/kustomization.yaml": "resources: [missing.yaml]",
     }
     run = await plan(shop, files, edits)
-    assert "The known changes are on dev." in run.comment
+    assert "@@ ConfigMap shop/web on dev " in run.comment
 
 
 async def test_a_root_may_deploy_a_crd_with_its_objects(shop: Shop) -> None:
@@ -256,33 +178,8 @@ async def test_omitted_diffs_are_counted_by_object(shop: Shop) -> None:
         return {"web/a.yaml": "".join(maps)}
 
     run = await plan(shop, write_inventory({"web": ["prod"]}) | deploy(1), deploy(2))
-    shown = run.comment.count("```diff")
-    assert f"<summary>{shown} diffs</summary>" in run.comment
+    shown = run.comment.count("The same in")
     assert f"{120 - 2 * shown} diffs left out" in run.comment
-
-
-async def test_parts_of_a_kustomization_are_not_counted_against_whole_ones(shop: Shop) -> None:
-    def deploy(replicas: int) -> dict[str, str]:
-        return {f"apps/{n}/a.yaml": workload(n, replicas=replicas) for n in ("web", "wiki")}
-
-    files = cluster("apps", "blog") | {"blog/a.yaml": workload("blog")}
-    run = await plan(shop, files | deploy(1), deploy(2))
-    assert "web and wiki" in run.comment
-    assert "unaffected" not in run.comment
-
-
-async def test_a_rendered_application_beside_an_error_is_counted(shop: Shop) -> None:
-    names = ("web", "blog", "wiki")
-    files = cluster(*names) | {f"{name}/a.yaml": config_map(name) for name in names}
-    edits = {"web/a.yaml": "a: [", "blog/a.yaml": config_map("blog") + "# a comment"}
-    assert "2 other applications are unaffected" in (await plan(shop, files, edits)).comment
-
-
-async def test_privileges_are_attributed_to_their_own_application(shop: Shop) -> None:
-    privileged = workload("blog", securityContext={"privileged": True})
-    edits = cluster("blog", "web") | {"blog/a.yaml": privileged, "web/a.yaml": workload("web")}
-    run = await plan(shop, cluster("blog") | {"blog/a.yaml": workload("blog")}, edits)
-    assert run.document["headline"] == "web is added, and blog gets more privileges"
 
 
 @pytest.mark.usefixtures("with_validation")
@@ -314,7 +211,7 @@ async def test_a_random_field_does_not_make_an_application_change(shop: Shop) ->
         files[f"{name}/Chart.yaml"] = f"{{apiVersion: v2, name: {name}, version: 1.0.0}}"
         files[f"{name}/templates/a.yaml"] = config_map(name, color=color)
     run = await plan(shop, files, {"shared.yaml": "color: blue"})
-    assert run.document["headline"].startswith("web: color red → blue")
+    assert run.document["headline"].startswith("ConfigMap `web`: color red → blue")
 
 
 @pytest.mark.parametrize("image", ["app:1.0", "app:1.1"])

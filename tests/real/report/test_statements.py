@@ -74,15 +74,14 @@ async def test_the_headline_tells_root_directories_apart(shop: Shop, tool: str) 
 
 
 @pytest.mark.parametrize("tool", ROOTS)
-async def test_the_namespace_stands_in_for_an_unnamed_cluster(shop: Shop, tool: str) -> None:
+async def test_the_namespace_tells_apart_what_no_cluster_does(shop: Shop, tool: str) -> None:
     def write_stages(replicas: int) -> Files:
         text = workload("api", "till-dev") + workload("api", "till-prod", replicas)
         return {"k8s/api/api.yaml": text}
 
     run = await plan(shop, {**ROOTS[tool]("k8s"), **write_stages(1)}, write_stages(0))
 
-    assert "replicas 1 → 0 in " in run.document["headline"]
-    assert run.document["headline"].endswith(" in the namespace till-prod")
+    assert run.document["headline"].startswith("Deployment `till-prod/api`: replicas 1 → 0")
 
 
 WEB = workload("web")
@@ -92,19 +91,18 @@ WORKER = workload("worker")
 @pytest.mark.parametrize(
     ("new", "headline"),
     [
-        (WEB + config_map("a"), "web deletes Deployment `worker` on dev and prod"),
-        (WORKER + config_map("a"), "web deletes Deployment `web` on dev and prod"),
+        (WEB + config_map("a"), "Deployment `worker` is deleted on dev and prod"),
         (
-            workload("web", image="app:1.1") + only_on("dev", WORKER),
-            "web deletes Deployment `worker` on prod, with other changes also on dev",
+            workload("web", image="app:1.1") + only_on("dev", WORKER) + config_map("a"),
+            "Deployment `worker` is deleted on prod, and Deployment `web` changes on dev and prod",
         ),
         (
             WEB + workload("worker", replicas=0),
-            "web scales Deployment `worker` to 0 on dev and prod, with other changes",
+            "Deployment `worker` is scaled to 0 on dev and prod, and ConfigMap `a` is deleted",
         ),
-        ("", "web is removed from dev and prod"),
+        ("", "Deployment `web` and 2 other objects are deleted on dev and prod"),
     ],
-    ids=["a workload", "its namesake", "with an update", "stopped", "everything"],
+    ids=["a workload", "with an update", "stopped", "everything"],
 )
 async def test_the_headline_names_the_worst_loss(shop: Shop, new: str, headline: str) -> None:
     run = await plan_chart(shop, WEB + WORKER + config_map("a"), new)
@@ -119,7 +117,7 @@ async def test_one_deleted_object_is_one_problem(shop: Shop) -> None:
 
     run = await plan_chart(shop, config_map("fares") + users, users)
 
-    assert run.document["headline"] == "web breaks on dev and prod"
+    assert run.document["headline"] == "Deployment `a` and 5 other objects break on dev and prod"
     (line,) = [line for line in run.comment.splitlines() if "**Breaks**" in line]
     assert "still uses ConfigMap `fares`" in line
     assert all(f"Deployment `{name}`" in line for name in "abcdef")
@@ -130,7 +128,7 @@ async def test_scaling_to_zero_is_one_alert(shop: Shop) -> None:
     run = await plan_chart(shop, WEB, workload("web", replicas=0))
 
     alerts = [line for line in run.comment.splitlines() if line.startswith("> - ")]
-    assert alerts == ["> - **Scales to 0**: Deployment `web`"]
+    assert alerts == ["> - **Downtime**: Deployment `web` is scaled to 0"]
 
 
 @pytest.mark.parametrize(
@@ -161,7 +159,7 @@ async def test_objects_of_one_name_have_their_namespaces(shop: Shop) -> None:
     run = await plan_chart(shop, old, old.replace("red", "blue"))
 
     assert "@@ ConfigMap east/fares " in run.comment
-    assert "2 other objects: ConfigMap/north/fares, ConfigMap/west/fares." in run.comment
+    assert "The same in ConfigMap north/fares and ConfigMap west/fares." in run.comment
 
 
 async def test_a_diff_names_its_destination_if_others_lack_it(shop: Shop) -> None:
@@ -169,21 +167,20 @@ async def test_a_diff_names_its_destination_if_others_lack_it(shop: Shop) -> Non
 
     run = await plan_chart(shop, old, old.replace("red", "blue").replace("1.0", "1.1"))
 
-    assert "@@ Deployment web on prod · " in run.comment
-    assert "@@ ConfigMap fares · " in run.comment
+    assert "@@ Deployment shop/web on prod · " in run.comment
+    assert "@@ ConfigMap shop/fares on dev and prod · " in run.comment
 
 
 def test_the_demo_explains_only_what_it_shows(shop: Shop) -> None:
     assert app.run(["demo"]) == 0
 
     output = shop.capsys.readouterr().out
-    assert re.findall(r"(?m)^- (\d+ of \d+ \w+):", output) == ["8 of 9 clusters"]
-    assert "Service storefront (recreate: spec.clusterIP) on staging\n" in output
+    assert "/storefront (recreate: spec.clusterIP) on staging\n" in output
     assert "compared with 1.8.2 for Kubernetes, and with the live state for Terraform" in output
 
 
-@pytest.mark.parametrize("edited", ["prod/web.yaml", "prod/patch.yaml"])
-async def test_an_input_that_only_repeats_a_diff_is_omitted(shop: Shop, edited: str) -> None:
+@pytest.mark.parametrize("edited", ["db.yaml", "prod/patch.yaml"])
+async def test_inputs_are_shown_only_without_a_rendered_change(shop: Shop, edited: str) -> None:
     sources = [
         {"repoURL": URL, "path": "prod", "ref": "git"},
         {
@@ -208,8 +205,8 @@ async def test_an_input_that_only_repeats_a_diff_is_omitted(shop: Shop, edited: 
 
     run = await plan(shop, files, edits)
 
-    assert "@@ Deployment " in run.comment
-    assert re.findall(r"(\S+) \(changed input\)", run.comment) == ["db.yaml"]
+    (title,) = re.findall(r"@@ (\S+) ", run.comment)
+    assert title == ("db.yaml" if edited == "db.yaml" else "Deployment")
 
 
 async def test_the_directory_of_one_application_is_not_called_a_cluster(shop: Shop) -> None:
@@ -219,26 +216,7 @@ async def test_the_directory_of_one_application_is_not_called_a_cluster(shop: Sh
 
     run = await plan(shop, files, {"till/api/a.yaml": workload("till", replicas=2)})
 
-    assert run.document["headline"] == "till-api: replicas 1 → 2"
-
-
-@pytest.mark.parametrize(
-    ("namespaces", "stopped", "ending"),
-    [
-        (["till-dev", "till-prod"], ["till-dev", "till-prod"], "namespaces till-prod and till-dev"),
-        (["acme", "globex"], ["globex"], "namespace globex"),
-    ],
-)
-async def test_the_headline_has_each_namespace_in_which_a_workload_stops(
-    shop: Shop, namespaces: list[str], stopped: list[str], ending: str
-) -> None:
-    path = "k8s/api/api.yaml"
-    old = "".join(workload("api", name) for name in namespaces)
-    new = "".join(workload("api", name, int(name not in stopped)) for name in namespaces)
-
-    run = await plan(shop, {**write_argo_root("k8s"), path: old}, {path: new})
-
-    assert run.document["headline"] == f"api: replicas 1 → 0 in the {ending}"
+    assert run.document["headline"] == "Deployment `shop/till`: replicas 1 → 2"
 
 
 def write_flux_cluster(**specs: dict[str, str]) -> Files:
@@ -295,9 +273,8 @@ async def test_a_deletion_names_each_copy_of_a_base_in_one_cluster(shop: Shop) -
 
     run = await plan(shop, {**cluster, "till/all.yaml": WEB + WORKER}, {"till/all.yaml": WEB})
 
-    copies = "till-prod, till-a and 2 other applications"
-    assert run.document["headline"].startswith(f"{copies} delete Deployment `worker`")
-    assert f"**Deletes** in {copies}: Deployment `worker`" in run.comment
+    assert run.document["headline"].startswith("Deployment `till-prod/worker` and 3 other objects")
+    assert all(f"Deployment `{name}/worker`" in run.comment for name in names)
 
 
 async def test_the_repository_is_not_called_a_cluster(shop: Shop) -> None:
@@ -360,27 +337,21 @@ def write_hub(**clusters: str) -> Files:
 
 
 HUB = write_hub(till="harbor", menu="airport")
-LISTED_HUB = {**HUB, **write_inventory({"hub": ["prod"]})}
+LISTED_HUB = {**HUB, "lab/a.yaml": WEB, **write_inventory({"hub": ["prod"], "lab": ["lab"]})}
 SCALED_TILL: Files = {"apps/till/workload.yaml": workload("till", replicas=2)}
 
 
 async def test_the_headline_names_the_cluster_that_a_hub_deploys_to(shop: Shop) -> None:
     run = await plan(shop, HUB, SCALED_TILL)
 
-    assert run.document["headline"] == "till: replicas 1 → 2 on harbor"
-
-
-async def test_the_footer_does_not_count_the_root_as_an_application(shop: Shop) -> None:
-    run = await plan(shop, LISTED_HUB, SCALED_TILL)
-
-    assert "1 other application is unaffected" in run.comment
+    assert run.document["headline"] == "Deployment `till`: replicas 1 → 2 on harbor"
 
 
 async def test_the_footer_claims_nothing_beside_an_uncovered_file(shop: Shop) -> None:
     run = await plan(shop, LISTED_HUB, {**SCALED_TILL, "deploy/values-prod.yaml": "replicas: 2"})
 
     assert "Not covered" in run.comment
-    assert "unaffected" not in run.comment
+    assert "Nothing changes" not in run.comment
 
 
 async def test_the_headline_is_conditional_without_a_deployer(shop: Shop) -> None:
@@ -389,7 +360,7 @@ async def test_the_headline_is_conditional_without_a_deployer(shop: Shop) -> Non
     run = await plan(shop, {**HUB, path: WEB}, {path: workload("web", replicas=2)})
 
     assert run.document["headline"].endswith(" (if deployed)")
-    assert "unaffected" not in run.comment
+    assert "Nothing changes" not in run.comment
 
 
 async def test_a_broken_build_is_conditional_without_a_deployer(shop: Shop) -> None:
@@ -398,20 +369,6 @@ async def test_a_broken_build_is_conditional_without_a_deployer(shop: Shop) -> N
     run = await plan(shop, files, {"spare/web.yaml": None})
 
     assert "will fail in `spare` (if deployed)" in run.document["headline"]
-
-
-async def test_the_headline_has_no_cause_that_only_some_applications_have(shop: Shop) -> None:
-    hub = dict(HUB)
-    hub["hub/till.yaml"] = str(hub["hub/till.yaml"]).replace("path:", "plugin: {}\n    path:")
-    hub["apps/menu/kustomization.yaml"] = "resources: ['https://a.invalid/x.git?ref=v1']"
-    edits = {
-        "apps/till/settings.yaml": "size: 2",
-        "apps/menu/kustomization.yaml": "resources: ['https://a.invalid/x.git?ref=v2']",
-    }
-
-    run = await plan(shop, hub, edits)
-
-    assert run.document["headline"] == "Can't tell what changes in menu and till"
 
 
 async def test_an_unused_file_is_not_called_a_cluster(shop: Shop) -> None:
@@ -440,7 +397,7 @@ async def test_workloads_with_the_same_downtime_share_its_reason(shop: Shop) -> 
 
     run = await plan_chart(shop, old, old.replace("app:1.0", "app:1.1"))
 
-    assert "`Recreate`. The same applies to Deployment `worker`." in run.comment
+    assert "`Recreate`. The same applies to Deployment `worker`" in run.comment
 
 
 @pytest.mark.parametrize(
@@ -566,7 +523,7 @@ async def test_the_releases_that_ci_installs_are_not_counted_as_clusters(shop: S
 async def test_a_move_from_the_hub_is_not_placed_on_one_cluster(shop: Shop) -> None:
     run = await plan(shop, write_hub(till="in-cluster"), write_hub(till="harbor"))
 
-    assert "**Stays, but is no longer managed**: Deployment `till`" in run.comment
+    assert "**Note**: Deployment `shop/till` stays" in run.comment
 
 
 async def test_values_that_a_helmfile_variable_may_select_are_not_unchanged(shop: Shop) -> None:

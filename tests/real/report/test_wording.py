@@ -31,7 +31,7 @@ async def test_a_new_namespace_does_not_add_an_existing_application(shop: Shop) 
 
     result = await shop.plan(files, {"apps/web/namespace.yaml": manifest("Namespace", "web")})
 
-    assert result.document["headline"] == "web changes"
+    assert result.document["headline"] == "Namespace `web` is added"
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ async def test_objects_that_stay_are_not_also_deleted(
 ) -> None:
     result = await shop.plan({**WEB, "argocd/web.yaml": APPLICATION, **files}, edits)
 
-    assert "Stays" in result.comment
+    assert " stays, but" in result.comment
     assert "everything is deleted" not in result.text
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -245,8 +246,8 @@ async def test_the_target_branch_decides_and_rules_need_complete_input(
     comment, conclusion = await server.plan(branches, policies)
     assert conclusion == "failure"
     assert "web:2" in comment
-    assert "**Denied** in other, off and x on eu, and in `other/web.yaml` by `never`: " in comment
-    assert "Not covered, and blocked" in comment
+    assert re.search(r"\*\*Blocked\*\* .*on eu.* by `never`: ", comment)
+    assert "**Blocked**: no target reads these changed files" in comment
 
 
 async def test_a_pinned_commit_comes_from_the_url_of_the_workspace(

@@ -194,7 +194,7 @@ async def test_the_headline_blames_no_rule_for_incomplete_input(shop: HostedRepo
 
     plan = await shop.server.plan(WEB, {"tag": "v1"})
 
-    assert plan["headline"].startswith("Incomplete input for mandatory rules blocks web")
+    assert plan["headline"].startswith("Incomplete input blocks web")
 
 
 async def test_another_version_keeps_the_denial(shop: HostedRepository) -> None:
@@ -321,7 +321,7 @@ async def test_an_edit_without_a_visible_effect_gets_a_note(shop: HostedReposito
 
     (comment,) = shop.read_comments(pull)
     assert "No rendered changes" in comment
-    assert f"**No visible effect**: `{path}`" in comment
+    assert f"No visible effect from the edit of `{path}`" in comment
 
 
 async def add_cart(shop: HostedRepository) -> None:
@@ -390,6 +390,7 @@ async def test_checks_recover_from_a_git_outage(
     monkeypatch.setattr("foretell.engine.agent.errors.MAX_SERVER_ATTEMPTS", 1)
     monkeypatch.setattr("foretell.server.plans.outages.FIRST_DELAY", timedelta(seconds=1))
     if has_own_inventory:
+        shop.commit_to_main({"foretell.yaml": "discovery: {apps: {paths: {charts/web: [prod]}}}"})
         await shop.apply({"repository": {"url": shop.url}}, policies=[NO_DELETES])
     else:
         await record(shop, "--tag", "v1")

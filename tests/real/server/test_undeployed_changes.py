@@ -51,7 +51,7 @@ async def test_an_unrelated_pull_request_shows_the_diff_and_passes(shop: HostedR
 
     comment, _ = await shop.server.wait_for_report()
     assert "Foretell: No changes from this pull request" in comment
-    assert "**Merged, not yet deployed** on eu" in comment
+    assert "**Note** on eu: Merged, not yet deployed" in comment
     assert "-  name: flags" in comment
 
     plan = await shop.read_newest_plan()

@@ -63,7 +63,7 @@ class RepositoryServer:
         markup = await self.live.read_page(f"/w/shop/fleet/plans/{id}")
         page = html.unescape(re.sub("<[^>]*>", "", markup))
         assert plan["headline"].replace("`", "") in page
-        assert f"Risk: {plan['risk']}. Check: {plan['conclusion']}." in page
+        assert f"Check: {plan['conclusion']}." in page
         return Run(0, plan, page, "".join(item.body for item in github.comments.values()))
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
@@ -112,7 +112,9 @@ async def plan_in_both(
 
 def _get_common_text(comment: str) -> str:
     """Leave out the hidden marker, which names the writer, and the steps, which differ."""
-    return re.sub(rf"(?s){re.escape(NEXT)}.*?(?=<details>|<sub>)", "", comment.partition("\n")[2])
+    text = re.sub(r"- To allow overrides.*\n", "", comment.partition("\n")[2])
+    text = text.replace("<details>\n<summary>About this plan</summary>\n\n\n</details>\n\n", "")
+    return re.sub(rf"(?s){re.escape(NEXT)}.*?(?=<details>|<sub>)", "", text)
 
 
 def _describe(run: Run) -> dict[str, Any]:

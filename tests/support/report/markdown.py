@@ -19,6 +19,7 @@ from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues
 
 PARSER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])
 DETAILS_START = re.compile(r"<details>\n<summary>[^<>]*</summary>\n?")
+DIFF_TITLE = re.compile(r"<p><b>[^<>]*</b></p>\n?")
 DETAILS_END = re.compile(r"</details>\n?")
 # Text that GitHub interprets even if the markup is escaped.
 GITHUB_SYNTAX = re.compile(
@@ -37,18 +38,17 @@ def parse_tokens(text: str) -> Iterator[Token]:
         yield from token.children or ()
 
 
-def assert_well_formed(text: str, max_depth: int = 1) -> None:
-    """Assert that all blocks are closed, and that there is no injected HTML, link or mention."""
+def assert_well_formed(text: str) -> None:
+    """Assert that folds are closed and not nested, and that no HTML, link or mention gets in."""
     depth = 0
     lines = re.split("\r\n|\r|\n", text)
     for token in parse_tokens(text):
         assert token.type not in ("html_inline", "image", "link_open"), token
         if token.type == "html_block":
-            assert DETAILS_START.fullmatch(token.content) or DETAILS_END.fullmatch(token.content), (
-                token
-            )
-            depth += 1 if token.content.startswith("<details>") else -1
-            assert 0 <= depth <= max_depth
+            steps = {DETAILS_START: 1, DETAILS_END: -1, DIFF_TITLE: 0}
+            (step,) = (step for pattern, step in steps.items() if pattern.fullmatch(token.content))
+            depth += step
+            assert 0 <= depth <= 1
             assert not GITHUB_SYNTAX.search(token.content)
         elif token.type == "fence":
             assert token.map is not None

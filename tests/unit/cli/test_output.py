@@ -76,7 +76,7 @@ def make_report(name: str, message: str, *changes: ResourceChange) -> PlanReport
         results=(ResultState.from_result(ResultId("r"), result),),
     )
     target = TargetState(
-        TargetId("t"), EnvironmentId("e"), "prod", ResourceId("r"), "eu", "eu", (invocation,)
+        TargetId(name), EnvironmentId("e"), "prod", ResourceId("r"), "eu", "eu", (invocation,)
     )
     return replace(
         RandomValues(1).report(), deployment_name=name, targets=aggregate_targets([target])

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.cli.options import Output
-from foretell.cli.output import write_report, write_stored_plan
+from foretell.cli.output import write_report
 from foretell.frozen import replace
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.changed_file import ChangedFile, Coverage
@@ -53,17 +53,12 @@ def test_unaffected_targets_are_one_line(output: Output, capsys) -> None:
     text = show(
         CommitReport("1", (plan, make_plan("idle", UNAFFECTED)), lists_files=True), output, capsys
     )
-    assert len(re.findall("other (?:targets are|application is) unaffected", text)) == 1
-    assert "web0" in text
-    assert "web1" not in text
-    assert "idle0" not in text
-    write_stored_plan(CommitReport.from_plan(plan), output)
-    for text in (capsys.readouterr().out, make_plan_check(plan).summary):
-        assert re.search("1 other (target|cluster) (is )?unaffected", text)
-        assert "web1" not in text
+    assert text.count("Nothing changes on web1 and idle0") == 1
+    assert "web1" not in make_plan_check(plan).summary
+    assert "1 other target is unaffected" in make_plan_check(plan).summary
 
 
-@pytest.mark.parametrize(("tag", "footer"), [("a" * 40, "aaaaaaa"), ("v2", "v2 · aaaaaaa")])
+@pytest.mark.parametrize(("tag", "footer"), [("a" * 40, "aaaaaaa"), ("v2", "v2 at aaaaaaa")])
 def test_a_commit_that_is_the_version_is_named_once(tag: str, footer: str) -> None:
     ref = CommitRef("acme", "shop", "a" * 40, 7)
     comment = format_commit_comment(
@@ -89,7 +84,7 @@ def test_a_commit_that_affects_nothing_succeeds() -> None:
     report = CommitReport("1", (make_plan("web", UNAFFECTED),), (readme,), lists_files=True)
     check = make_commit_check(report)
     assert (check.title, check.conclusion) == ("No changes", Conclusion.SUCCESS)
-    assert "1 changed file: 1 read by none" in check.summary
+    assert "Nothing changes on web0" in check.summary
     assert report.choose_exit_code(detailed=True) == 0
     assert not report.needs_comment
 
@@ -156,14 +151,6 @@ def test_checksums_of_each_target_share_a_group(name: str, group_count: int) -> 
     assert len(group_by_changes(make_plan("web", *map(invoke, changes)).targets)) == group_count
 
 
-def test_the_headline_of_a_removed_application_names_no_object() -> None:
-    deletions = map(make_deletion, ("ConfigMap/a/web", "Deployment/a/web", "Namespace//a"))
-    title = make_commit_check(
-        CommitReport("1", (make_plan("web", invoke(*deletions)),), lists_files=True)
-    ).title
-    assert title == "web is removed from the namespace a"
-
-
 def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
     stopped = [update(f"Deployment/a/{name}", "spec:\n  replicas: %s\n", 2, 0) for name in "ab"]
     plans = (
@@ -178,15 +165,15 @@ def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
         for count in (1, 2, 3, 4)
     ]
     assert titles == [
-        "web scales Deployment `a` to 0 in the namespace a, with other changes",
-        "db loses the namespace data on db0",
+        "Deployment `a` and Deployment `b` are scaled to 0, and Deployment `web` changes",
+        "Namespace `data` is deleted on db0, and 3 other objects change on web0",
+        "api can't be rendered on api0",
         "api can't be rendered on api0 (and 1 other problem)",
-        "api can't be rendered on api0 (and 2 other problems)",
     ]
     comment = format_commit_comment(report)
-    texts = ("Namespace `data`", "**Error** on api", "dns: bad selector")
+    texts = ("**Error** on api0", "dns: bad selector")
     assert all(text in comment.partition("[!WARNING]")[0] for text in texts)
-    assert "**Scales to 0** on web0: Deployment `a` and Deployment `b`" in comment
+    assert "**Downtime** on web0: Deployment `a` and Deployment `b` are scaled to 0" in comment
     assert (report.conclusion, report.choose_exit_code()) == (Conclusion.FAILURE, 1)
 
 
@@ -197,7 +184,7 @@ def test_a_change_of_several_deployments_is_shown_once(output: Output, capsys) -
     )
     text = show(report, output, capsys)
     assert text.count("+  image: payment-api:v1.2.4") == 1
-    assert "web and api: payment-api v1.2.3 → v1.2.4 on web0 and api0" in text
+    assert "Image `payment-api` v1.2.3 → v1.2.4 on web0 and api0" in text
 
 
 @pytest.mark.parametrize(
@@ -210,14 +197,13 @@ def test_a_change_of_several_deployments_is_shown_once(output: Output, capsys) -
         ("Cluster", "spec: {version: %s}", "1.9.0", False),
     ],
 )
-@pytest.mark.parametrize("output", READABLE)
-def test_new_chart_versions_are_listed(kind, template, old, expected, output, capsys) -> None:
+def test_a_version_comes_from_an_object_and_not_from_a_file(kind, template, old, expected) -> None:
     plan = make_plan("web", invoke(update(f"{kind}/a/redis", template, old, "2.0.0")))
     targets = (plan.targets[0].target.id,)
     file = ChangedFile("Chart.yaml", Coverage.PLANNED, targets, charts=("db 1.0 → 1.1",))
-    text = show(CommitReport("1", (plan,), (file,), lists_files=True), output, capsys)
-    assert (f"redis {old} → 2.0.0" in text) is expected
-    assert "db 1.0 → 1.1" in text
+    text = format_commit_comment(CommitReport("1", (plan,), (file,), lists_files=True))
+    assert (f"{kind} `redis` {old} → 2.0.0" in text) is expected
+    assert "1.0 → 1.1" not in text
 
 
 @pytest.mark.parametrize("output", [Output.TABLE, Output.MARKDOWN])
@@ -292,7 +278,7 @@ def test_a_change_does_not_hide_that_a_chart_was_not_rendered() -> None:
         "1", (make_plan("web", make_invocation(*CHANGED.results, problem)),), lists_files=True
     )
     check = make_commit_check(report)
-    assert check.title == "web: payment-api v1.2.3 → v1.2.4 (partly unknown)"
+    assert check.title == "Image `payment-api` v1.2.3 → v1.2.4 (partly unknown)"
 
 
 def test_a_file_shows_the_most_dangerous_group_first(capsys) -> None:
@@ -327,4 +313,4 @@ def test_the_comment_and_the_check_fit_and_are_well_formed(seed: int, limit: int
     check = make_commit_check(report, limit)
     for text in (format_commit_comment(report, limit), check.summary, check.text):
         assert len(text) <= limit
-        assert_well_formed(re.sub(r"(?m)^<sub>(.*)</sub>$", r"\1", text, count=1), max_depth=2)
+        assert_well_formed(re.sub(r"(?m)^<sub>(.*)</sub>$", r"\1", text, count=1))

@@ -28,7 +28,7 @@ from foretell.reasons import Reason
 from foretell.report.document.decoding import read_commit_report
 from foretell.report.document.encoding import encode, make_commit_document
 from foretell.report.layout import ReportLayout
-from foretell.report.markdown.commit import format_commit_comment
+from foretell.report.markdown.commit import fit_commit_comment, format_commit_comment
 from foretell.report.terminal import print_report
 from foretell.terraform.plan.result import make_plan_result
 from tests.support.golden import GOLDEN, assert_golden
@@ -80,7 +80,7 @@ def deny(rule: str, message: str) -> Verdict:
 
 def routine_update() -> CommitReport:
     reason = "its strategy is `Recreate`"
-    message = f"Deployment/web is down while it restarts: {reason}"
+    message = f"Deployment/web is down while it restarts, because {reason}"
     findings = RESTART, Finding(Severity.NOTE, Check.DOWNTIME, IMAGE.title, "", message, reason)
     release = update("HelmRelease/shop/web", "spec:\n  values:\n    tag: %s\n", "1.8.2", "1.9.0")
     release = replace(release, api_version="helm.toolkit.fluxcd.io/v2")
@@ -190,37 +190,74 @@ def diagnostic_chart() -> TargetState:
 
 SCALE = update(IMAGE.title, REPLICAS, 2, 3)
 SETTING = update("ConfigMap/shop/web", "data:\n  mode: %s\n", "a", "b")
+RELEASE = ObjectKey("HelmRelease", "shop", "web")
+UPGRADE = update(RELEASE.title, "spec:\n  chart:\n    spec:\n      version: %s\n", "1.0.0", "2.0.0")
 
 
 @pytest.mark.parametrize(
     ("targets", "line"),
     [
-        ([deploy("dev", IMAGE, findings=find(Severity.FAILS, "a"))], "web will fail on dev"),
-        ([deploy("dev", IMAGE, verdicts=[deny("pin", "no")])], "The rule pin denies web on dev"),
         (
-            [make_target("dev", "dev", make_invocation(status=Status.ERRORED))],
-            "web can't be rendered on dev",
+            [deploy("dev", IMAGE, findings=find(Severity.FAILS, "a"))],
+            "Deployment `web` will fail on dev",
         ),
-        ([deploy("dev", IMAGE, findings=find(Severity.BREAKS, "a"))], "web breaks on dev"),
-        ([deploy("dev", add(IMAGE.title), add("Service/shop/web"))], "web is added to dev"),
-        ([deploy("dev", make_deletion(IMAGE.title))], "web deletes Deployment `web` on dev"),
-        ([deploy("dev", IMAGE)], "web 1.8.2 → 1.9.0 on dev"),
-        ([deploy("dev", IMAGE, SETTING)], "web 1.8.2 → 1.9.0 on dev, with other changes"),
         (
-            [deploy("dev", IMAGE, findings=find(Severity.NOTE, Check.MORE_PRIVILEGES))],
-            "web 1.8.2 → 1.9.0 on dev, with more privileges",
+            [deploy("dev", IMAGE, verdicts=[deny("pin", "no")])],
+            "The rule pin denies Deployment `web` on dev",
         ),
-        ([deploy("dev", SCALE)], "web: replicas 2 → 3 on dev"),
-        ([deploy("dev", SCALE, SETTING)], "web changes on dev"),
         (
-            [deploy(f"c{number}/eu{number}", SCALE, SETTING) for number in range(12)],
-            "web changes on 12 clusters",
+            [deploy("prod", IMAGE, SETTING, verdicts=[deny("pin", "no")]), diagnostic_chart()],
+            "The rule pin denies web on prod (partly unknown)",
         ),
-        ([deploy("prod", IMAGE), diagnostic_chart()], "web 1.8.2 → 1.9.0 on prod (partly unknown)"),
         (
-            [diagnostic_chart()],
-            "Can't tell what changes in web on dev: a chart or file can't be downloaded",
+            [
+                deploy("prod", IMAGE, findings=find(Severity.NOTE, Check.LOST_DATA)),
+                make_target("dev", "dev", make_invocation(status=Status.ERRORED)),
+            ],
+            "web can't be rendered on dev (and 1 other problem)",
         ),
+        (
+            [deploy("dev", IMAGE, findings=find(Severity.BREAKS, "a"))],
+            "Deployment `web` breaks on dev",
+        ),
+        (
+            [deploy("dev", add(RELEASE.title), replace(add(IMAGE.title), deployer_key=RELEASE))],
+            "HelmRelease `web` is added to dev",
+        ),
+        (
+            [deploy("dev", make_deletion(RELEASE.title), SETTING)],
+            "HelmRelease `web` is removed from dev, and ConfigMap `web` changes",
+        ),
+        ([deploy("dev", IMAGE)], "Image `web` 1.8.2 → 1.9.0 on dev"),
+        (
+            [deploy("dev", IMAGE, SETTING, add("Service/shop/web"))],
+            "Image `web` 1.8.2 → 1.9.0 on dev, and 2 other objects change",
+        ),
+        (
+            [deploy("prod", IMAGE), deploy("dev", SETTING)],
+            "Image `web` 1.8.2 → 1.9.0 on prod, and ConfigMap `web` changes on dev",
+        ),
+        (
+            [deploy("dev", IMAGE), deploy("prod", SETTING)],
+            "ConfigMap `web` changes on prod, and Deployment `web` changes on dev",
+        ),
+        ([deploy("dev", replace(UPGRADE, chart="nginx"))], "Chart `nginx` 1.0.0 → 2.0.0 on dev"),
+        ([deploy("dev", UPGRADE)], "HelmRelease `web` 1.0.0 → 2.0.0 on dev"),
+        ([deploy("dev", SCALE)], "Deployment `web`: replicas 2 → 3 on dev"),
+        ([deploy("dev", SCALE, SETTING)], "Deployment `web` and ConfigMap `web` change on dev"),
+        (
+            [deploy("dev", IMAGE, make_deletion("Service/shop/web"))],
+            "Service `web` is deleted on dev, and Deployment `web` changes",
+        ),
+        (
+            [deploy(f"c{n}/eu{n}", SCALE, SETTING, add("Service/shop/web")) for n in range(12)],
+            "Deployment `web` and 2 other objects change on 12 clusters",
+        ),
+        (
+            [deploy("prod", IMAGE), diagnostic_chart()],
+            "Image `web` 1.8.2 → 1.9.0 on prod (partly unknown)",
+        ),
+        ([diagnostic_chart()], "Can't tell: a chart or file can't be downloaded for web on dev"),
         ([deploy("dev")], "No changes"),
     ],
 )
@@ -231,8 +268,11 @@ def test_the_first_line_has_the_first_form_that_fits(targets: list[TargetState],
 @pytest.mark.parametrize(
     ("changes", "line"),
     [
-        ([add("aws_sqs_queue//a"), recreate("aws_instance//b")], "shop: 1 to add, 1 to replace"),
-        ([recreate("aws_db_instance//orders")], "shop loses the database orders"),
+        (
+            [add("aws_sqs_queue//a"), add("aws_sqs_queue//b"), recreate("aws_instance//b")],
+            "shop: 2 to add, 1 to replace",
+        ),
+        ([recreate("aws_instance//aws_instance.b")], "`aws_instance.b` is replaced"),
     ],
 )
 def test_the_first_line_names_the_stack(changes: list[ResourceChange], line: str) -> None:
@@ -247,14 +287,15 @@ def test_the_first_line_names_the_stack(changes: list[ResourceChange], line: str
 @pytest.mark.parametrize(
     ("name", "line"),
     [
-        ("No", "`No` changes on dev"),
-        ("No changes. Nothing", "`No changes. Nothing` changes on dev"),
-        ("a` is safe `b", "`a' is safe 'b` changes on dev"),
-        ("x" * 200, f"`{'x' * 40}…` changes on dev"),
+        ("No", "`No`"),
+        ("No changes. Nothing", "`No changes. Nothing`"),
+        ("a` is safe `b", "`a' is safe 'b`"),
+        ("x" * 200, f"`{'x' * 120}…`"),
     ],
 )
 def test_a_name_cannot_imitate_the_verdict(name: str, line: str) -> None:
-    assert write_first_line(deploy("dev", SCALE, SETTING), name=name) == line
+    failed = make_target("dev", "dev", make_invocation(status=Status.ERRORED))
+    assert write_first_line(failed, name=name) == f"{line} can't be rendered on dev"
 
 
 def test_a_version_cannot_imitate_the_verdict() -> None:
@@ -298,7 +339,7 @@ def test_objects_that_are_kept_leave_the_room_to_real_diffs() -> None:
 def test_a_terminal_ends_with_the_verdict() -> None:
     output = StringIO()
     print_report(Console(file=output, width=100, soft_wrap=True), failing_release())
-    diffs, _, verdict = output.getvalue().partition("web will fail on staging")
+    diffs, _, verdict = output.getvalue().partition("Service `web` will fail on staging")
     assert "+  clusterIP: None" in diffs
     assert "@@" not in verdict
     assert verdict.index("Will fail") < verdict.index("Breaks") < verdict.index("Where")
@@ -312,13 +353,13 @@ def test_the_same_edit_of_other_containers_is_shown_once(other_value: str, count
     )
     comment = format_commit_comment(commit(Risk.REVIEW, deploy("eu", web), deploy("us", api)))
     assert comment.count("-        workingDir: a1") == count
-    assert "Deployment `api`" in comment
+    assert re.search("Deployment (shop/)?api on us", comment)
 
 
 def test_a_replaced_job_is_neither_the_headline_nor_red() -> None:
     job = make_deletion("Job/shop/migrate-1.8.2")
     comment = format_commit_comment(commit(Risk.REVIEW, deploy("prod", IMAGE, job)))
-    assert comment.startswith("### Foretell: web 1.8.2 → 1.9.0")
+    assert comment.startswith("### Foretell: Image `web` 1.8.2 → 1.9.0")
     assert "> [!NOTE]\n> - **Deletes**: Job `migrate-1.8.2`" in comment
 
 
@@ -347,50 +388,6 @@ def test_a_terminal_wraps_at_words_and_has_the_hunks_in_the_order_of_the_file() 
 
 
 @pytest.mark.parametrize(
-    ("change", "line"),
-    [
-        (
-            replace(SCALE, file="apps/shop/web/cron/job.yaml"),
-            "web: replicas 2 → 3 in the namespace shop",
-        ),
-        (
-            replace(SCALE, file="apps/menu/base/all.yaml"),
-            "menu: replicas 2 → 3 in the namespace shop",
-        ),
-        (
-            replace(
-                SCALE,
-                deployer="HelmRelease/shop/cart",
-                deployer_key=ObjectKey("HelmRelease", "shop", "cart"),
-            ),
-            "cart: replicas 2 → 3 in the namespace shop",
-        ),
-        (
-            make_deletion("Deployment/tools/watcher"),
-            "watcher deletes Deployment `watcher` in the namespace tools",
-        ),
-        (None, "Can't tell what changes in watcher"),
-    ],
-)
-def test_a_target_with_many_applications_is_not_the_subject(
-    change: ResourceChange | None, line: str
-) -> None:
-    result = replace(make_result("manifest"), has_changes=None)
-    if change:
-        result = make_result("manifest", assess_change(change))
-    invocation = replace(
-        make_invocation(result), evidence=Evidence(changed_files=("tools/watcher/all.yaml",))
-    )
-    report = commit(Risk.REVIEW, make_target("prod", "prod", invocation), name="apps")
-    assert ReportLayout(report).headline.text == line
-
-
-def test_a_version_is_not_claimed_for_a_destination_that_gets_something_else() -> None:
-    line = write_first_line(deploy("prod", IMAGE), deploy("dev", SCALE))
-    assert line == "web 1.8.2 → 1.9.0 on prod, with other changes also on dev"
-
-
-@pytest.mark.parametrize(
     ("title", "field", "old", "new"),
     [
         ("ConfigMap/shop/ssh", "protocolVersion", "'2'", "'1'"),
@@ -404,7 +401,7 @@ def test_a_value_that_resembles_the_version_is_shown(
 ) -> None:
     change = update(title, f"spec:\n  {field}: %s\n", old, new)
     comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", IMAGE, change)))
-    assert ", with other changes\n" in comment
+    assert re.match(r".*, and \w+ `\w+` changes\n", comment)
     assert f"+  {field}: {new}" in comment.split("<details")[0]
 
 
@@ -413,7 +410,7 @@ def test_a_deployer_has_a_sentence_for_what_its_objects_cannot_show() -> None:
     layout = ReportLayout(
         commit(Risk.REVIEW, deploy("dev", replace(SCALE, deployer=release.title), release))
     )
-    assert layout.headline.text == "web changes"
+    assert layout.headline.text == "Deployment `web` and HelmRelease `web` change"
     assert any("`serviceAccountName` from `web` to `admin`" in x.sentence for x in layout.changes)
 
 
@@ -430,27 +427,11 @@ def test_a_shared_diff_does_not_hide_another_value() -> None:
     assert "new-b" in format_commit_comment(commit(Risk.REVIEW, deploy("dev", *changes)))
 
 
-def test_destinations_that_are_only_counted_are_listed_once() -> None:
-    targets = [deploy(name, IMAGE) for name in "abcd"] + [deploy("e", IMAGE, add("Service/a/b"))]
-    layout = ReportLayout(commit(Risk.REVIEW, *targets, make_target("lab", "lab", UNAFFECTED)))
-    assert layout.list_counted_destinations() == ["5 of 6 environments: a, b, c, d, e"]
-
-
 def test_the_name_of_a_role_cannot_pass_for_the_rest_of_a_finding() -> None:
     role = Address.to("ClusterRole", "", "x is unchanged. Another role")
     findings = find(Severity.NOTE, Check.MORE_PRIVILEGES, f"{role.mention} now allows `* *`")
     comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", IMAGE, findings=findings)))
     assert "ClusterRole `x is unchanged. Another role` now allows `* *`" in comment
-
-
-@pytest.mark.parametrize(
-    ("clusters", "start"),
-    [(["firewall"], "firewall renders"), (["a", "b", "c", "d"], "All 4 clusters render")],
-)
-def test_no_changes_keeps_the_case_of_a_name(clusters: list[str], start: str) -> None:
-    layout = ReportLayout(commit(Risk.NONE, *(deploy(f"prod/{name}") for name in clusters)))
-
-    assert layout.list_effects(lists_changes=False) == [f"{start} the same objects as before."]
 
 
 @pytest.mark.parametrize(("second", "is_shared"), [("logging", True), ("public", False)])
@@ -468,30 +449,21 @@ def test_terraform_updates_share_a_diff_only_for_the_same_block(
     stack = plan_stack("shop", *make_plan_result(plan).result.resources)
     comment = format_commit_comment(CommitReport("1", (stack,), lists_files=True))
     assert f'name = "{second}"' in comment
-    assert ("The same in 1 other object" in comment) is is_shared
-
-
-@pytest.mark.parametrize("has_label", [True, False])
-def test_an_image_with_the_same_version_does_not_pass_for_the_chart(has_label: bool) -> None:
-    label = update(
-        "Service/shop/web", "metadata:\n  labels:\n    chart: web-%s\n", "1.8.2", "1.9.0"
-    )
-    proxy = update(IMAGE.title, POD.format("proxy", "image"), "proxy:1.7.0", "proxy:1.9.0")
-    dev = deploy("dev", label if has_label else SCALE)
-    file = ChangedFile("Chart.yaml", Coverage.PLANNED, (dev.id,), charts=("web 1.8.2 → 1.9.0",))
-    report = replace(commit(Risk.REVIEW, dev, deploy("prod", proxy)), files=(file,))
-
-    headline = ReportLayout(report).headline
-    assert headline.text == "web 1.8.2 → 1.9.0 on dev, with other changes also on prod"
+    assert ("# The same in x.b." in comment) is is_shared
 
 
 def test_the_headline_of_several_stacks_has_their_destructions() -> None:
     resize = update("aws_instance//web", "size: %s\n", 1, 2)
-    plans = plan_stack("app", resize), plan_stack("dns", resize, make_deletion("aws_eip//old"))
+    plans = (
+        plan_stack("app", resize),
+        plan_stack("dns", resize, add("a//b"), make_deletion("aws_eip//old")),
+    )
 
     comment = format_commit_comment(CommitReport("04e7f92", plans))
 
-    assert comment.startswith("### Foretell: dns and app: 2 to change, 1 to destroy\n")
+    assert comment.startswith(
+        "### Foretell: dns and app: 1 to add, 2 to change, 1 to destroy in total\n"
+    )
 
 
 def test_long_diffs_are_cut_early_only_if_nobody_approves_them_and_the_rest_is_linked() -> None:
@@ -521,4 +493,116 @@ def test_the_headline_has_the_destruction_of_a_stack_with_an_unknown_result() ->
     result = replace(make_result("plan", make_deletion("aws_eip//old")), has_changes=None)
     stack = make_target("prod", "prod", make_invocation(result, agent=CLOUD))
 
-    assert write_first_line(stack).startswith("web on prod: 1 to destroy")
+    assert write_first_line(stack).startswith("aws_eip `old` is deleted on prod")
+
+
+def make_long(action: Action, title: str, line_count: int, width: int = 1) -> ResourceChange:
+    old, new = ("".join(f"k{n}: {value * width}\n" for n in range(line_count)) for value in "ab")
+    return make_change(action, title, old if action is Action.MODIFY else "", new)
+
+
+def test_new_objects_are_folded_first() -> None:
+    new = make_long(Action.ADD, "ClusterRole//admin", 60)
+    edited = make_long(Action.MODIFY, "ConfigMap/shop/web", 30)
+
+    assert "<details>" not in format_commit_comment(commit(Risk.REVIEW, deploy("dev", new)))
+    comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", new, edited)))
+
+    visible, _, folded = comment.partition("<details>")
+    assert "@@ ConfigMap shop/web" in visible
+    assert "ClusterRole `admin` is added" in visible
+    assert "+k59: b" in folded
+
+
+def test_no_diff_is_two_folds_deep() -> None:
+    changes = (make_long(Action.ADD, f"ConfigMap/shop/c{number}", 100) for number in range(9))
+
+    comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", *changes)))
+
+    assert comment.count("```diff") == 9
+    assert re.findall("</?details>", comment) == ["<details>", "</details>"]
+
+
+@pytest.mark.parametrize(
+    "template",
+    ["ENC[AES256_GCM,data:%s,iv:aXY=,tag:dGFn,type:str]", "AgA%s"],
+    ids=["sops", "sealed"],
+)
+def test_ciphertext_is_shortened(template: str) -> None:
+    old, new = (template % (letter * 700) for letter in "ab")
+    change = update("SealedSecret/shop/db", "spec:\n  key: %s\n", old, new)
+
+    comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", change)))
+
+    assert re.search(r"\+  key: \S{,22}b{8}…", comment)
+    assert "b" * 20 not in comment
+
+
+def test_a_new_repository_of_an_image_is_not_cut() -> None:
+    old, new = (f"docker.io/{name}/postgresql:17.6.0-debian-12-r10" for name in ("a", "alegacy"))
+    change = update(IMAGE.title, POD.format("web", "image"), old, new)
+    assert write_first_line(deploy("dev", change)) == f"Image `{old}` → `{new}` on dev"
+
+
+def test_only_a_finding_claims_lost_data() -> None:
+    comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", make_deletion("Bucket//a"))))
+    assert "> [!WARNING]\n> - **Deletes**: Bucket `a`" in comment
+
+
+def test_red_alerts_are_cut_last() -> None:
+    findings = [
+        Finding(severity, "check", IMAGE.title, "", f"{severity} {number} " + "." * 80)
+        for severity in (Severity.FAILS, Severity.BREAKS)
+        for number in range(40)
+    ]
+    report = commit(Risk.BLOCKED, deploy("dev", IMAGE, findings=findings))
+
+    comment = format_commit_comment(report, 7_000)
+
+    assert len(comment) <= 7_000
+    assert comment.count("**Will fail**") == 40
+    assert f"… and {40 - comment.count('**Breaks**')} more lines: see `--output json`" in comment
+
+
+def test_a_stack_is_whole_only_if_nothing_of_it_is_cut() -> None:
+    wide = plan_stack("wide", make_long(Action.MODIFY, "aws_iam_policy//a", 1, width=900))
+    long = plan_stack("long", make_long(Action.ADD, "aws_instance//b", 5_000))
+    report = CommitReport("04e7f92", (wide, long))
+
+    assert not fit_commit_comment(report, 65_000).cut_targets
+    comment = fit_commit_comment(report, 20_000)
+
+    assert comment.cut_targets == {"long"}
+    assert "b" * 900 in comment.text
+
+
+def test_a_stack_is_not_whole_if_the_list_of_its_deletions_is_cut() -> None:
+    stack = plan_stack("app", *(make_deletion(f"aws_eip//ip{number}") for number in range(900)))
+    report = CommitReport("04e7f92", (stack,))
+
+    assert not fit_commit_comment(report, 65_000).cut_targets
+    assert fit_commit_comment(report, 8_000).cut_targets == {"app"}
+
+
+def test_each_resource_of_a_stack_is_named_in_full() -> None:
+    address = "module." + "a" * 130 + ".x.y"
+    deletions = [make_deletion(f"x//{address}[{index}]") for index in range(2)]
+    moved = ResourceChange("x", "x.new", Action.NO_OP, notes=("moved from x.old",))
+    stack = plan_stack("app", *deletions, replace(moved, result_kind="plan"), add("x//x.z"))
+
+    comment = fit_commit_comment(CommitReport("1", (stack,)), 65_000)
+
+    assert not comment.cut_targets
+    assert f"`{address}[0]` and `{address}[1]`" in comment.text
+    assert "only the state changes for `x.new` (moved from x.old)" in comment.text
+
+
+def test_a_stack_is_not_whole_if_an_address_is_shortened() -> None:
+    stack = plan_stack("app", make_deletion(f"x//x.{'a' * 600}"))
+    assert fit_commit_comment(CommitReport("1", (stack,)), 65_000).cut_targets == {"app"}
+
+
+def test_an_environment_is_not_called_unchanged_beside_its_changed_stack() -> None:
+    clusters = commit(Risk.REVIEW, deploy("prod/eu"), deploy("prod/us"), deploy("dev"))
+    report = replace(clusters, plans=(*clusters.plans, plan_stack("dns", add("x//x.a"))))
+    assert ReportLayout(report).footer.startswith("Nothing changes on dev ·")

@@ -25,17 +25,17 @@ from foretell.model.state import ResultState, TargetState
 from foretell.model.verdict import evaluate_findings
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import group_by_changes
-from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.sentences import format_predicate, list_facts
 from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.render import make_environment
+from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import ANNOTATIONS_LIMIT, Level
 from foretell.report.markdown.check import make_commit_check, make_plan_check, make_target_check
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.report.sections.findings import describe_findings, list_finding_lines
+from foretell.report.sections.findings import describe_findings
 from foretell.report.sections.preexisting import list_preexisting_facts
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange, LocatedValue, find_field_changes
@@ -92,7 +92,7 @@ def print_to_text(report: CommitReport) -> str:
 
 
 def list_lines(plan: PlanReport) -> list[str]:
-    return list(map(str, list_finding_lines(plan.targets, Destinations(plan.targets))))
+    return list(map(str, ReportLayout.of_plan(plan).finding_alerts))
 
 
 def test_lines_are_grouped_and_the_worst_come_first() -> None:

@@ -138,7 +138,6 @@ def test_a_terminal_shows_values_only_if_the_objects_are_unknown(
     write_stored_plan(CommitReport.from_plan(report), Output.TABLE)
     text = capsys.readouterr().out
     assert ("+tag: 2" in text) is not has_objects
-    assert ("The Helm values change too" in text) is has_objects
 
 
 def test_hooks_with_the_same_name_are_titled_by_their_phase() -> None:

@@ -79,12 +79,12 @@ def test_the_headline_says_no_changes_only_if_proven(summary: Summary, text: str
 @pytest.mark.parametrize(
     ("action", "facts", "text"),
     [
-        (Action.REPLACE, {}, "shop replaces Ingress `web`"),
-        (Action.DELETE, {"is_kept": True}, "shop changes"),
+        (Action.REPLACE, {}, "Ingress `web` is replaced"),
+        (Action.DELETE, {"is_kept": True}, "Ingress `web` is no longer managed"),
         (
             Action.MODIFY,
             {"immutable_fields": ("spec.selector",)},
-            "shop can't be updated in place",
+            "Ingress `web` can't be updated in place",
         ),
     ],
 )

@@ -124,7 +124,7 @@ def test_a_large_table_and_diffs_leave_room_for_denials() -> None:
     assert len(text) <= COMMENT_LIMIT
 
 
-def test_many_violations_leave_room_for_deleted_objects() -> None:
+def test_many_violations_leave_room_to_count_the_other_alerts() -> None:
     report = make_report(300)
     removed = ResourceChange("Namespace", "payments", Action.DELETE, diff="-a\n")
     targets = []
@@ -139,8 +139,8 @@ def test_many_violations_leave_room_for_deleted_objects() -> None:
         )
     rows = aggregate_targets(targets)
     text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
-    assert re.search(r"\n> - … and \d+ more\n", text)
-    assert re.search(r"Loses data\*\* on \d+ clusters: Namespace `payments` is deleted", text)
+    assert re.search(r"\n> - … and \d+ more lines: see `--output json`\n", text)
+    assert "> [!WARNING]\n> - " in text
     assert len(text) <= COMMENT_LIMIT
 
 

@@ -141,7 +141,7 @@ def test_a_rendered_comment_has_the_expected_structure(name: str) -> None:
 
 def test_the_alert_is_above_the_table() -> None:
     for name, expected in (
-        ("violations", "> [!CAUTION]\n> - **Denied** on eu and us by `no-fridays`"),
+        ("violations", "\n> - **Denied** on eu and us by `no-fridays`"),
         ("errors", "> [!CAUTION]\n> - **Error**"),
         ("destructive", "> [!WARNING]\n> - **Deletes** on eu: PersistentVolumeClaim `"),
         ("everything_deleted", "> [!WARNING]\n> - **Deletes**"),
@@ -161,7 +161,9 @@ def test_updates_that_a_cluster_refuses_are_listed() -> None:
         [make_target("production", "eu", make_invocation(make_result("manifest", change)))]
     )
     text = format_comment(replace(report, targets=rows, summary=summarize(rows)))
-    assert "[!WARNING]\n> - **Can't update in place**: x `a`, because of `spec.a`" in text
+    assert (
+        "[!WARNING]\n> - **Warning**: x `a` can't be updated in place, because of `spec.a`" in text
+    )
 
 
 def test_an_errored_row_shows_the_error_and_no_objects() -> None:
@@ -209,7 +211,7 @@ def test_a_rendered_check_has_the_expected_structure(name: str) -> None:
 def test_a_comment_on_800_targets_has_all_findings() -> None:
     text = format_comment(SCENARIOS["eight_hundred"]().report())
     assert "of 800 targets affected" in text
-    assert "**Loses data** on z: Namespace `payments`" in text
+    assert "**Deletes** on z: Namespace `payments`" in text
     assert text.count("| zz-last | broken-") == 9
     assert "more targets" in text
 

@@ -19,7 +19,7 @@ The kind of assumption decides how far this applies:
 
 from collections.abc import Iterable
 
-from foretell.engine.outcomes.source_notes import describe_sources
+from foretell.engine.outcomes.source_notes import diagnose_sources
 from foretell.engine.planned import FinalStatus
 from foretell.frozen import replace
 from foretell.model.context import DispatchContext
@@ -138,8 +138,8 @@ def _make_diagnostic(done: Done, assumption: Assumption, context: DispatchContex
         # The assumption's text covers the whole plan. Narrow it to this outcome's deployers.
         deployers = [use for use in done.uses if use.has_other_source and use.deployer]
         if deployers:
-            detail = describe_sources(deployers)
-        return Diagnostic(Reason.ASSUMED_SOURCE, detail)
+            return diagnose_sources(deployers)
+        return Diagnostic(Reason.ASSUMED_SOURCE, detail, condition="if deployed")
 
     text = Text.of(detail)
     if assumption.manner and all(result.has_changes is None for result in done.results):

@@ -9,38 +9,53 @@ Each function needs at least one deployer.
 
 from collections.abc import Sequence
 
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import SourceUse
 from foretell.model.revision import is_pinned
+from foretell.prose import compose
+from foretell.reasons import Reason
 from foretell.text.wording import join_names
 
 
-def describe_sources(deployers: Sequence[SourceUse]) -> str:
+def diagnose_sources(deployers: Sequence[SourceUse]) -> Diagnostic:
     """Return the note that states which repository or revision was assumed."""
     if names := sorted({f"`{use.missing_source}`" for use in deployers if use.missing_source}):
-        return (
-            f"the plan assumes that the GitRepository {join_names(names)} is this repository. To "
-            "confirm that, add it to `discovery.repoAliases`, as `GitRepository/NAME`"
-        )
+        text = compose(
+            "the plan assumes that the GitRepository {} is this repository", join_names(names)
+        ).advise("To confirm that, add it to `discovery.repoAliases`, as `GitRepository/NAME`")
+        return Diagnostic.of(Reason.ASSUMED_SOURCE, text)
 
+    revisions = _name_revisions(deployers)
     # If no deployer reads a changed file, "gets this change" would be wrong.
     # An entry without a deployer's name records only a revision, so its files are unknown.
-    reads_no_changed_file = all(use.deployer and not use.files for use in deployers)
-    if reads_no_changed_file:
-        revisions = join_names(sorted({f"`{use.revision}`" for use in deployers}))
-        return (
+    if all(use.deployer and not use.files for use in deployers):
+        detail = (
             "the plan uses the files of this revision, but the application deploys those of "
-            f"{revisions}. If you merge into that branch, set `discovery.branch`"
+            f"{revisions}"
         )
-    return f"the application {describe_revisions(deployers)}"
+        return Diagnostic(
+            Reason.ASSUMED_SOURCE, detail, condition=f"if {revisions} has the same files"
+        )
+
+    condition = "once its pin moves" if _are_pinned(deployers) else f"once it reaches {revisions}"
+    detail = f"the application {describe_revisions(deployers)}"
+    return Diagnostic(Reason.ASSUMED_SOURCE, detail, condition=condition)
 
 
 def describe_revisions(deployers: Sequence[SourceUse]) -> str:
     """Return when the change gets deployed, as a sentence without its subject."""
-    revisions = sorted({use.revision.removeprefix("refs/heads/") for use in deployers})
-    names = join_names([f"`{revision.removeprefix('refs/tags/')}`" for revision in revisions])
-    if all(map(is_pinned, revisions)):
+    names = _name_revisions(deployers)
+    if _are_pinned(deployers):
         return f"is pinned to {names}, so it gets this change only with a revision that includes it"
-    return (
-        f"gets this change only once it reaches {names}. If you merge into that branch, set "
-        "`discovery.branch`"
-    )
+    return f"gets this change only once it reaches {names}"
+
+
+def _name_revisions(deployers: Sequence[SourceUse]) -> str:
+    revisions = {use.revision.removeprefix("refs/heads/") for use in deployers}
+    # A backtick would end the code span, and the rest could pass for Foretell's words.
+    names = (name.removeprefix("refs/tags/").replace("`", "'") for name in sorted(revisions))
+    return join_names([f"`{name}`" for name in names])
+
+
+def _are_pinned(deployers: Sequence[SourceUse]) -> bool:
+    return all(is_pinned(use.revision.removeprefix("refs/heads/")) for use in deployers)

@@ -32,7 +32,7 @@ from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.quantities import normalize_quantities
 from foretell.kubernetes.diff.sides import PreparedObjects
-from foretell.model.change import REENCRYPTED, Action, Impact, ResourceChange
+from foretell.model.change import DEPLOYER_KINDS, REENCRYPTED, Action, Impact, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
@@ -237,6 +237,7 @@ class Differ:
             hook_phases=tuple(map(mask, read_hook_phases(manifest))),
             successor=pair.renamed_to and pair.renamed_to.key.masked(mask),
             is_regenerated=_is_regenerated(pair),
+            chart=mask(_find_updated_chart(pair)),
             # Either version may be live when the object is deleted.
             keeps_external_resource=all(map(keeps_external_resource, (pair.old or {}, manifest))),
         )
@@ -336,6 +337,24 @@ def _is_regenerated(pair: Pair) -> bool:
     new_name = pair.renamed_to.name
     is_renamed = old_name != new_name
     return is_renamed and KUSTOMIZE_HASH.sub("", old_name) == KUSTOMIZE_HASH.sub("", new_name)
+
+
+def _find_updated_chart(pair: Pair) -> str:
+    """Return the name of the only chart of which a deployer selects another version, or ""."""
+    old, new = dict(_list_charts(pair.old)), dict(_list_charts(pair.new))
+    names = [name for name, version in new.items() if old.get(name, version) != version]
+    return names[0] if len(names) == 1 else ""
+
+
+def _list_charts(manifest: KubeObject | None) -> Iterator[tuple[str, object]]:
+    """Yield the name and the version of each chart of a HelmRelease, HelmChart or Application."""
+    if not manifest or manifest.get("kind") not in DEPLOYER_KINDS:
+        return
+    spec = get_map(manifest, "spec")
+    sources = spec["sources"] if isinstance(spec.get("sources"), list) else []
+    for source in (spec, get_map(spec, "chart", "spec"), spec.get("source"), *sources):
+        if isinstance(source, dict) and isinstance(source.get("chart"), str):
+            yield source["chart"], source.get("version", source.get("targetRevision"))
 
 
 def _assess_impact(change: ResourceChange, pair: Pair) -> ResourceChange:

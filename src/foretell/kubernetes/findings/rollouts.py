@@ -61,7 +61,7 @@ def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
             Severity.NOTE, Check.RESTART, _TEMPLATE, compose("{} restarts", workload)
         )
         if restart is _Restart.WITH_DOWNTIME:
-            message = compose("{} is down while it restarts: {}", workload, reason)
+            message = compose("{} is down while it restarts, because {}", workload, reason)
             finding = workload.report(Severity.NOTE, Check.DOWNTIME, ("spec",), message)
             yield replace(finding, reason=reason)
 

@@ -29,7 +29,6 @@ from foretell.kubernetes.sources.specs import Directory, Release
 from foretell.kubernetes.sources.step_runner import record_step, run_step
 from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.digest import digest
-from foretell.prose import Text
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.system.memory_cache import MemoryCache
 from foretell.system.reads import Reads
@@ -198,7 +197,7 @@ def _explain_failed_base(
     )
     return replace(
         cause,
-        message=Text.of(cause.message).advise("{} doesn't build without it", base.name),
+        message=cause.message,
         lacks_objects=True,
         scope=cause.scope if cause.scope is ProblemScope.BUILD else ProblemScope.SOURCE,
         fingerprint=digest("left-out", cause.fingerprint, *contents),
@@ -214,8 +213,7 @@ def _explain_failed_build(problems: Sequence[RenderProblem]) -> tuple[RenderProb
     if not causes:
         return ()
     first, *others = causes
-    message = Text.of(first.message).advise("The kustomization doesn't build without it")
-    return replace(first, message=message, scope=ProblemScope.SOURCE), *others
+    return replace(first, scope=ProblemScope.SOURCE), *others
 
 
 async def _render_charts(context: RenderContext, build: KustomizeBuild) -> dict[str, RenderResult]:

@@ -126,8 +126,9 @@ def authorize_file(file: RemoteFile, config: DirectoryConfig, *, allows_unlisted
     """Return the URL to download. An unlisted one must contain a commit or tag."""
     if file.url not in config.allowed_sources and not (allows_unlisted and find_pin(file)):
         raise NotRenderable(
-            f"this plan isn't allowed to download {file.url}. To allow it, add the URL to "
-            "allowedSources",
+            compose("this plan isn't allowed to download {}", file.url).advise(
+                "To allow it, add the URL to allowedSources"
+            ),
             Reason.NOT_ALLOWED,
         )
     return require_url(file.url)

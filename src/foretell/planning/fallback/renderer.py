@@ -20,7 +20,7 @@ from foretell.discovery.layout import is_skipped
 from foretell.discovery.standalone import find_standalone_sources
 from foretell.discovery.standalone_sources import StandaloneSources
 from foretell.discovery.target import Tool
-from foretell.engine.outcomes.source_notes import describe_sources
+from foretell.engine.outcomes.source_notes import diagnose_sources
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
 from foretell.inventory.load.read import LoadedInventory, with_discovered_items
@@ -176,7 +176,7 @@ async def _assume_this_revision(
         if not (uses and may_help):
             continue
 
-        assumption = Assumption(AssumptionKind.THIS_REVISION, describe_sources(uses))
+        assumption = Assumption(AssumptionKind.THIS_REVISION, diagnose_sources(uses).detail)
         inputs = _assume_for_all(change.get_inputs(report.deployment_slug), assumption)
         (assumed_report,) = await planner.plan([inputs])
 

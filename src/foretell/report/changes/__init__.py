@@ -2,9 +2,8 @@
 
     change_groups.py    `group_by_changes` groups the targets that have equal changes
     digests.py          identifies a change or a group across plans
-    applications.py     `list_applications` regroups those changes by application
     sentences.py        `list_facts` describes the change of one object
-    destinations.py     `Destinations` names where it happens, using `application_names.py`
+    destinations.py     `Destinations` names where it happens
     updates.py          finds new versions of images and charts
     counts.py           counts targets by status and by new version
 

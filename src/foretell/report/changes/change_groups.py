@@ -16,7 +16,6 @@ from functools import cached_property
 from typing import NamedTuple
 
 from foretell.model.change import Action, Impact, ResourceChange
-from foretell.model.finding import Check
 from foretell.model.impact import DENIAL_RANK, RANKS, rank_by_risk
 from foretell.model.plan import TargetId
 from foretell.model.result import UNRENDERED, VALUES, KindChanges
@@ -162,13 +161,11 @@ class ChangeGroup:
     def facts(self) -> list[tuple[SharedChange, Fact]]:
         """Statements such as "Service `web` is added", each with its change, the riskiest first."""
         versions = find_new_versions(shared.change for shared in self.changes)
-        restarting = _list_restarting(self.targets[0])
         subjects = name_objects([shared.change for shared in self.significant_changes])
 
         facts = []
         for shared, subject in zip(self.significant_changes, subjects, strict=True):
-            restarts = shared.change.short_title in restarting
-            for fact in list_facts(shared.change, subject, versions, restarts=restarts):
+            for fact in list_facts(shared.change, subject, versions):
                 facts.append((shared, fact))
         return facts
 
@@ -284,9 +281,3 @@ def _make_file_change(name: str, patch: Patch, all_fields: Iterable[FieldChange]
         result_kind=UNRENDERED,
         impact=Impact.CONFIGURATION,
     )
-
-
-def _list_restarting(rollup: TargetRollup) -> set[str]:
-    """Return `Kind/name` of each restarting object. Namespaces may differ within a group."""
-    titles = {finding.object for finding in rollup.findings if finding.check == Check.RESTART}
-    return {change.short_title for change in rollup.resources if change.title in titles}

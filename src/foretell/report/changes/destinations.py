@@ -10,86 +10,64 @@ uses only two names: the application, and the *destination*, which is a cluster 
     qa            qa-2      qa-2
 
 A discovered cluster may have no name. If there are several, each is named after its root directory.
-If a hub deploys an application to another cluster, the destination is that cluster, or its
-environment if the inventory names one.
+If a hub deploys an application to another cluster, the destination is that cluster. If the
+inventory gives the cluster an environment, it's `prod/eu-1`, or `prod` if that has no other.
 
-A *guessed* target has no known destination, and is never counted as one. It's named by what was
-rendered: "in `overlays/prod`" or "with `values-prod.yaml`".
+A *guessed* target has no known destination. It's named by what was rendered: "in `overlays/prod`"
+or "with `values-prod.yaml`".
 
-Terraform stacks have destinations too, which are counted separately. So "8 of 9 clusters" and
-"production" describe the Kubernetes targets in the same way with and without stacks in the report.
+A sentence must hold for each name in it on each destination in it. So `group_by_scopes` lets names
+share a sentence only if they have exactly the same destinations.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import filterfalse
+from typing import NamedTuple
 
-from foretell.frozen import Frozen
-from foretell.model.change import DEPLOYER_KINDS, ResourceChange
-from foretell.model.diagnostic import is_unknown
-from foretell.model.impact import is_destructive, scales_to_zero
-from foretell.model.names import DEFAULTS_DESTINATION, is_collection
-from foretell.model.rollup import TargetRollup
+from foretell.model.change import ResourceChange
+from foretell.model.message import Message
+from foretell.model.plan import TargetId
+from foretell.model.rollup import TargetRollup, select_affected
 from foretell.prose import ObjectKey
-from foretell.report.changes.application_names import (
-    ApplicationNamer,
-    is_application,
-    is_stack,
-)
 from foretell.report.changes.quoting import format_code, quote_name
-from foretell.report.changes.sentences import name_object
+from foretell.report.changes.sentences import name_object, wrap_names
+from foretell.report.changes.target_status import is_application, is_stack
 from foretell.text.stages import is_production, rank_stage
-from foretell.text.wording import format_count, join_with_and
+from foretell.text.wording import join_with_and
 
 Scopes = frozenset[tuple[str, str]]
-"""Pairs of (Terraform stack, destination). Kubernetes targets have `_NO_STACK`."""
+"""Pairs of (Terraform stack, destination), in each of which the names of objects are unique."""
 _NO_STACK = ""
-_MAX_NAMES = 3
+_WIDTH = 100
+"""Destinations whose names have more characters than this are counted."""
+_MAX_APPLICATIONS = 6
 
 
-class _InputWording(Frozen):
-    """The words for one kind of rendered input.
+class NameGroup(NamedTuple):
+    """Names of which the same is true, on each destination of these targets."""
 
-    Attributes:
-        prepositions: Replacements for those that fit a cluster.
-    """
-
-    plural: str
-    prepositions: Mapping[str, str]
-
-
-_PATHS = _InputWording("paths", {"on": "in", "also on": "also in"})
-_VALUES = _InputWording(
-    "sets of values",
-    {"on": "with", "also on": "also with", "from": "with", "to": "with"},
-)
+    names: list[str]
+    targets: list[TargetRollup]
 
 
 class Destinations:
-    """Names the destinations and applications of one report.
+    """Names the destinations, applications and objects of one report.
 
     The `describe*` methods return a noun phrase, such as "prod". The `locate*` methods return a
     suffix for a clause, such as " on prod", which starts with a space or is empty.
 
     Args:
-        targets: All targets, including unaffected ones, because names and totals depend on them.
+        targets: All targets, including unaffected ones, because the names depend on them.
         deployment: The deployment name for targets that have none of their own.
-
-    Attributes:
-        count: The number of distinct destinations.
-        namer: Names the application or stack of a target, or of one of its changes.
     """
 
-    def __init__(
-        self,
-        targets: Sequence[TargetRollup],
-        deployment: str = "",
-        *,
-        has_guessed_stacks: bool = False,
-    ) -> None:
-        self._has_guessed_stacks = has_guessed_stacks
+    def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
+        self._counted: dict[str, dict[frozenset[str], int]] = {}
+        self._deployment = deployment
         self._targets_by_id = {rollup.target.id: rollup for rollup in targets}
+        self._positions = {id: position for position, id in enumerate(self._targets_by_id)}
         self._root_names = _name_unnamed_clusters(targets)
         self._remote_names = {
             rollup.target.id: name for rollup in targets if (name := _find_remote_cluster(rollup))
@@ -97,12 +75,11 @@ class Destinations:
 
         self._by_target_id: dict[str, str] = {}
         self._by_environment = defaultdict[str, set[str]](set)
-        for rollup, name in zip(targets, self._name_all(targets, deployment), strict=True):
+        for rollup, name in zip(targets, self._name_all(targets), strict=True):
             self._by_target_id[rollup.target.id] = name
             if not is_guessed(rollup):
                 self._by_environment[rollup.target.environment_name].add(name)
-        names = set(self._by_target_id.values())
-        self.count = len(names)
+        self._count = len(set(self._by_target_id.values()))
 
         # A target without an agent could be of either type, so it belongs to both sets.
         self._stack_destinations = set(
@@ -110,66 +87,66 @@ class Destinations:
         )
         named = filterfalse(self.is_unnamed, filterfalse(is_guessed, targets))
         self._cluster_destinations = set(self.list_names(filterfalse(is_stack, named)))
-        self._unknown_destinations = set(
-            self.list_names(rollup for rollup in targets if is_unknown(rollup.diagnostics))
-        )
 
-        names.update(rollup.target.environment_name for rollup in targets)
-        names.update(rollup.names.destination for rollup in targets if rollup.names)
-        self.namer = ApplicationNamer(targets, deployment, names)
-        affected = {self.namer.name_target(rollup) for rollup in targets if rollup.is_affected}
-        self._has_one_application = len(affected) <= 1
+        affected = select_affected(targets)
+        self._has_one_application = len(set(map(self.name_application, affected))) <= 1
+        self._affected_ids = defaultdict[str, set[TargetId]](set)
+        for rollup in affected:
+            self._affected_ids[self._by_target_id[rollup.target.id]].add(rollup.target.id)
+
+    # Objects and applications
 
     @cached_property
-    def _namespaces(self) -> dict[ObjectKey, dict[str, set[str]]]:
-        """For the short key of each object in the report, its namespaces by destination."""
-        namespaces: dict[ObjectKey, dict[str, set[str]]] = {}
+    def _ambiguous_keys(self) -> set[ObjectKey]:
+        """The short keys of objects with a namesake in their destination, or without a cluster."""
+        namespaces = defaultdict[tuple[ObjectKey, str], set[str]](set)
+        ambiguous = set()
         for id, rollup in self._targets_by_id.items():
-            subjects = (finding.about for finding in rollup.findings if finding.about)
+            has_no_stage = is_guessed(rollup) and not (rollup.names and rollup.names.destination)
+            lacks_cluster = has_no_stage or self.is_unnamed(rollup)
+            messages: list[Message] = [*rollup.findings, *rollup.diagnostics]
+            subjects = (message.about for message in messages if message.about)
             for key in (*subjects, *(change.key for change in rollup.resources)):
-                by_destination = namespaces.setdefault(key.short, {})
-                by_destination.setdefault(self._by_target_id[id], set()).add(key.namespace)
-        return namespaces
-
-    @cached_property
-    def _namesakes(self) -> set[ObjectKey]:
-        return {key for key, found in self._namespaces.items() if max(map(len, found.values())) > 1}
+                namespaces[key.short, self._by_target_id[id]].add(key.namespace)
+                if lacks_cluster and has_own_namespace(key):
+                    ambiguous.add(key.short)
+        return ambiguous | {key for (key, _), found in namespaces.items() if len(found) > 1}
 
     def identify(self, key: ObjectKey) -> ObjectKey:
-        """Drop an object's namespace, unless it tells two objects of one destination apart."""
-        return key if key.short in self._namesakes else key.short
+        """Drop an object's namespace, unless the reader needs it to tell which object is meant."""
+        return key if key.short in self._ambiguous_keys else key.short
 
     def name_object(self, change: ResourceChange) -> str:
         """Return "Deployment `web`", with the namespace if `identify` keeps it."""
         return name_object(change, with_namespace=bool(self.identify(change.key).namespace))
 
-    def generalize(self, rollup: TargetRollup, key: ObjectKey) -> ObjectKey:
-        """Also drop the destination from the name: `dev-web` on dev is `prod-web` on prod."""
-        key = self.identify(key)
-        by_destination = self._namespaces.get(key.short, {}).values()
-        if sum(not key.namespace or key.namespace in found for found in by_destination) > 1:
-            return key  # several destinations have this very name
+    def name_application(self, rollup: TargetRollup) -> str:
+        """Return the quoted name of a target's application or stack, or "" if none is declared."""
+        resource_name = rollup.target.resource_name
+        if is_application(rollup):
+            return quote_name(resource_name.rpartition("/")[2])  # `cluster/application`
+        if names := rollup.names:
+            return quote_name(names.application) if names.is_listed or names.is_declared else ""
+        name = rollup.deployment or self._deployment or resource_name
+        return name and quote_name(name)
 
-        def drop_destination(name: str) -> str:
-            words = f"-{name}-"
-            for own in (self._by_target_id[rollup.target.id], rollup.target.environment_name):
-                words = words.replace(f"-{own}-", "-*-")
-            return name if words == "-*-" else words[1:-1]
+    # The names of destinations
 
-        return ObjectKey(key.kind, drop_destination(key.namespace), drop_destination(key.name))
-
-    def _name_all(self, targets: Sequence[TargetRollup], deployment: str) -> Iterator[str]:
+    def _name_all(self, targets: Sequence[TargetRollup]) -> Iterator[str]:
         """Yield the destination of each target, as in the table at the top of this module."""
         locations = []
         for rollup in targets:
             root = self._find_root(rollup)
             environment = rollup.target.environment_name
-            if environment != root.target.environment_name:  # the inventory states the destination
+            clusters = [agent.invocation.evidence.cluster_name for agent in rollup.agents]
+            if is_application(rollup) and any(clusters):
+                locations.append((environment, f"{environment}/{max(clusters)}"))
+            elif environment != root.target.environment_name:  # the inventory states it
                 locations.append((environment, environment))
             elif name := self._get_substitute_name(rollup):
                 locations.append((name, name))
             else:
-                locations.append((environment, _name_cluster(root, deployment)))
+                locations.append((environment, _name_cluster(root, self._deployment)))
 
         environments_per_cluster = Counter(cluster for _, cluster in set(locations))
         clusters_per_environment = Counter(environment for environment, _ in set(locations))
@@ -194,65 +171,103 @@ class Destinations:
             return self._find_root(self._targets_by_id[rollup.target.parent_id])
         return rollup
 
-    def are_listed(self, targets: Iterable[TargetRollup]) -> bool:
-        """Return whether the inventory lists these targets. Only then is their total a fact."""
-        for rollup in targets:
-            if rollup.names and not rollup.names.is_listed:
-                return False
-            if self._has_guessed_stacks and is_stack(rollup):
-                return False
-        return True
+    def is_unnamed(self, rollup: TargetRollup) -> bool:
+        """Return whether a target's destination is only a placeholder, such as the repository."""
+        if self._get_substitute_name(rollup):
+            return False
+        return rollup.names is not None and not rollup.names.destination
 
     def list_names(self, targets: Iterable[TargetRollup]) -> list[str]:
         """Return the destinations of these targets, each once."""
         return list(dict.fromkeys(self._by_target_id[rollup.target.id] for rollup in targets))
 
-    def describe(
-        self,
-        targets: Sequence[TargetRollup],
-        limit: int = _MAX_NAMES,
-        *,
-        counts: bool = False,
-    ) -> str:
-        """Return `prod-eu and prod-us`, a whole environment such as `production`, or `12 clusters`.
+    def list_scopes(self, targets: Iterable[TargetRollup]) -> Scopes:
+        """Return the scopes in which the names of these targets' objects are unique."""
+        scopes = set()
+        for rollup in targets:
+            stack = self.name_application(rollup) if is_stack(rollup) else _NO_STACK
+            scopes.add((stack, self._by_target_id[rollup.target.id]))
+        return frozenset(scopes)
 
-        Args:
-            limit: With more names than this, the destinations are only counted.
-            counts: Add sizes and totals: `production (4)`, `8 of 9 clusters`, `all 9 clusters`.
-        """
-        phrases = [phrase for _, phrase in _describe_guessed(targets, limit)]
-        if declared := list(filterfalse(is_guessed, targets)):
-            phrases.insert(0, self._describe_declared(declared, limit, counts=counts))
+    def group_by_scopes(self, pairs: Iterable[tuple[str, TargetRollup]]) -> list[NameGroup]:
+        """Merge pairs of (object, target) into as few true statements as possible, in order."""
+        return _group_names(pairs, self.list_scopes)
+
+    def group_applications(self, targets: Iterable[TargetRollup]) -> list[NameGroup]:
+        """Likewise for the applications of these targets. One without a name stands alone."""
+        pairs = [(self.name_application(rollup), rollup) for rollup in targets]
+        named = (pair for pair in pairs if pair[0])
+        statements = _group_names(named, lambda group: frozenset(self.list_names(group)))
+        unnamed = [rollup for name, rollup in pairs if not name]
+        return [*statements, NameGroup([], unnamed)] if unnamed else statements
+
+    # Phrases
+
+    def describe(self, targets: Sequence[TargetRollup], width: int = _WIDTH) -> str:
+        """Return "prod-eu and prod-us", a whole environment, or else "12 clusters"."""
+        phrases = [phrase for _, phrase in self._describe_guessed(targets, width)]
+        declared = list(filterfalse(is_guessed, targets))
+        if any(map(self.is_unnamed, declared)):
+            phrases.insert(0, "an unnamed cluster")
+        if named := list(filterfalse(self.is_unnamed, declared)):
+            phrases.insert(0, self._describe_named(named, width))
         return ", and ".join(phrases)
 
-    def _describe_declared(
-        self, targets: Sequence[TargetRollup], limit: int, *, counts: bool
-    ) -> str:
-        unnamed = list(filter(self.is_unnamed, targets))
-        if unnamed and self.count > 1:
-            if named := list(filterfalse(self.is_unnamed, targets)):
-                return f"{self.describe(named, limit, counts=counts)}, plus an unnamed cluster"
-            return join_applications(list(dict.fromkeys(map(self.namer.name_target, unnamed))))
+    def _describe_named(self, targets: Sequence[TargetRollup], width: int) -> str:
+        targets = sorted(targets, key=lambda rollup: self._positions[rollup.target.id])
+        names = list(map(quote_name, self.list_names(targets)))
+        return self._join(self._list_labels(targets), width, self._choose_noun(targets), names)
 
-        labels = self._list_labels(targets, counts=counts)
-        if len(labels) <= limit:
-            return join_with_and(labels)
+    def _describe_guessed(
+        self, targets: Sequence[TargetRollup], width: int
+    ) -> Iterator[tuple[str, str]]:
+        """Yield a preposition and a phrase for the rendered paths, and for the values files."""
+        all_names = [rollup.names for rollup in targets if rollup.names]
+        paths = dict.fromkeys(names.rendered_path for names in all_names)
+        files = dict.fromkeys(names.rendered_values for names in all_names)
+        for preposition, noun, inputs in (
+            ("in", "paths", paths),
+            ("with", "sets of values", files),
+        ):
+            if labels := [format_code(name) for name in inputs if name]:
+                yield preposition, self._join(labels, width, noun, labels)
 
-        count = len(self.list_names(targets))
-        noun = self.choose_noun(targets)
-        # Only the remote clusters with changes are known, so there is no total.
-        if not counts or self._remote_names or not self.are_listed(targets):
-            return format_count(count, noun)
+    def _join(self, labels: Sequence[str], width: int, nouns: str, names: Sequence[str]) -> str:
+        """Join the labels if they fit. Otherwise, count the names, and record them."""
+        text = join_with_and(labels)
+        if len(text) <= width or len(labels) <= 2:
+            return text
+        count = f"{len(names):,} {nouns}"
+        sets = self._counted.setdefault(count, {})
+        number = sets.setdefault(frozenset(names), len(sets) + 1)
+        return _number(count, number)
 
+    def list_counted(self) -> Iterator[str]:
+        """Yield lines such as "12 clusters: a, b, c" for each count that a method has returned."""
+        for count, sets in self._counted.items():
+            for names, number in sets.items():
+                first, *others = wrap_names(sorted(names))
+                yield from (f"{_number(count, number)}: {first}", *others)
+
+    def _list_labels(self, targets: Sequence[TargetRollup]) -> list[str]:
+        """Return quoted destinations, replacing those that make up an environment with its name."""
+        names = self.list_names(targets)
+        if len(names) == 1:
+            return [quote_name(names[0])]
+
+        remaining = set(names)
         peers = self._find_peers(targets)
-        # "4 of 5" would claim that the fifth doesn't get the change.
-        if (peers & self._unknown_destinations).difference(self.list_names(targets)):
-            return format_count(count, noun)
-
-        total = len(peers)
-        if count < total:
-            return f"{count:,} of {format_count(total, noun)}"
-        return f"all {format_count(count, noun)}"
+        labels = []
+        for environment in dict.fromkeys(rollup.target.environment_name for rollup in targets):
+            members = self._by_environment[environment] & peers
+            # The name of an environment adds nothing if it has one destination, or all of them.
+            if not (1 < len(members) < len(peers) and members <= remaining):
+                continue
+            # In `clusters/fleet/{staging,production}`, the environment `fleet` is only a directory.
+            if is_production(environment) or not any(map(is_production, members)):
+                labels.append(quote_name(environment))
+                remaining -= members
+        return labels + [quote_name(name) for name in names if name in remaining]
 
     def _find_peers(self, targets: Sequence[TargetRollup]) -> set[str]:
         """Return all destinations of the same type as these targets: stacks, clusters or both."""
@@ -262,163 +277,79 @@ class Destinations:
             return self._stack_destinations | self._cluster_destinations
         return self._cluster_destinations
 
-    def spell_out(self, targets: Sequence[TargetRollup]) -> Iterator[str]:
-        """Yield a line such as "4 of 9 clusters: a, b, c, d" for each count in `describe`."""
-        named = list(filterfalse(self.is_unnamed, filterfalse(is_guessed, targets)))
-        names = sorted(self.list_names(named))
-        has_all = len(names) == len(self._find_peers(named)) and not self._remote_names
-        if not has_all and len(self._list_labels(named, counts=False)) > _MAX_NAMES:
-            yield f"{self.describe(named, counts=True)}: {', '.join(map(quote_name, names))}"
-
-        for wording, labels in _group_labels(targets, _MAX_NAMES):
-            if len(labels) > _MAX_NAMES:
-                yield f"{len(labels):,} {wording.plural}: {', '.join(sorted(labels))}"
-
-    def _list_labels(self, targets: Sequence[TargetRollup], *, counts: bool) -> list[str]:
-        """Return quoted destinations, replacing those that make up an environment with its name."""
-        names = self.list_names(targets)
-        remaining = set(names)
-        peers = self._find_peers(targets)
-        labels = []
-        for environment in dict.fromkeys(rollup.target.environment_name for rollup in targets):
-            members = self._by_environment[environment] & peers
-            # The name of an environment adds nothing if it has one destination, or all of them.
-            is_informative = 1 < len(members) < len(peers)
-            # In `clusters/fleet/{staging,production}`, the environment `fleet` is only a directory.
-            hides_production = any(map(is_production, members)) and not is_production(environment)
-            if is_informative and not hides_production and members <= remaining:
-                size = f" ({len(members):,})" if counts else ""
-                labels.append(quote_name(environment) + size)
-                remaining -= members
-        return labels + [quote_name(name) for name in names if name in remaining]
+    def _choose_noun(self, targets: Sequence[TargetRollup]) -> str:
+        """Return the noun for counting these destinations, such as "clusters"."""
+        environments = {rollup.target.environment_name for rollup in targets}
+        if environments.issuperset(self.list_names(targets)):
+            return "clusters" if any(map(is_application, targets)) else "environments"
+        if all(map(is_stack, targets)):
+            return "stacks"
+        return "destinations" if any(map(is_stack, targets)) else "clusters"
 
     def locate(
-        self,
-        targets: Sequence[TargetRollup],
-        limit: int = _MAX_NAMES,
-        preposition: str = "on",
+        self, targets: Sequence[TargetRollup], preposition: str = "on", width: int = _WIDTH
     ) -> str:
-        """Return ` on prod-eu` to append to a clause, or "" if the destination needs no name."""
+        """Return " on prod-eu" to append to a clause, or "" if the destination needs no name."""
         phrases = []
         declared = list(filterfalse(is_guessed, targets))
         if self._needs_name(declared):
-            phrases.append(f" {preposition} {self.describe(declared, limit)}")
+            phrases.append(f" {preposition} {self.describe(declared, width)}")
         elif declared:
             return ""  # the guessed inputs alone would read as the complete list
-        for wording, phrase in _describe_guessed(targets, limit):
-            phrases.append(f" {wording.prepositions.get(preposition, preposition)} {phrase}")
+        phrases += (f" {word} {text}" for word, text in self._describe_guessed(targets, width))
         return ", and".join(phrases)
 
     def _needs_name(self, targets: Sequence[TargetRollup]) -> bool:
         if all(map(self.is_unnamed, targets)):
             return False
-        # The only destination is obvious, but is still shown if the user's inventory declares it.
-        declared = (rollup.names and rollup.names.is_declared for rollup in targets)
-        return self.count > 1 or any(declared)
+        # The only destination is obvious, but is still shown if the user's list states it.
+        return self._count > 1 or any(rollup.names and rollup.names.is_listed for rollup in targets)
 
-    def is_unnamed(self, rollup: TargetRollup) -> bool:
-        """Return whether a target's destination is only a placeholder, such as the repository."""
-        if self._get_substitute_name(rollup):
+    def locate_applications(self, targets: Sequence[TargetRollup], width: int = _WIDTH) -> str:
+        """Return " in orders on prod", or " on prod" if the application is obvious."""
+        if self._has_one_application or self._are_alone(targets):
+            return self.locate(targets, width=width)
+
+        statements = self.group_applications(targets)
+        names = [name for statement in statements for name in statement.names]
+        if len(names) > _MAX_APPLICATIONS:
+            noun = "stacks" if all(map(is_stack, targets)) else "applications"
+            count = self._join(names, 0, noun, names)
+            return f" in {count}{self.locate(targets, width=width) if len(statements) == 1 else ''}"
+
+        phrases = (
+            (f" in {join_with_and(names)}" if names else "") + self.locate(group, width=width)
+            for names, group in statements
+        )
+        return ", and".join(filter(None, phrases))
+
+    def _are_alone(self, targets: Sequence[TargetRollup]) -> bool:
+        """Return whether these are paths, each the only affected one of its named cluster."""
+        if any(is_stack(one) or is_application(one) or self.is_unnamed(one) for one in targets):
             return False
-        return rollup.names is not None and not rollup.names.destination
+        ids = {rollup.target.id for rollup in targets}
+        return all(self._affected_ids[name] <= ids for name in self.list_names(targets))
 
-    def locate_without_cluster(
-        self, changes: Sequence[tuple[TargetRollup, ResourceChange]], preposition: str = "in"
-    ) -> str:
-        """Return ` in the namespace shop-prod` or ` in ferry-crew`, if no cluster has a name.
+    def locate_object(self, targets: Sequence[TargetRollup], width: int = _WIDTH) -> str:
+        """Like `locate`, but add the stacks, because an address is unique only in its stack."""
+        if all(map(is_stack, targets)):
+            return self.locate_applications(targets, width)
+        return self.locate(targets, width=width)
 
-        The application's name decides what else the reader needs:
-
-            api, found in the target ferry-crew      the target, as others may have an `api` too
-            api, in the namespace shop-prod          the namespace, as it names a stage
-            api, found in the target `apps`          its namespace, such as that of a tenant
-            the target api stops or deletes objects  its namespace, as it may deploy to several
-            the target api has another change        ""
-        """
-        applications = {self.namer.name_change(rollup, change) for rollup, change in changes}
-        target_names = {self.namer.name_target(rollup) for rollup, _ in changes}
-        # Unlike the name of a target, one that was guessed from the objects may not be unique.
-        is_from_objects = applications != target_names
-        parents = {rollup.target.parent_id for rollup, _ in changes}
-        peers = [peer for peer in self._targets_by_id.values() if peer.target.parent_id in parents]
-        has_path = any(is_guessed(rollup) for rollup, _ in changes)
-        if is_from_objects and len(target_names) == 1 and len(peers) > 1 and not has_path:
-            (name,) = target_names
-            is_readable = quote_name(name) == name  # a long name would lose its distinct end
-            if is_readable and not (is_collection(name) or name in applications):
-                return f" {preposition} {name}"
-
-        namespaces = _list_shared_namespaces(change for _, change in changes)
-        stages = set(map(rank_stage, namespaces)) - {None, *map(rank_stage, applications)}
-        is_loss = any(scales_to_zero(change) or is_destructive(change) for _, change in changes)
-        has_new_name = any(not (is_collection(name) or name in applications) for name in namespaces)
-        if not (stages or (has_new_name and (is_from_objects or is_loss))):
-            return ""
-
-        noun = "namespace" if len(namespaces) == 1 else "namespaces"
-        return f" {preposition} the {noun} {join_applications(namespaces, 'namespace')}"
-
-    def locate_applications(self, targets: Sequence[TargetRollup]) -> str:
-        """Return ` in orders on prod`. The application is left out if no other is affected."""
-        applications = self._describe_applications(targets)
-        return (f" in {applications}" if applications else "") + self.locate(targets)
-
-    def _describe_applications(self, targets: Sequence[TargetRollup]) -> str:
-        counts = Counter(map(self.namer.name_concerned, targets))
-        names = [name for name, _ in counts.most_common() if name]
-        is_obvious = self._has_one_application and names == [self.namer.name_target(targets[0])]
-        if is_obvious or not names:
-            return ""
-        return join_applications(names, "stack" if all(map(is_stack, targets)) else "application")
-
-    def locate_object(self, targets: Sequence[TargetRollup]) -> str:
-        """Like `locate`, but add the application or stack if the object's name is ambiguous.
-
-        A Terraform address is unique only in its stack. A cluster can run several copies of one
-        base, such as `shop-staging` and `shop-prod`.
-        """
-        if not all(map(is_stack, targets)):
-            target_count = len({rollup.target.id for rollup in targets})
-            if target_count == len(self.list_names(targets)):
-                return self.locate(targets)
-            names = dict.fromkeys(map(self.namer.name_target, targets))
-            return f" in {join_applications(list(names))}{self.locate(targets)}"
-
-        by_stack = defaultdict[str, list[TargetRollup]](list)
-        for rollup in targets:
-            by_stack[self.namer.name_target(rollup)].append(rollup)
-        # "in db and net on dev and prod" would claim all four combinations.
-        if len(by_stack) <= _MAX_NAMES and len(set(map(self.locate, by_stack.values()))) > 1:
-            return ", and".join(map(self.locate_applications, by_stack.values()))
-        return self.locate_applications(targets)
-
-    def list_scopes(self, targets: Iterable[TargetRollup]) -> Scopes:
-        """Return the scopes in which the names of these targets' objects are unique."""
-        scopes = set()
-        for rollup in targets:
-            stack = self.namer.name_target(rollup) if is_stack(rollup) else _NO_STACK
-            scopes.add((stack, self._by_target_id[rollup.target.id]))
-        return frozenset(scopes)
+    def locate_unless(self, targets: Sequence[TargetRollup], implied: Scopes | None) -> str:
+        """Like `locate_object`, but return "" for the `implied` scopes."""
+        return "" if self.list_scopes(targets) == implied else self.locate_object(targets)
 
     def describe_scopes(self, targets: Sequence[TargetRollup]) -> str:
-        """Return the cell "Where" of a table: `production (4)`, or `shop on prod` for stacks."""
+        """Return the cell "Where" of a table: "production", or "shop on prod" for stacks."""
         if self._has_one_application or not all(map(is_stack, targets)):
-            return self.describe(targets, counts=True)
-        return self._describe_applications(targets) + self.locate(targets)
+            return self.describe(targets)
+        return self.locate_applications(targets).removeprefix(" in ").replace(", and in ", "; ")
 
-    def choose_noun(self, targets: Sequence[TargetRollup]) -> str:
-        """Return the noun for counting these destinations, such as "cluster" or "stack"."""
-        if all(map(self._is_named_after_environment, targets)):
-            return "cluster" if any(map(is_application, targets)) else "environment"
-        if all(map(is_stack, targets)):
-            return "stack"
-        if self._cluster_destinations.issuperset(self.list_names(targets)):
-            return "cluster"
-        return "destination"
 
-    def _is_named_after_environment(self, rollup: TargetRollup) -> bool:
-        name = self._by_target_id[rollup.target.id]
-        return name in (rollup.target.environment_name, DEFAULTS_DESTINATION)
+def has_own_namespace(key: ObjectKey) -> bool:
+    """Return False for `default`, which a plan assumes if nothing sets a namespace."""
+    return key.namespace not in ("", "default")
 
 
 def is_guessed(rollup: TargetRollup) -> bool:
@@ -426,67 +357,24 @@ def is_guessed(rollup: TargetRollup) -> bool:
     return bool(rollup.names and rollup.names.rendered_input)
 
 
-def _group_labels(
-    targets: Iterable[TargetRollup], limit: int
-) -> list[tuple[_InputWording, list[str]]]:
-    """Return the quoted paths and the quoted values files of the guessed targets.
-
-    More than `limit` labels get counted, so then each application has its own.
-    """
-    paths = defaultdict[str, set[str]](set)
-    values = defaultdict[str, set[str]](set)
-    for names in filter(None, (rollup.names for rollup in targets)):
-        if names.rendered_values == DEFAULTS_DESTINATION:
-            values["the default values"].add(names.application)
-        elif names.rendered_values:
-            values[format_code(names.rendered_values)].add(names.application)
-        elif names.rendered_path:
-            paths[format_code(names.rendered_path)].add(names.application)
-
-    return [
-        (wording, list(labels if len(labels) <= limit else _separate_applications(labels)))
-        for wording, labels in ((_PATHS, paths), (_VALUES, values))
-        if labels
-    ]
+def _number(count: str, number: int) -> str:
+    """Tell apart different sets of destinations that have the same size."""
+    return f"{count} (set {number})" if number > 1 else count
 
 
-def _separate_applications(applications_by_label: Mapping[str, set[str]]) -> Iterator[str]:
-    """Yield labels that can be counted: the `overlays/prod` of two applications are two paths."""
-    for label, applications in applications_by_label.items():
-        if len(applications) == 1:
-            yield label
-        else:
-            yield from (f"{label} of {quote_name(name)}" for name in sorted(applications))
+def _group_names(
+    pairs: Iterable[tuple[str, TargetRollup]], make_key: Callable[[list[TargetRollup]], Hashable]
+) -> list[NameGroup]:
+    by_name = defaultdict[str, dict[TargetId, TargetRollup]](dict)
+    for name, rollup in pairs:
+        by_name[name][rollup.target.id] = rollup
 
-
-def _describe_guessed(
-    targets: Iterable[TargetRollup], limit: int
-) -> Iterator[tuple[_InputWording, str]]:
-    for wording, labels in _group_labels(targets, limit):
-        is_short = len(labels) <= limit
-        yield wording, join_with_and(labels) if is_short else f"{len(labels):,} {wording.plural}"
-
-
-def join_applications(names: Sequence[str], noun: str = "application") -> str:
-    """Return `orders`, `orders and menu`, or `orders, menu and 3 other applications`."""
-    words = list(map(quote_name, names))
-    if len(words) > _MAX_NAMES:
-        words.sort(key=lambda word: not is_production(word))  # a count mustn't hide `shop-prod`
-        shown = words[: _MAX_NAMES - 1]
-        words = [*shown, format_count(len(words) - len(shown), f"other {noun}")]
-    return join_with_and(words)
-
-
-def _list_shared_namespaces(changes: Iterable[ResourceChange]) -> list[str]:
-    """Return the namespaces, production first, or none if different objects change in each."""
-    objects = defaultdict[str, set[tuple[str, str]]](set)
-    for change in changes:
-        # A deployer is usually in the namespace of its controller.
-        if change.namespace and change.kind not in DEPLOYER_KINDS:
-            objects[change.namespace].add((change.short_title, change.summary))
-    if len(set(map(frozenset, objects.values()))) > 1:
-        return []
-    return sorted(objects, key=lambda name: not is_production(name))
+    statements: dict[Hashable, tuple[list[str], dict[TargetId, TargetRollup]]] = {}
+    for name, targets in by_name.items():
+        names, all_targets = statements.setdefault(make_key(list(targets.values())), ([], {}))
+        names.append(name)
+        all_targets.update(targets)
+    return [NameGroup(names, list(targets.values())) for names, targets in statements.values()]
 
 
 def _find_remote_cluster(rollup: TargetRollup) -> str | None:

@@ -10,7 +10,6 @@ from itertools import takewhile
 
 from foretell.text.wording import abbreviate_hashes, shorten
 
-_MAX_NAME_LENGTH = 40
 _KEPT_PREFIX_LENGTH = len("sha-1234567")
 _CONTEXT_LENGTH = 4
 """How many characters `quote_change` keeps before the first difference."""
@@ -23,18 +22,10 @@ def quote_name(name: str) -> str:
 
     >>> quote_name("web"), quote_name("No"), quote_name("web is safe")
     ('web', '`No`', '`web is safe`')
-    >>> quote_name("warehouse-inventory-synchronization-worker-eu2")
-    '`warehouse-inventory-synchronization…-eu2`'
     """
     name = abbreviate_hashes(name)
-    if _PLAIN_WORD.fullmatch(name) and name.lower() not in _VERDICT_WORDS:
-        return name
-
-    # Generated names, such as those of an ApplicationSet, often differ only in their last word.
-    start, hyphen, last_word = name.rpartition("-")
-    if hyphen and len(name) > _MAX_NAME_LENGTH > 2 * len(last_word):
-        name = f"{start[: _MAX_NAME_LENGTH - len(last_word) - len('…-')]}…-{last_word}"
-    return format_code(name, _MAX_NAME_LENGTH)
+    is_plain = _PLAIN_WORD.fullmatch(name) and name.lower() not in _VERDICT_WORDS
+    return name if is_plain else format_code(name)
 
 
 def quote_change(old: str, new: str) -> tuple[str, str]:

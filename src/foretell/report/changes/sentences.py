@@ -3,7 +3,7 @@
 `list_facts` turns a change into facts: statements that have a subject and a predicate.
 
     subject             predicate
-    Deployment `web`    restarts with the image 1.8.2 → 1.9.0
+    Deployment `web`    gets the image 1.8.2 → 1.9.0
     Service `web`       gets `clusterIP: None`, and loses `type`
 
 The two stay separate until `format_sentence`, so that objects with the same predicate can share a
@@ -29,7 +29,11 @@ from foretell.model.result import PLAN_KIND, UNRENDERED
 from foretell.model.update import Update
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.quoting import format_code, quote_change, quote_name
-from foretell.report.changes.updates import list_image_updates, list_other_fields
+from foretell.report.changes.updates import (
+    list_declared_updates,
+    list_image_updates,
+    list_other_fields,
+)
 from foretell.text.diff.fields import (
     FieldAction,
     FieldChange,
@@ -41,6 +45,8 @@ from foretell.text.wording import format_count, join_with_and
 
 _MAX_DESCRIBED_FIELDS = 3
 _MAX_NAMED = 3
+_MAX_FULL_NAMES = 6
+_MAX_LIST_LENGTH = 360
 _ENCRYPTED_KEYS = ("data", "stringData", "encryptedData", "sops")
 _GENERIC_KEYS = frozenset(
     {"spec", "template", "jobTemplate", "metadata", "data", "stringData", "values"}
@@ -61,7 +67,6 @@ _CHANGES = Verb("changes", "change")
 _GETS = Verb("gets", "get")
 _LOSES = Verb("loses", "lose")
 _REORDERS = Verb("reorders", "reorder")
-_RESTARTS = Verb("restarts", "restart")
 _STAYS = Verb("stays", "stay")
 
 
@@ -88,16 +93,13 @@ class Fact(NamedTuple):
     rank: float
 
 
-def list_facts(
-    change: ResourceChange, subject: str, versions: NewVersions, *, restarts: bool = False
-) -> Iterator[Fact]:
-    """Yield a fact for each new image of an object, and one for the rest of its change.
+def list_facts(change: ResourceChange, subject: str, versions: NewVersions) -> Iterator[Fact]:
+    """Yield a fact for each new image or chart of an object, and one for the rest of its change.
 
     Args:
         subject: The object's name in the sentence, from `name_object`.
         versions: The new chart and image versions. Fields that only repeat one, such as version
             labels, aren't described, so a change may have no facts.
-        restarts: Whether the change restarts the object's pods.
     """
     rank = rank_by_risk(change)
     if predicate := _describe_action(change):
@@ -107,8 +109,9 @@ def list_facts(
     image_updates = list(dict.fromkeys(list_image_updates(change)))
     for update in image_updates:
         image = f"the image {format_update(update, change.name)}"
-        phrase = Phrase(_RESTARTS, f"with {image}") if restarts else Phrase(_GETS, image)
-        yield Fact(subject, (phrase,), rank)
+        yield Fact(subject, (Phrase(_GETS, image),), rank)
+    for update in list_declared_updates(change):
+        yield Fact(subject, (Phrase(_GETS, f"the version {format_versions(update)}"),), rank)
 
     fields = [field for field in list_other_fields(change, versions) if not is_checksum(field)]
     if REENCRYPTED in change.notes:
@@ -116,11 +119,8 @@ def list_facts(
         phrases.append(Phrase(_IS, REENCRYPTED))
     else:
         phrases = _describe_fields(fields) if change.fields else [Phrase(_CHANGES)]
-    if not image_updates:  # otherwise, the image's fact covers the restart
-        if restarts:
-            phrases.append(Phrase(_RESTARTS))
-        elif not phrases and any(map(is_checksum, change.fields)):
-            phrases.append(Phrase(_CHANGES, "a checksum"))
+    if not (image_updates or phrases) and any(map(is_checksum, change.fields)):
+        phrases.append(Phrase(_CHANGES, "a checksum"))
     if phrases:
         yield Fact(subject, tuple(phrases), rank)
 
@@ -131,7 +131,7 @@ def format_sentence(subjects: Sequence[str], predicate: Predicate) -> str:
 
 
 def format_predicate(predicate: Predicate, *, is_plural: bool = False) -> str:
-    """Return the words after the subject: "loses `replicas`, and restarts"."""
+    """Return the words after the subject: "gets `paused: true`, and loses `replicas`"."""
     *first, last = (
         f"{phrase.verb.plural if is_plural else phrase.verb.singular} {phrase.rest}".rstrip()
         for phrase in predicate
@@ -146,15 +146,35 @@ def join_objects(names: Sequence[str], limit: int = _MAX_NAMED) -> str:
     return join_with_and(names)
 
 
+def wrap_names(names: Sequence[str]) -> list[str]:
+    """Join all names, in lines that are short enough to be shown whole.
+
+    A long list states a kind once for its neighbors: "Service `a`, `b`, `c`, ConfigMap `a`".
+    """
+    lines: list[list[str]] = [[]]
+    length = 0
+    previous_kind = ""
+    for name in names:
+        kind, separator, rest = name.partition(" `")
+        if length and length + len(name) > _MAX_LIST_LENGTH:
+            lines.append([])
+            length = 0
+        is_repeat = length and separator and kind == previous_kind and len(names) > _MAX_FULL_NAMES
+        lines[-1].append(f"`{rest}" if is_repeat else name)
+        length += len(lines[-1][-1]) + len(", ")
+        previous_kind = kind
+    return [", ".join(line) for line in lines] if lines[1:] else [join_with_and(lines[0])]
+
+
 def name_object(change: ResourceChange, *, with_namespace: bool = False) -> str:
-    """Return "Deployment `web`", or the address of a Terraform resource."""
+    """Return "Deployment `web`", or a Terraform address. It's whole, so it tells objects apart."""
     if not change.is_object:
         is_file = change.result_kind == UNRENDERED
         return f"The input {format_code(change.name)}" if is_file else format_code(change.name)
     if change.short_title == change.name:  # a Terraform address already includes the type
-        return format_code(change.name)
+        return format_code(change.name, limit=len(change.name))
     name = f"{change.namespace}/{change.name}" if with_namespace else change.name
-    return f"{quote_name(change.kind)} {format_code(name)}"
+    return f"{quote_name(change.kind)} {format_code(name, limit=len(name))}"
 
 
 def name_objects(changes: Sequence[ResourceChange]) -> list[str]:
@@ -186,7 +206,7 @@ def format_update(update: Update, context: str = "") -> str:
     ('redis 7.2 → 7.4', '7.2 → 7.4')
     """
     versions = format_versions(update)
-    return versions if is_named_by(update, context) else f"{quote_name(update.name)} {versions}"
+    return versions if _is_named_by(update, context) else f"{quote_name(update.name)} {versions}"
 
 
 def format_versions(update: Update) -> str:
@@ -194,7 +214,7 @@ def format_versions(update: Update) -> str:
     return " → ".join(quote_change(update.old, update.new))
 
 
-def is_named_by(update: Update, name: str) -> bool:
+def _is_named_by(update: Update, name: str) -> bool:
     """Return whether either name contains the other. An update of the repository has no name."""
     shorter, longer = sorted((update.name, name), key=len)
     return update.changes_repository or f"-{shorter}-" in f"-{longer}-"

@@ -1,4 +1,4 @@
-"""Check whether a target fails, breaks something, or has an unknown result.
+"""Check a target's type, and whether it fails, breaks something, or has an unknown result.
 
 A target's `TargetRollup` combines all of its results, findings and policy verdicts.
 """
@@ -12,6 +12,17 @@ from foretell.text.wording import join_names
 
 UNDEPLOYED = "Merged, not yet deployed"
 """The label of changes that a pull request doesn't cause."""
+
+
+def is_stack(rollup: TargetRollup) -> bool:
+    """Return whether Terraform plans the target."""
+    types = [agent.invocation.agent.type for agent in rollup.agents]
+    return bool(types) and all(name.startswith("terra") for name in types)
+
+
+def is_application(rollup: TargetRollup) -> bool:
+    """Return whether the target is one Flux or Argo CD application within a cluster."""
+    return bool(rollup.target.parent_id or rollup.target.cluster)
 
 
 def is_unknown(rollup: TargetRollup) -> bool:

@@ -9,10 +9,8 @@ import re
 from collections.abc import Iterable, Iterator
 
 from foretell.model.change import Action, ResourceChange
-from foretell.model.changed_file import ChangedFile
 from foretell.model.images import list_image_changes, split_image
 from foretell.model.impact import changes_image, is_metadata
-from foretell.model.rollup import TargetRollup
 from foretell.model.update import Update
 from foretell.model.versions import NewVersions, changes_chart_version, is_checksum
 from foretell.text.diff.fields import FieldChange
@@ -68,22 +66,13 @@ def list_image_updates(change: ResourceChange) -> Iterator[Update]:
             )
 
 
-def list_chart_updates(change: ResourceChange) -> Iterator[Update]:
-    """Yield the chart updates in a deployer's spec, or in any object's chart label."""
-    yield from list_declared_updates(change)
-
+def list_label_updates(change: ResourceChange) -> Iterator[Update]:
+    """Yield the new version in an object's chart label."""
     for field in change.fields:
         if field.path.startswith("metadata.") and _CHART_LABEL.search(field.path):
             old, new = (_NAME_AND_VERSION.fullmatch(str(text)) for text in (field.old, field.new))
             if old and new and old["name"] == new["name"]:
                 yield Update(new["name"], old["version"], new["version"])
-
-
-def list_dependency_updates(rollup: TargetRollup, files: Iterable[ChangedFile]) -> Iterator[Update]:
-    """Yield the chart updates in the Chart.yaml and kustomization files that a target reads."""
-    for file in files:
-        if rollup.target.id in file.targets:
-            yield from file.updates
 
 
 def find_new_versions(changes: Iterable[ResourceChange]) -> NewVersions:
@@ -115,9 +104,9 @@ def changes_only_versions(change: ResourceChange, versions: NewVersions) -> bool
 
 
 def changes_own_settings(deployer: ResourceChange) -> bool:
-    """Return whether a deployer changes something that its objects can't show, such as `prune`."""
+    """Return whether a deployer changes its version, or a setting such as `prune`."""
     fields = list_other_fields(deployer, find_new_versions([deployer]))
-    return not all(
+    return any(list_declared_versions(deployer)) or not all(
         _RENDERED_SETTING.match(field.path) or is_metadata(field.path) for field in fields
     )
 

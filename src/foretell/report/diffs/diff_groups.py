@@ -60,7 +60,8 @@ class DiffGroup(Frozen):
         is_collapsed: Whether the diff is shown only on request.
         is_helm_values: Whether it's a diff of Helm values whose effect the objects' diffs show.
         changes: All changes that the diff represents. It shows the first.
-        needs_namespace: Whether only the namespace tells its object from another changed one.
+        similarity: How the other objects resemble the first, such as "The same".
+        others: In a commit's report, sentences that name all of them.
     """
 
     title: str
@@ -71,7 +72,8 @@ class DiffGroup(Frozen):
     is_collapsed: bool = False
     is_helm_values: bool = False
     changes: tuple[SharedChange, ...] = ()
-    needs_namespace: bool = False
+    similarity: str = ""
+    others: tuple[str, ...] = ()
 
     @property
     def diff(self) -> str:
@@ -121,7 +123,7 @@ def group_diffs(
 
     Args:
         is_brief: Merge more, for the report of a commit: even two objects share a diff, and they
-            may be on different targets.
+            may be on different targets. The caller then names the other objects.
         omitted: Changes that get no diff.
     """
     entries = list(_rank_changes(change_groups, omitted))
@@ -130,7 +132,9 @@ def group_diffs(
     ambiguous_titles = _find_ambiguous_titles(entries)
     ungrouped = [group[0] for group in groups[:_MAX_OUTLIER_CANDIDATES] if len(group) == 1]
     return [
-        _make_group(group, _format_title(group[0].shared, ambiguous_titles), ungrouped)
+        _make_group(
+            group, _format_title(group[0].shared, ambiguous_titles), ungrouped, is_brief=is_brief
+        )
         for group in groups
     ]
 
@@ -220,10 +224,11 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
         return entry.shared  # unique, so an added or deleted object keeps its own diff
 
     # In a brief report, equal edits share a diff across targets and kinds of objects.
-    risk = entry.rank, change.tags
+    risk = entry.rank, list_tags_without_cluster(change) if is_brief else change.tags
     if is_brief and change.plan_text:
         return risk, _list_planned_lines(change)
-    if is_brief and entry.rank < MINOR_RANK and change.fields:
+    is_notable = entry.rank < MINOR_RANK or entry.without_bumps.changes_only_versions
+    if is_brief and is_notable and change.fields:
         return risk, entry.field_keys
 
     if not entry.without_bumps.patch.hunks:
@@ -244,6 +249,11 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
     return risk, entry.target_names, content
 
 
+def list_tags_without_cluster(change: ResourceChange) -> tuple[str, ...]:
+    """Return the tags that are equal for all clusters of a hub."""
+    return tuple(tag for tag in change.tags if tag != f"cluster {change.cluster}")
+
+
 def _list_planned_lines(change: ResourceChange) -> tuple[str, ...]:
     """Return the lines that must match for two Terraform updates to count as the same.
 
@@ -260,7 +270,11 @@ def _list_planned_lines(change: ResourceChange) -> tuple[str, ...]:
 
 
 def _make_group(
-    entries: Sequence[_RankedChange], title: str, ungrouped: Sequence[_RankedChange]
+    entries: Sequence[_RankedChange],
+    title: str,
+    ungrouped: Sequence[_RankedChange],
+    *,
+    is_brief: bool,
 ) -> DiffGroup:
     """Return the first entry's diff, with a note about the other, similar entries.
 
@@ -276,23 +290,24 @@ def _make_group(
     patch, hunk_ranks = shown.sort_by_risk() if change.is_object else (shown.patch, [])
     if change.plan_text:
         # Terraform names every resource, and the note has room for only a few.
-        unnamed = dict.fromkeys(
-            entry.full_change.name for entry in entries[1 + _MAX_LISTED_NAMES :]
-        )
+        without_note = () if is_brief else entries[1 + _MAX_LISTED_NAMES :]
+        unnamed = dict.fromkeys(entry.full_change.name for entry in without_note)
         patch = Patch(change.plan_text + "".join(f"# the same for {name}\n" for name in unnamed))
 
+    are_equal = len({entry.field_keys for entry in entries}) == 1
+    others = () if is_brief else _name_others(entries, ungrouped)
     # The first hunk gets the rank of the whole change, and no later hunk may outrank it.
     ranks = (first.rank, *(max(rank, first.rank) for rank in hunk_ranks[1:]))
     return DiffGroup(
         title=f"Helm {title}" if is_helm_values else title,
         patch=patch,
         target_names=tuple(dict.fromkeys(name for entry in entries for name in entry.target_names)),
-        note=" ".join(_format_notes(entries, ungrouped)),
+        note=" ".join([*others, *_format_notes(entries, counts_shown_lines=not is_brief)]),
         ranks=ranks,
         is_collapsed=is_collapsed,
         changes=tuple(entry.shared for entry in entries),
         is_helm_values=is_helm_values,
-        needs_namespace=first.needs_namespace,
+        similarity="The same" if are_equal else _describe_similarity(entries),
     )
 
 
@@ -321,25 +336,30 @@ def _format_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
     return " ".join(filter(None, parts))
 
 
-def _format_notes(
+def _name_others(
     entries: Sequence[_RankedChange], ungrouped: Sequence[_RankedChange]
 ) -> Iterator[str]:
-    """Yield sentences about the objects and version bumps that a group's diff omits."""
-    first, *others = entries
+    """Yield sentences about the objects that a group's diff omits."""
     _, *names = dict.fromkeys(entry.name for entry in entries)
     if names:
         listed = ", ".join(names[:_MAX_LISTED_NAMES])
         ending = ", …" if len(names) > _MAX_LISTED_NAMES else "."
         count = format_count(len(names), "other object")
         yield f"{_describe_similarity(entries)} in {count}: {listed}{ending}"
-        yield from _describe_outliers(first, ungrouped)
+        yield from _describe_outliers(entries[0], ungrouped)
+
+
+def _format_notes(entries: Sequence[_RankedChange], *, counts_shown_lines: bool) -> Iterator[str]:
+    """Yield sentences about the checksums and version bumps that a group's diff omits."""
+    first, *others = entries
     if _has_several_checksums(entries):
         yield "The checksums differ between targets or objects, and only the first is shown."
 
     lines_per_bump = Counter(first.without_bumps.collapsed_lines)
     for entry in others:
         lines_per_bump.update(entry.without_bumps.collapsed_lines)
-        if entry.without_bumps.changes_only_versions:  # its remaining hunks aren't shown either
+        # Its remaining hunks aren't shown either.
+        if entry.without_bumps.changes_only_versions and counts_shown_lines:
             lines_per_bump.update(entry.without_bumps.shown_lines)
     yield from describe_version_bumps(lines_per_bump)
 

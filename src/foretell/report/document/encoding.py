@@ -46,7 +46,7 @@ from foretell.report.document.schema import (
     VersionRefDocument,
 )
 from foretell.report.layout import ReportLayout
-from foretell.report.sections.headline.model import Headline
+from foretell.report.sections.headline_model import Headline
 from foretell.text.exact_json import replace_surrogates
 
 

@@ -9,7 +9,6 @@ from foretell.report.html.plan_view import TargetsView
 from foretell.report.html.query import Query
 from foretell.report.html.render import make_environment
 from foretell.report.html.syntax import ColorBudget
-from foretell.report.sections.files import describe_files
 from foretell.report.sections.object_table import CHANGE_COLUMNS
 
 MAX_DIFF_LINES = 2_000
@@ -22,7 +21,6 @@ def render_plan_file(report: CommitReport) -> str:
         "plans.html",
         plan=_CommitView(report),
         query=Query(),
-        file_counts=describe_files(report.files),
     )
 
 

@@ -30,7 +30,7 @@ from foretell.report.html.plan_rows import TargetRow, get_kind_label, sum_lines
 from foretell.report.html.plan_view import TargetsView
 from foretell.report.html.query import Query
 from foretell.report.html.stored_text import DiffExcerpt, TextRef
-from foretell.report.sections.headline.model import DisplayStatus
+from foretell.report.sections.headline_model import DisplayStatus
 from foretell.text.diff.hunks import has_hunks
 from foretell.text.invisible import escape_invisible
 

@@ -25,7 +25,7 @@ from foretell.report.html.query import Query
 from foretell.report.layout import ReportLayout
 from foretell.report.sections.cells import Cell
 from foretell.report.sections.findings import FindingLine
-from foretell.report.sections.headline.model import DisplayStatus
+from foretell.report.sections.headline_model import DisplayStatus
 from foretell.report.sections.object_table import ChangeRow
 from foretell.text.invisible import escape_invisible
 
@@ -82,7 +82,7 @@ class GroupRow:
     @cached_property
     def preexisting_facts(self) -> list[str]:
         """Notes for "About this plan" that also apply to the base branch, such as missing CRDs."""
-        return ReportLayout.of_targets(*self.group.targets).list_preexisting_facts()
+        return ReportLayout.of_targets(*self.group.targets).preexisting_facts
 
     @cached_property
     def search_text(self) -> str:

@@ -36,7 +36,7 @@ from foretell.report.changes.updates import find_new_versions
 from foretell.report.html.plan_rows import GroupRow, ObjectRow, TargetRow, Variant
 from foretell.report.html.query import Query
 from foretell.report.layout import ReportLayout
-from foretell.report.sections.headline.model import DisplayStatus
+from foretell.report.sections.headline_model import DisplayStatus
 from foretell.report.sections.object_table import describe_action
 from foretell.text.stages import rank_rollout
 

@@ -17,7 +17,7 @@ from jinja2 import ChoiceLoader, Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from foretell.model.plan import make_page_path
-from foretell.model.summary_text import describe_unaffected, format_denial_note
+from foretell.model.summary_text import format_denial_note
 from foretell.report.html.diff import render_diff
 from foretell.report.html.paging import TablePage, select_page
 from foretell.report.html.prose import render_prose
@@ -83,7 +83,6 @@ def make_environment(*packages: str) -> Environment:
         split_code=split_code,
         CHANGE_AND_DESTINATION_COLUMNS=CHANGE_AND_DESTINATION_COLUMNS,
         describe_action=describe_action,
-        describe_unaffected=describe_unaffected,
         select_page=select_page,
         TablePage=TablePage,
         list_approvals=list_approvals,

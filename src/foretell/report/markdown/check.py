@@ -26,7 +26,7 @@ from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import Annotation, make_annotations
 from foretell.report.markdown.budget import join_paragraphs
 from foretell.report.markdown.check_text import format_plan_text, format_target_text
-from foretell.report.markdown.commit import append_diffs, format_ending, format_overview
+from foretell.report.markdown.commit import fold_diffs, format_ending, format_overview
 from foretell.report.markdown.escape import escape_inline, to_single_line, truncate_lines
 from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import format_highlights, format_target_table
@@ -104,7 +104,7 @@ def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckCo
     check = CheckContent(
         title=truncate_with_hash(layout.headline.text, NAME_LIMIT),
         summary=(format_overview(layout, limit - len(ending)) + ending).lstrip(),
-        text=append_diffs("", layout.diffs, limit).strip(),
+        text=fold_diffs("", layout.diffs, limit).text.strip(),
         conclusion=report.conclusion,
         annotations=make_annotations(layout.targets, report.files),
         url=_choose_details_url(report),

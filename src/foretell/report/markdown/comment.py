@@ -18,7 +18,7 @@ from foretell.report.layout import ReportLayout
 from foretell.report.markdown.body import format_body
 from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code
-from foretell.report.markdown.findings import format_about, format_text
+from foretell.report.markdown.findings import format_folded_list, format_text
 from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import join_target_names
 from foretell.report.sections.approvals import APPROVALS
@@ -116,8 +116,8 @@ def _format_below_table(report: PlanReport, layout: ReportLayout) -> Iterator[st
         yield f"**Compared with:** {format_text(layout.baselines)}"
     if report.push is not None:
         yield _describe_push(report.push)
-    if about := format_about(layout.list_preexisting_facts(), _MAX_ABOUT_LENGTH):
-        yield about.rstrip()
+    if about := format_folded_list(layout.about, _MAX_ABOUT_LENGTH):
+        yield about
 
 
 def _describe_push(push: PushChanges) -> str:

@@ -2,25 +2,28 @@
 
 `ReportLayout` chooses the content. This module adds the Markdown and enforces the size limit:
 
-    headline     "Foretell: player 1.3.10 → 1.3.11 on prod"
-    overview     alerts, a table or list of changes, and the diffs if they're short ("open diffs")
-    diffs        the remaining diffs, collapsed
+    headline     "Foretell: Image `player` 1.3.10 → 1.3.11 on prod"
+    overview     alerts, the changes in words, and the diffs that fit into 90 lines ("open diffs")
+    diffs        the remaining diffs, folded
     next steps   how to unblock the pull request
     ending       "About this plan", and a line of small print
     approvals    the hashes for `foretell apply`
 
-Each part that grows with the plan is capped at a fraction of the limit, its `budget` in characters.
-The collapsed diffs get the space that is left. See tests/golden/commits/ for examples.
+A `budget` is in characters. The alerts get all the room that they need, the overview gets up to
+half of the rest, and the folded diffs get what is left.
+See tests/golden/commits/ for examples.
 """
 
 from collections import defaultdict
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from foretell.model.commit import CommitReport
 from foretell.model.digest import abbreviate_plan_hashes
-from foretell.report.changes.application_names import is_stack
+from foretell.model.plan import TargetId
+from foretell.report.changes.target_status import is_stack
 from foretell.report.diffs.diff_groups import DiffGroup
-from foretell.report.diffs.lines import format_diff_lines
+from foretell.report.diffs.lines import MAX_LINE_LENGTH, format_diff_lines
 from foretell.report.layout import MAX_ITEMS, ReportLayout
 from foretell.report.markdown.budget import (
     join_lines_within_limit,
@@ -29,33 +32,41 @@ from foretell.report.markdown.budget import (
 )
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH, format_approvals
 from foretell.report.markdown.escape import (
+    TEXT_LIMIT,
     escape_inline,
     format_code_block,
     to_single_line,
 )
 from foretell.report.markdown.findings import (
-    format_about,
     format_finding_lines,
     format_folded_list,
     format_text,
+    is_cut,
 )
-from foretell.report.markdown.next_steps import format_next_steps
+from foretell.report.markdown.next_steps import Advice, format_next_steps
 from foretell.report.markdown.table import format_rows
-from foretell.report.markdown.truncation import append_diffs_within_limit
+from foretell.report.markdown.truncation import FittedDiffs, fit_diffs
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
-from foretell.report.sections.findings import LOSES_DATA
 from foretell.text.diff.hunks import remove_header
-from foretell.text.wording import abbreviate_hashes, format_count, join_names
+from foretell.text.wording import abbreviate_hashes, join_names
 
-_MAX_UNGROUPED_DIFFS = 2
-"""More collapsed diffs than this are wrapped in one `<details>` element."""
+_MAX_UNGROUPED_DIFFS = 5
+"""More folded diffs than this share one fold."""
 
 _MAX_DIFFS_LENGTH = 30_000
-"""The characters for collapsed diffs, if the comment links to the rest. Emails expand them."""
+"""The characters for folded diffs, if the comment links to the rest. Emails expand them."""
 
-_MAX_OPEN_LINES = 30
+_MAX_OPEN_LINES = 90
 _MAX_UNTRIMMED_LINES = 4 * _MAX_OPEN_LINES
 """A longer diff is assumed not to fit even without its context, and isn't formatted at all."""
+_OMISSION_NOTES_LENGTH = 300
+
+
+class CommitComment(NamedTuple):
+    """A comment, and the targets of which it doesn't show every change in full."""
+
+    text: str
+    cut_targets: frozenset[TargetId] = frozenset()
 
 
 def format_commit_comment(
@@ -66,6 +77,20 @@ def format_commit_comment(
     has_hashes: bool = True,
     next_steps: Sequence[str] = (),
 ) -> str:
+    """Return the text of `fit_commit_comment`."""
+    return fit_commit_comment(
+        report, limit, footer=footer, has_hashes=has_hashes, next_steps=next_steps
+    ).text
+
+
+def fit_commit_comment(
+    report: CommitReport,
+    limit: int,
+    *,
+    footer: str = "",
+    has_hashes: bool = True,
+    next_steps: Sequence[str] = (),
+) -> CommitComment:
     """Return the comment for all of a commit's deployments, in at most `limit` characters.
 
     Args:
@@ -77,50 +102,85 @@ def format_commit_comment(
 
     # Format the parts below the diffs first, to reserve their space.
     approvals = format_approvals(layout, limit // 3) if has_hashes else ""
-    ending = f"\n{format_ending(layout, limit // 16)}\n"
-    if steps := format_next_steps(next_steps, limit // 8):
+    advice = [step for step in next_steps if isinstance(step, Advice)]
+    ending = f"\n{format_ending(layout, limit // 16, advice)}\n"
+    if steps := format_next_steps([step for step in next_steps if step not in advice], limit // 8):
         ending = f"\n{steps}\n{ending}"
     body_budget = limit - len(approvals) - len(ending)
 
-    open_diffs = _format_open_diffs(layout.diffs)
-    if open_diffs and len(open_diffs) <= body_budget // 8:
-        collapsed_diffs = [group for group in layout.diffs if group.is_collapsed]
-    else:
-        open_diffs = ""
-        collapsed_diffs = layout.diffs
-
     headline = f"### Foretell: {format_text(layout.headline.text)}"
-    overview_budget = (body_budget - len(headline)) * 3 // 4  # the rest is for collapsed diffs
-    overview = format_overview(layout, overview_budget, open_diffs)
-    summary = join_paragraphs(headline, overview)
+    budget = body_budget - measure_paragraphs(headline, footer) - _OMISSION_NOTES_LENGTH
+    alerts = format_finding_lines(layout.alerts, budget, report.files_url)
+    budget -= measure_paragraphs(alerts)
+    open_diffs, folded = _choose_open_diffs(layout.diffs, budget // 4)
+    overview = _format_overview(layout, budget // 2, open_diffs, has_folds=bool(folded))
+    summary = join_paragraphs(headline, alerts, overview)
+
     # People approve Terraform plans by their comment, so those may use all of the space.
     if footer and not any(is_stack(rollup) and rollup.resources for rollup in layout.targets):
         body_budget = min(body_budget, len(summary) + _MAX_DIFFS_LENGTH)
-    body = append_diffs(summary, collapsed_diffs, body_budget, footer)
+    body, cut_diffs = fold_diffs(summary, folded, body_budget, footer)
+
+    cut = _find_cut_targets(layout, cut_diffs, are_alerts_cut=is_cut(alerts))
     # Only the approvals may have full plan hashes. One in a diff or message could be forged.
-    return abbreviate_plan_hashes(body + ending) + approvals
+    return CommitComment(abbreviate_plan_hashes(body + ending) + approvals, cut)
 
 
-def _format_open_diffs(groups: Sequence[DiffGroup]) -> str:
-    """Return all diffs that aren't marked as collapsed, or "" if they exceed `_MAX_OPEN_LINES`.
+def _find_cut_targets(
+    layout: ReportLayout, cut_diffs: Sequence[DiffGroup], *, are_alerts_cut: bool
+) -> frozenset[TargetId]:
+    """Return the targets of which the comment shortens or omits a diff, or an object's name."""
 
-    They form one compact code block that is visible without a click. File headers and most context
-    lines are dropped. Each hunk header names the object and the YAML path in place of line numbers:
+    def is_too_long(*texts: str) -> bool:
+        return max(map(len, texts)) > TEXT_LIMIT
 
-        @@ Deployment player · containers[player] @@
+    shortened = (diff for diff in layout.diffs if is_too_long(diff.title, *diff.others))
+    ids = {id for diff in (*cut_diffs, *shortened) for one in diff.changes for id in one.variants}
+    for line in layout.alerts:
+        # Only its alert names an object that is deleted, moved or imported.
+        if line.link and (
+            are_alerts_cut or is_too_long(line.place, line.text, line.note, *line.items)
+        ):
+            ids.update(rollup.target.id for rollup in line.targets)
+    return frozenset(ids)
+
+
+def _choose_open_diffs(diffs: Sequence[DiffGroup], budget: int) -> tuple[str, list[DiffGroup]]:
+    """Return a code block of at most `_MAX_OPEN_LINES`, and the diffs that it leaves to be folded.
+
+    New objects get only the room that the other diffs leave. File headers and most context lines
+    are dropped. Each hunk header names the object and the YAML path in place of line numbers:
+
+        @@ Deployment media/player · containers[player] @@
         -  image: registry.example.com/player:1.3.10
         +  image: registry.example.com/player:1.3.11
     """
-    lines: list[str] = []
-    for group in groups:
-        if group.is_collapsed:
-            continue
-        if group.diff.count("\n") > _MAX_UNTRIMMED_LINES:
-            return ""
-        lines += _list_compact_lines(group)
-        if len(lines) > _MAX_OPEN_LINES:
-            return ""
-    return format_code_block("\n".join(lines), "diff") if lines else ""
+    room = _MAX_OPEN_LINES
+    lines_by_index = {}
+    for index in sorted(range(len(diffs)), key=lambda index: _is_new_object(diffs[index])):
+        if room > 0 and _may_be_open(diffs[index]):
+            lines = _list_compact_lines(diffs[index])
+            length = len(format_code_block("\n".join(lines), "diff"))
+            if len(lines) <= room and length <= budget:
+                lines_by_index[index] = lines
+                room -= len(lines)
+                budget -= length
+
+    text = "\n".join(line for index in sorted(lines_by_index) for line in lines_by_index[index])
+    folded = [diff for index, diff in enumerate(diffs) if index not in lines_by_index]
+    return text and format_code_block(text, "diff"), folded
+
+
+def _is_new_object(diff: DiffGroup) -> bool:
+    return any(hunk.is_whole_text for hunk in diff.patch.hunks)
+
+
+def _may_be_open(diff: DiffGroup) -> bool:
+    if diff.is_collapsed or diff.diff.count("\n") > _MAX_UNTRIMMED_LINES:
+        return False
+    # An open diff shortens long lines, but a review approves only a plan that is shown whole.
+    is_approved = any(map(is_stack, diff.changes[0].targets))
+    return not is_approved or max(map(len, diff.diff.split("\n"))) <= MAX_LINE_LENGTH
 
 
 def _list_compact_lines(group: DiffGroup) -> list[str]:
@@ -137,9 +197,8 @@ def _list_compact_lines(group: DiffGroup) -> list[str]:
             # Without a path, only the context shows where the change is.
             lines += [f"@@ {title} @@", *rows]
 
-    if group.note:
-        lines.append(f"# {to_single_line(abbreviate_hashes(group.note))}")
-    return lines
+    notes = filter(None, (*group.others, abbreviate_hashes(group.note)))
+    return [*lines, *(f"# {to_single_line(note)}" for note in notes)]
 
 
 def _list_display_lines(diff: str) -> list[str]:
@@ -156,35 +215,35 @@ def _trim_context(lines: Sequence[str]) -> Sequence[str]:
     return lines[max(changed[0] - margin, 0) : changed[-1] + margin + 1]
 
 
-def format_overview(layout: ReportLayout, budget: int, open_diffs: str = "") -> str:
-    """Return the paragraphs between the headline and the collapsed diffs.
+def format_overview(layout: ReportLayout, budget: int) -> str:
+    """Return the alerts and the changes in words, for a check, which shows the diffs apart."""
+    alerts = format_finding_lines(layout.alerts, budget, layout.report.files_url)
+    budget -= measure_paragraphs(alerts)
+    return join_paragraphs(alerts, _format_overview(layout, budget, "", has_folds=True))
 
-    The budgets below are caps, and add up to more than `budget`. Earlier paragraphs win: a later
-    one is omitted if it doesn't fit, except for `open_diffs`, of which there is no other copy.
+
+def _format_overview(layout: ReportLayout, budget: int, open_diffs: str, *, has_folds: bool) -> str:
+    """Return the paragraphs between the alerts and the folded diffs.
+
+    Earlier paragraphs win: a later one is omitted if it doesn't fit, except for `open_diffs`, of
+    which there is no other copy.
     """
-    alerts_budget = budget * 5 // 6
-    changes_budget = budget // 6
-    list_budget = budget // 12
-
+    list_budget = budget // 4
     # A list of changes would only repeat the open diffs. A table adds which cluster gets which.
-    diffs_show_everything = bool(open_diffs) and layout.diffs_show_all_values
-    lists_changes = layout.has_table or not diffs_show_everything
-    effects = layout.list_effects(lists_changes=lists_changes)
+    lists_changes = layout.has_table or has_folds or not layout.diffs_show_all_values
     above_diffs = [
-        " ".join(map(format_text, effects)),
-        _format_changes(layout, changes_budget) if lists_changes else "",
+        _format_changes(layout, list_budget) if lists_changes else "",
+        _format_sentences(layout.restarts, list_budget),
     ]
     below_diffs = [
-        _format_deleted_objects(layout, list_budget),
-        format_folded_list("Where exactly", layout.list_counted_destinations(), list_budget),
+        format_folded_list(layout.relabeled, list_budget),
+        format_folded_list(layout.counted_destinations, list_budget),
         format_finding_lines(layout.undeployed_notes, list_budget),
         _format_page_links(layout.report),
     ]
 
-    alerts = format_finding_lines(layout.alerts, alerts_budget, layout.report.files_url)
-    limit = budget - measure_paragraphs(open_diffs)
-    paragraphs = _extend_within_limit([alerts], above_diffs, limit)
-    return join_paragraphs(*_extend_within_limit([*paragraphs, open_diffs], below_diffs, limit))
+    paragraphs = _extend_within_limit([], above_diffs, budget - measure_paragraphs(open_diffs))
+    return join_paragraphs(*_extend_within_limit([*paragraphs, open_diffs], below_diffs, budget))
 
 
 def _extend_within_limit(required: list[str], optional: list[str], limit: int) -> list[str]:
@@ -200,25 +259,19 @@ def _format_changes(layout: ReportLayout, budget: int) -> str:
     if layout.has_table:
         return format_rows(CHANGE_AND_DESTINATION_COLUMNS, layout.changes, budget)
 
-    sentences = [format_text(row.sentence) for row in layout.changes[:MAX_ITEMS]]
-    if len(sentences) == 1:
-        return f"{sentences[0]}."
+    return _format_sentences(list(map(layout.state_change, layout.changes)), budget)
+
+
+def _format_sentences(sentences: Sequence[str], budget: int) -> str:
+    if len(sentences) <= 1:
+        return "".join(map(format_text, sentences))
     return join_lines_within_limit(
         header="",
-        lines={index: f"- {sentence}." for index, sentence in enumerate(sentences)},
+        lines={index: f"- {format_text(text)}" for index, text in enumerate(sentences[:MAX_ITEMS])},
         budget=budget,
-        total=len(layout.changes),
-        describe_omitted=lambda count: f"- The diffs show {format_count(count, 'other change')}.",
+        total=len(sentences),
+        describe_omitted=lambda count: f"- … and {count} more",
     ).lstrip()
-
-
-def _format_deleted_objects(layout: ReportLayout, budget: int) -> str:
-    deleted = layout.list_deleted_with_application()
-    # Deletions that lose data have an alert instead, so this list has the "other" objects.
-    has_losses = any(alert.label == LOSES_DATA for alert in layout.alerts)
-    noun = "other object" if has_losses else "object"
-    subject = format_count(len(deleted), f"{noun} is", f"{noun}s are")
-    return format_folded_list(f"{subject} deleted", deleted, budget)
 
 
 def _format_page_links(report: CommitReport) -> str:
@@ -233,14 +286,15 @@ def _format_page_links(report: CommitReport) -> str:
     )
 
 
-def append_diffs(text: str, diffs: Sequence[DiffGroup], limit: int, footer: str = "") -> str:
-    """Return `text`, followed by as many collapsed diffs as fit in `limit` characters."""
-    is_grouped = len(diffs) > _MAX_UNGROUPED_DIFFS
-    return append_diffs_within_limit(text, diffs, limit, footer, is_grouped=is_grouped)
+def fold_diffs(text: str, diffs: Sequence[DiffGroup], limit: int, footer: str = "") -> FittedDiffs:
+    """Return `text`, followed by as many folded diffs as fit in `limit` characters."""
+    return fit_diffs(text, diffs, limit, footer, is_grouped=len(diffs) > _MAX_UNGROUPED_DIFFS)
 
 
-def format_ending(layout: ReportLayout, budget: int) -> str:
+def format_ending(layout: ReportLayout, budget: int, advice: Sequence[str] = ()) -> str:
     """Return "About this plan" in at most `budget` characters, and the small print."""
-    about = format_about(layout.list_preexisting_facts(), budget)
-    small_print = f"<sub>{escape_inline(layout.format_footer())}</sub>"
-    return about + join_paragraphs(format_text(layout.guess_notice), small_print)
+    about = layout.about._replace(items=[*advice, *layout.about.items])
+    small_print = f"<sub>{format_text(layout.footer)}</sub>"
+    return join_paragraphs(
+        format_folded_list(about, budget), format_text(layout.guess_notice), small_print
+    )

@@ -14,10 +14,9 @@ from urllib.parse import quote
 
 from foretell.model.finding import Severity
 from foretell.report.markdown.budget import (
-    PARAGRAPH_BREAK_LENGTH,
-    compute_fair_share,
     join_lines_within_limit,
     join_paragraphs,
+    measure_paragraphs,
 )
 from foretell.report.markdown.escape import (
     escape_html,
@@ -26,71 +25,78 @@ from foretell.report.markdown.escape import (
     format_code_block,
     to_single_line,
 )
+from foretell.report.sections.cells import FoldedList
 from foretell.report.sections.findings import FindingLine, split_code
+from foretell.text.wording import format_count
 
 _BOXES = {Severity.FAILS: "CAUTION", Severity.BREAKS: "WARNING", Severity.NOTE: "NOTE"}
+_WHERE_TO_READ = ": see `--output json`"
+_MIN_BOX_LENGTH = 80
+"""The characters for a box that only counts its lines."""
 
 
 def format_finding_lines(lines: Sequence[FindingLine], budget: int, files_url: str = "") -> str:
-    """Return a box for each severity, or "" if none fits.
-
-    The caution and warning boxes share the budget fairly. Notes get only the space that is left.
+    """Return a box for each severity. Notes are cut first, and red lines last.
 
     Args:
         files_url: The URL prefix of the repository's files. If set, `path:line` becomes a link.
     """
-    cautions = [line for line in lines if line.severity is Severity.FAILS]
-    warnings = [line for line in lines if line.severity is Severity.BREAKS]
-    notes = [line for line in lines if line.severity is Severity.NOTE]
-
-    urgent = [group for group in (cautions, warnings) if group]
-    lengths = [
-        len(_format_box(group, budget, files_url)) + PARAGRAPH_BREAK_LENGTH for group in urgent
-    ]
-    share = compute_fair_share(lengths, budget) - PARAGRAPH_BREAK_LENGTH
-    boxes = [_format_box(group, share, files_url) for group in urgent]
-    if notes:
-        used = sum(len(box) + PARAGRAPH_BREAK_LENGTH for box in boxes)
-        boxes.append(_format_box(notes, budget - used, files_url))
+    groups = [[line for line in lines if line.severity is severity] for severity in Severity]
+    groups = [group for group in groups if group]
+    boxes = []
+    for index, group in enumerate(groups):
+        reserved = _MIN_BOX_LENGTH * (len(groups) - index - 1)
+        boxes.append(_format_box(group, budget - reserved, files_url))
+        budget -= measure_paragraphs(boxes[-1])
     return join_paragraphs(*boxes)
 
 
+def is_cut(text: str) -> bool:
+    """Return whether a result of `format_finding_lines` may lack a line."""
+    return _WHERE_TO_READ in text or not text
+
+
 def _format_box(lines: Sequence[FindingLine], budget: int, files_url: str) -> str:
-    return join_lines_within_limit(
-        header=f"> [!{_BOXES[lines[0].severity]}]",
-        lines={index: _format_bullet(lines[index], files_url) for index in _prioritize(lines)},
-        budget=budget,
-        total=len(lines),
-        describe_omitted=lambda count: f"> - … and {count} more",
-    )
+    """Return a box. If it's cut, the first line of each label stays, then the second, and so on.
 
-
-def _prioritize(lines: Sequence[FindingLine]) -> list[int]:
-    """Return the indexes of the first line of each label, then of the second, and so on.
-
-    A truncated box keeps lines in this order, so a thousand denials can't displace the one error.
+    So a thousand denials can't displace the one error. The lists below the lines are cut first.
     """
     label_counts = Counter[str]()
-    turns = []
+    rows: list[tuple[tuple[int, int], str]] = []
     for line in lines:
-        turns.append(label_counts[line.label])
+        turn = label_counts[line.label]
         label_counts[line.label] += 1
-    return sorted(range(len(lines)), key=lambda index: turns[index])
+        rows.append(((0, turn), _format_bullet(line, files_url)))
+        rows += (((1, n), f">   - {format_text(item)}") for n, item in enumerate(line.items))
+
+    def describe_omitted(count: int) -> str:
+        return f"> - … and {format_count(count, 'more line')}{_WHERE_TO_READ}"
+
+    header = f"> [!{_BOXES[lines[0].severity]}]"
+    order = sorted(range(len(rows)), key=lambda index: rows[index][0])
+    box = join_lines_within_limit(
+        header,
+        lines={index: rows[index][1] for index in order},
+        budget=budget,
+        total=len(rows),
+        describe_omitted=describe_omitted,
+    )
+    empty_box = f"{header}\n{describe_omitted(len(rows))}"
+    return box or (empty_box if len(empty_box) <= budget else "")
 
 
 def _format_bullet(line: FindingLine, files_url: str) -> str:
     # The text continues the label, as in " on prod: …" or ": …", but `format_text` strips spaces.
-    text = line.place + line.text
-    space = " " if text.startswith(" ") else ""
-    bullet = f"> - **{line.label}**{space}{format_text(text)}"
+    parts = (
+        " " * text.startswith(" ") + format_text(text) for text in (line.place, line.text) if text
+    )
+    bullet = f"> - **{line.label}**{''.join(parts)}"
     if line.note:
         bullet += f" ({escape_inline(line.note)})"
     for path, line_number in line.causes:
         bullet += f" {_format_cause(path, line_number, files_url)}"
 
-    nested_lines = [f"- {format_text(sentence)}" for sentence in line.items]
-    if line.block:
-        nested_lines += format_code_block(line.block, "hcl").split("\n")
+    nested_lines = format_code_block(line.block, "hcl").split("\n") if line.block else []
     return "\n>   ".join([bullet, *nested_lines])
 
 
@@ -101,14 +107,9 @@ def _format_cause(path: str, line: int, files_url: str) -> str:
     return f"[{escape_inline(text)}]({files_url}{quote(path, errors='replace')}#L{line})"
 
 
-def format_about(sentences: Sequence[str], budget: int) -> str:
-    """Return the collapsed section "About this plan" and a blank line, or "" if it's empty."""
-    section = format_folded_list("About this plan", sentences, budget - PARAGRAPH_BREAK_LENGTH)
-    return f"{section}\n\n" if section else ""
-
-
-def format_folded_list(title: str, sentences: Sequence[str], budget: int) -> str:
+def format_folded_list(section: FoldedList, budget: int) -> str:
     """Return a list in a `<details>` element, or "" if it's empty or nothing fits."""
+    title, sentences = section
     if not sentences:
         return ""
     closing = "\n\n</details>"

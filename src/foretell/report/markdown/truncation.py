@@ -1,6 +1,6 @@
 """Format diffs as Markdown, and truncate them to a number of characters.
 
-`append_diffs_within_limit` fits many diffs into a comment, each in a `<details>` element, and keeps
+`fit_diffs` fits many diffs into a comment, folded in `<details>` elements, and keeps
 their most dangerous hunks. `format_truncated_diff` fits one diff into a code block, and keeps its
 first lines. Both add a note such as "… 120 more lines" for the omitted part.
 
@@ -8,6 +8,7 @@ Only the parts that fit are formatted, so the time depends on the limit and not 
 """
 
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from foretell.frozen import replace
 from foretell.report.diffs.diff_groups import DiffGroup
@@ -47,19 +48,28 @@ def measure_diffs(sections: Iterable[DiffGroup]) -> int:
     return sum(_measure_markup(section) + len(section.diff) for section in sections)
 
 
+class FittedDiffs(NamedTuple):
+    """A text with diffs, and those of them that are shortened or left out."""
+
+    text: str
+    cut: list[DiffGroup]
+
+
 def append_diffs_within_limit(
-    header: str,
-    sections: Sequence[DiffGroup],
-    limit: int,
-    footer: str = "",
-    *,
-    is_grouped: bool = False,
+    header: str, sections: Sequence[DiffGroup], limit: int, footer: str = ""
 ) -> str:
+    """Return the text of `fit_diffs`, in which each diff has a fold of its own."""
+    return fit_diffs(header, sections, limit, footer, is_grouped=False).text
+
+
+def fit_diffs(
+    header: str, sections: Sequence[DiffGroup], limit: int, footer: str, *, is_grouped: bool
+) -> FittedDiffs:
     """Return `header`, as many of `sections` as fit in `limit`, and a count of the others.
 
     Args:
         footer: Markdown that points to the full plan. Shown only if the diffs don't fit in full.
-        is_grouped: Wrap all sections in one more `<details>` element, titled like "4 diffs".
+        is_grouped: Put all sections into one `<details>` element, titled like "4 diffs".
     """
     group_end = "</details>"
     budget = limit - len(header) - len("\n")
@@ -67,23 +77,26 @@ def append_diffs_within_limit(
         budget -= measure_paragraphs(_start_group(len(sections)), group_end)
 
     notes = []
+    cut = []
     diff_length = sum(len(section.diff) for section in sections)  # much faster than the markup
     if diff_length <= budget and measure_diffs(sections) <= budget:
-        blocks = [format_collapsible(section) for section in sections]
+        excerpts = [(section, 0) for section in sections]
     else:
         longest_note = describe_omitted_diffs(_count_diffs(sections))
         excerpts = _select_excerpts(sections, budget - measure_paragraphs(longest_note, footer))
-        blocks = [format_collapsible(shown, omitted_lines) for shown, omitted_lines in excerpts]
+        shown = {(excerpt.title, excerpt.diff.rstrip("\n")) for excerpt, _ in excerpts}
+        cut = [one for one in sections if (one.title, one.diff.rstrip("\n")) not in shown]
         if omitted_count := _count_diffs(sections) - _count_diffs(shown for shown, _ in excerpts):
             notes.append(describe_omitted_diffs(omitted_count))
         if footer:
             notes.append(footer)
 
+    blocks = [format_collapsible(*excerpt, has_fold=not is_grouped) for excerpt in excerpts]
     # The notes stay outside the group, so that they're visible while it's collapsed.
     if is_grouped and blocks:
         blocks = [_start_group(len(blocks)), *blocks, group_end]
     # This cuts the text only if the header and the notes alone exceed the limit.
-    return truncate_lines("\n\n".join([header, *blocks, *notes]) + "\n", limit)
+    return FittedDiffs(truncate_lines("\n\n".join([header, *blocks, *notes]) + "\n", limit), cut)
 
 
 def _start_group(count: int) -> str:
@@ -116,13 +129,13 @@ def _describe_omitted_lines(count: int) -> str:
     return f"*… {format_count(count, 'more line')}*"
 
 
-def format_collapsible(section: DiffGroup, omitted_lines: int = 0) -> str:
+def format_collapsible(section: DiffGroup, omitted_lines: int = 0, *, has_fold: bool = True) -> str:
     """Return `section` as Markdown, with the number of lines omitted from its diff."""
     diff = format_diff_block(section.diff)
     if omitted_lines:
         diff += "\n\n" + _describe_omitted_lines(omitted_lines)
     title = section.title
-    note = escape_inline(section.note)
+    note = join_paragraphs(*map(escape_inline, (*section.others, section.note)))
     names = section.target_names
     if len(names) > _MAX_TITLE_TARGETS:
         title += f": {names[0]} and {len(names) - 1} more"
@@ -131,6 +144,8 @@ def format_collapsible(section: DiffGroup, omitted_lines: int = 0) -> str:
         title += f": {', '.join(names)}"
 
     # The title is inside an HTML block, where Markdown's backslash escapes don't work.
+    if not has_fold:
+        return join_paragraphs(f"<p><b>{escape_html(title)}</b></p>", note, diff)
     opening = f"<details>\n<summary>{escape_html(title)}</summary>"
     return join_paragraphs(opening, note, diff, "</details>")
 

@@ -2,14 +2,13 @@
 
 `report/layout.py` assembles a commit's report from these, top to bottom:
 
-    headline/          the first line
+    headline/          the first line, with its types in `headline_model.py`
     alerts.py          problems, with `findings.py`, `deletions.py`, `diagnostics.py`
-    commit_alerts.py   missing results and removed applications
     files.py           failed plans, and changed files that no plan covers
-    effects.py         restarts and downtime
+    effects.py         restarts and version labels
     change_table.py    each distinct change, and the clusters that get it
     undeployed.py      changes that are merged, but not yet deployed
-    commit_diffs.py    the titles of diffs, and which ones are omitted or collapsed
+    commit_diffs.py    the titles of diffs, and which ones are omitted
     preexisting.py     "About this plan"
     footer.py          the last line, with `baselines.py`
 

@@ -3,61 +3,67 @@
     Will fail on staging: Service `web` can't change its `clusterIP`     findings.py
     Denied on prod by `two-replicas`: production needs 2                 this module
     Deletes on prod: ConfigMap `web`                                     deletions.py
-    Unknown on dev: the registry doesn't answer. Check the URL ...       this module
+    Unknown on dev: the registry doesn't answer                          diagnostics.py
 
-This module writes the lines about policy rules, and about planning itself: the agents' errors and
-notes, and the diagnostics. Targets with the same message share a line.
+This module writes the lines about policy rules, and the agents' errors and notes. Targets with the
+same message share a line.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from foretell.model.changed_file import ChangedFile
-from foretell.model.diagnostic import Diagnostic, describe_diagnostics, describe_new_errors
+from foretell.model.diagnostic import describe_diagnostics, describe_new_errors
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.result import join_notes
 from foretell.model.rollup import TargetRollup, list_open_diagnostics
 from foretell.model.state import InvocationState
-from foretell.model.summary_text import format_denial_note
-from foretell.model.verdict import Denial, VerdictStatus
+from foretell.model.summary_text import describe_changes, format_denial_note
+from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.quoting import format_code
-from foretell.report.changes.sentences import join_objects
-from foretell.report.changes.target_status import has_render_finding
+from foretell.report.changes.quoting import format_code, quote_name
+from foretell.report.changes.target_status import describe_inputs, is_stack
 from foretell.report.sections.deletions import list_deletion_lines
-from foretell.report.sections.diagnostics import explain_diagnostic
+from foretell.report.sections.diagnostics import list_diagnostic_lines
 from foretell.report.sections.findings import DiffLink, FindingLine, list_finding_lines, sort_lines
+from foretell.report.sections.headline_model import Clause, DisplayStatus
 
 # An alert's severity sets its color and position. It doesn't block the pull request.
 _RED = Severity.FAILS
 _YELLOW = Severity.BREAKS
+_ANY_SUBJECT = "the change"
 
 
 def list_alerts(
-    targets: Sequence[TargetRollup],
-    destinations: Destinations,
-    files: Sequence[ChangedFile] = (),
-    removed_applications: Container[str] = (),
+    targets: Sequence[TargetRollup], destinations: Destinations, files: Sequence[ChangedFile] = ()
 ) -> list[FindingLine]:
     """Return red alerts, yellow ones, and then notes. Within each, the order below is kept.
 
     Args:
         files: The changed files, to link each finding to the line that caused it.
-        removed_applications: Their deleted objects are listed only if data is lost.
     """
     lines = list_finding_lines(targets, destinations, files)
     lines += _merge_targets(_list_denials, targets, destinations, has_link=True)
-    lines += _merge_targets(_list_rule_errors, targets, destinations)
     lines += _merge_targets(_list_rule_warnings, targets, destinations, has_link=True)
     lines += _merge_targets(_list_errors, targets, destinations)
-    lines += list_deletion_lines(targets, destinations, removed_applications)
-    lines += _list_diagnostic_lines(targets, destinations)
+    lines += list_deletion_lines(targets, destinations)
+    lines += list_diagnostic_lines(targets, destinations)
     lines += _merge_targets(_list_notes, targets, destinations)
+    return sort_lines(lines)
 
-    # Limitations that the base branch has too are listed under "About this plan" instead.
-    return sort_lines(line for line in lines if not line.is_preexisting)
+
+def list_unfinished_lines(
+    targets: Sequence[TargetRollup], destinations: Destinations
+) -> Iterator[FindingLine]:
+    """Yield a note for the targets without a result yet. A table of targets shows them itself."""
+
+    def list_lines(rollup: TargetRollup) -> Iterator[FindingLine]:
+        if not rollup.settled:
+            yield FindingLine(Severity.NOTE, "Note", f": {describe_changes(rollup)}")
+
+    return _merge_targets(list_lines, targets, destinations)
 
 
 def _merge_targets(
@@ -67,35 +73,66 @@ def _merge_targets(
     *,
     has_link: bool = False,
 ) -> Iterator[FindingLine]:
-    """Yield each distinct line once, with a phrase for its targets such as " in web on prod"."""
+    """Yield each distinct line once, with a phrase for its targets such as " in web on prod".
+
+    The last `{}` in the text of a claim stands for the application or the object.
+    """
     targets_by_line = defaultdict[FindingLine, list[TargetRollup]](list)
     for rollup in targets:
         for line in list_lines(rollup):
             targets_by_line[line].append(rollup)
 
-    for line, affected in targets_by_line.items():
-        located = line.at(destinations.locate_applications(affected), destinations.locate(affected))
-        yield located._replace(link=DiffLink(affected[0].target.id)) if has_link else located
+    for template, affected in targets_by_line.items():
+        line = template.at(affected, destinations.locate_applications(affected))
+        if line.claim:
+            subject = _name_only_object(affected, destinations) if line.label == "Denied" else None
+            subject = subject or _name_application(affected, destinations)
+            text = subject.join(line.claim.text.rsplit("{}", 1))
+            line = line._replace(claim=line.claim._replace(text=_capitalize(text)))
+        yield line._replace(link=DiffLink(affected[0].target.id)) if has_link else line
+
+
+def _name_only_object(targets: Sequence[TargetRollup], destinations: Destinations) -> str | None:
+    """Name the object that is the whole change of each target, if there is one."""
+    names, *others = {tuple(map(destinations.name_object, rollup.resources)) for rollup in targets}
+    return names[0] if len(names) == 1 and not others else None
+
+
+def _name_application(targets: Sequence[TargetRollup], destinations: Destinations) -> str:
+    name, *others = set(map(destinations.name_application, targets))
+    return name if name and not others else _ANY_SUBJECT
+
+
+def _capitalize(text: str) -> str:
+    return text[0].upper() + text[1:] if text.startswith(_ANY_SUBJECT) else text
 
 
 def _list_denials(rollup: TargetRollup) -> Iterator[FindingLine]:
-    for verdict in rollup.verdicts:
-        # The built-in checks produce verdicts too, but `findings.py` reports those.
-        if verdict.status is not VerdictStatus.DENIED or verdict.is_finding:
-            continue
-
-        note = format_denial_note(verdict)
-        suffix = f" ({note})" if note else ""
-        for denial in verdict.denials or (Denial("no reason given"),):
-            text = f" by {format_code(verdict.rule)}: {denial.message}{suffix}"
-            yield FindingLine(_RED if verdict.blocks else _YELLOW, "Denied", text)
-
-
-def _list_rule_errors(rollup: TargetRollup) -> Iterator[FindingLine]:
-    for verdict in rollup.verdicts:
+    # The built-in checks produce verdicts too, but `findings.py` reports those.
+    for verdict in (verdict for verdict in rollup.verdicts if not verdict.is_finding):
+        rule, name = format_code(verdict.rule), quote_name(verdict.rule)
         if verdict.status is VerdictStatus.ERRORED:
-            text = f": the rule {format_code(verdict.rule)} can't be evaluated: {verdict.message}"
-            yield FindingLine(_RED, "Error", text)
+            text = f": the rule {rule} can't be evaluated: {verdict.message}"
+            yield _judge(
+                verdict, FindingLine(_RED, "Error", text), f"The rule {name} can't evaluate"
+            )
+        elif verdict.status is VerdictStatus.DENIED:
+            severity = _RED if verdict.blocks else _YELLOW
+            is_blocked = verdict.only_lacks_input and verdict.blocks
+            note = format_denial_note(verdict)
+            for denial in verdict.denials or (Denial("no reason given"),):
+                text = f" by {rule}: {denial.message}" + (f" ({note})" if note else "")
+                line = FindingLine(severity, "Blocked" if is_blocked else "Denied", text)
+                start = "Incomplete input blocks" if is_blocked else f"The rule {name} denies"
+                yield _judge(verdict, line, start)
+
+
+def _judge(verdict: Verdict, line: FindingLine, start: str) -> FindingLine:
+    """Give the line of a verdict its claim, if the verdict blocks the change."""
+    if not verdict.blocks:
+        return line
+    claim = Clause(start + " {}", DisplayStatus.BLOCKED)
+    return line._replace(claim=claim, fails_check=True)
 
 
 def _list_rule_warnings(rollup: TargetRollup) -> Iterator[FindingLine]:
@@ -105,61 +142,17 @@ def _list_rule_warnings(rollup: TargetRollup) -> Iterator[FindingLine]:
 
 
 def _list_errors(rollup: TargetRollup) -> Iterator[FindingLine]:
+    verb = "planned" if is_stack(rollup) else "rendered"
+    claim = Clause(f"{{}} can't be {verb}", DisplayStatus.ERRORED)
     for agent in rollup.agents:
         message = agent.invocation.message
-        if message and agent.status is Status.ERRORED:
+        if agent.status is Status.ERRORED:
             # Prefer the render errors to the message, which also repeats all other diagnostics.
             errors = describe_new_errors(agent.invocation.evidence.diagnostics)
-            yield FindingLine(_RED, "Error", f": {errors or message}")
+            text = f": {errors or message or 'no reason given'}"
+            yield FindingLine(_RED, "Error", text, claim=claim, fails_check=True)
         elif message and agent.status is Status.UNSUPPORTED:
-            yield FindingLine(Severity.NOTE, "Not supported", f": {message}")
-
-
-def _list_diagnostic_lines(
-    targets: Sequence[TargetRollup], destinations: Destinations
-) -> Iterator[FindingLine]:
-    """Yield a line for each distinct reason and detail, with all the objects that it applies to."""
-    targets_by_diagnostic = defaultdict[Diagnostic, list[TargetRollup]](list)
-    objects_by_diagnostic = defaultdict[Diagnostic, list[str]](list)
-    for rollup in targets:
-        for diagnostic in _select_diagnostics(rollup):
-            without_subject = diagnostic.with_subject(None)
-            targets_by_diagnostic[without_subject].append(rollup)
-            if diagnostic.about and diagnostic.about.kind:
-                objects_by_diagnostic[without_subject].append(diagnostic.about.short.styled)
-
-    for diagnostic, affected in targets_by_diagnostic.items():
-        objects = list(dict.fromkeys(objects_by_diagnostic[diagnostic]))
-        if objects:
-            where = f" for {join_objects(objects)}{destinations.locate(affected)}"
-        else:
-            where = destinations.locate_applications(affected)
-        yield _make_diagnostic_line(diagnostic).at(where, destinations.locate(affected))
-
-
-def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
-    """Yield the diagnostics that the change causes, unless another alert already reports them."""
-    diagnostics = list_open_diagnostics(rollup)
-    reasons = {diagnostic.reason for diagnostic in diagnostics}
-    # A render error makes everything below it unknown. That is noise until the error is fixed.
-    if not (rollup.status is Status.ERRORED and Reason.NEW_ERROR in reasons):
-        has_finding = has_render_finding(rollup)
-        for diagnostic in diagnostics:
-            if not (has_finding and diagnostic.is_certain):
-                yield diagnostic
-
-    for diagnostic in rollup.diagnostics:
-        if diagnostic.is_assumption and not diagnostic.is_preexisting:
-            yield diagnostic
-
-
-def _make_diagnostic_line(diagnostic: Diagnostic) -> FindingLine:
-    text = f": {explain_diagnostic(diagnostic)}"
-    if diagnostic.reason is Reason.NEW_ERROR:
-        return FindingLine(_RED, "Error", text)
-    if diagnostic.reason is Reason.REPAIRED:
-        return FindingLine(Severity.NOTE, "Repaired", text)
-    return FindingLine(_YELLOW, "Assumed" if diagnostic.is_assumption else "Unknown", text)
+            yield FindingLine(Severity.NOTE, "Note", f": not supported: {message}")
 
 
 def _list_notes(rollup: TargetRollup) -> Iterator[FindingLine]:
@@ -171,10 +164,13 @@ def _list_notes(rollup: TargetRollup) -> Iterator[FindingLine]:
     for agent in rollup.agents:
         if agent.status is not Status.COMPLETED:
             continue
-        is_unexplained = agent.has_changes is None and not list_open_diagnostics(rollup)
-        severity, label = (_YELLOW, "Unknown") if is_unexplained else (Severity.NOTE, "Note")
-        for note in _list_agent_notes(agent.invocation):
-            yield FindingLine(severity, label, f": {note}")
+        notes = _list_agent_notes(agent.invocation)
+        if agent.has_changes is None and not list_open_diagnostics(rollup):
+            claim = Clause("Can't tell what changes in {}", DisplayStatus.UNKNOWN)
+            for note in notes or [describe_inputs(rollup) or "no reason given"]:
+                yield FindingLine(_YELLOW, "Unknown", f": {note}", claim=claim)
+        else:
+            yield from (FindingLine(Severity.NOTE, "Note", f": {note}") for note in notes)
 
 
 def _list_agent_notes(invocation: InvocationState) -> list[str]:

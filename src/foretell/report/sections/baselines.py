@@ -6,9 +6,9 @@ from itertools import filterfalse
 
 from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.rollup import TargetRollup
-from foretell.report.changes.application_names import is_stack
-from foretell.report.changes.destinations import Destinations, join_applications
+from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import quote_name
+from foretell.report.changes.target_status import is_stack
 from foretell.text.wording import format_count, join_with_and
 
 _MAX_BASELINES = 4
@@ -34,12 +34,15 @@ def _join_baselines(targets: Iterable[TargetRollup], destinations: Destinations)
             if compared.baseline:
                 targets_by_name[_name_baseline(compared)].append(rollup)
 
+    if len(targets_by_name) == 1:
+        return next(iter(targets_by_name))
+
     phrases = []
     for name, members in list(targets_by_name.items())[:_MAX_BASELINES]:
         whose = destinations.describe(members)
-        if deployments := sorted({rollup.deployment for rollup in members} - {""}):
-            whose = f"{join_applications(deployments)}{destinations.locate(members)}"
-        phrases.append(f"{name} ({whose})" if len(targets_by_name) > 1 else name)
+        if any(rollup.deployment for rollup in members):
+            whose = destinations.locate_applications(members).removeprefix(" in").strip() or whose
+        phrases.append(f"{name} ({whose})")
 
     if count := len(targets_by_name) - len(phrases):
         phrases.append(format_count(count, "other version"))

@@ -42,6 +42,13 @@ class Cell(NamedTuple):
     status: str = ""
 
 
+class FoldedList(NamedTuple):
+    """Sentences that a comment or a page shows only on request. Without items, it's left out."""
+
+    title: str
+    items: Sequence[str]
+
+
 R = TypeVar("R")
 
 

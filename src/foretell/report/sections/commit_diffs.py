@@ -1,28 +1,38 @@
-"""Decide how a commit's report titles its diffs, and which it omits or collapses.
+"""Choose and title the diffs of a commit's report.
 
-A chart upgrade repeats its version in many places. The report shortens two of them:
+    @@ Deployment shop/web on prod · containers[web] @@
+    -  image: web:1.8.2
+    +  image: web:1.9.0
+    # The same in Deployment api on staging.
 
-- Objects in which only labels such as `helm.sh/chart` change are counted, and get no diff.
-- The diff of a deployer is collapsed if it only sets a version, and the objects that it deploys
-  show the effect.
-
-A partly unknown result also has the diffs of its input files. One that only repeats the diff of an
-object is omitted.
+Every changed object is named once: by a diff, by an alert if it's deleted, or in the line about
+version labels.
 """
 
-from collections import Counter
-from collections.abc import Container, Iterator, Sequence
+import re
+from collections.abc import Iterator, Sequence
 
-from foretell.model.change import DEPLOYER_KINDS, Effect, ResourceChange
+from foretell.frozen import replace
+from foretell.model.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
 from foretell.model.impact import is_metadata
-from foretell.model.result import UNRENDERED
+from foretell.model.result import UNRENDERED, VALUES
+from foretell.model.rollup import TargetRollup
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import SharedChange
-from foretell.report.changes.destinations import Destinations, Scopes
-from foretell.report.changes.sentences import name_object
+from foretell.report.changes.destinations import Destinations, NameGroup, Scopes, has_own_namespace
+from foretell.report.changes.sentences import name_object, wrap_names
+from foretell.report.changes.target_status import is_stack
 from foretell.report.changes.updates import changes_only_versions
-from foretell.report.diffs.diff_groups import DiffGroup
+from foretell.report.diffs.diff_groups import DiffGroup, list_tags_without_cluster
 from foretell.text.diff.hunks import Patch
+from foretell.text.wording import format_count, join_names
+
+_CIPHERTEXT = re.compile(
+    r"(ENC\[AES256_GCM,data:[\w+/=]{0,8})[\w+/=]*+,iv:[\w+/=]++,tag:[\w+/=]++,type:[a-z]++(?=\])"
+    r"|\b(Ag[A-D][\w+/]{9})[\w+/]{670,}+=*+",
+    re.ASCII,
+)
+"""Matches a value of SOPS or Sealed Secrets, and captures its start."""
 
 
 def changes_only_version_labels(change: ResourceChange, versions: NewVersions) -> bool:
@@ -34,89 +44,95 @@ def changes_only_version_labels(change: ResourceChange, versions: NewVersions) -
     return is_only_metadata and changes_only_versions(change, versions)
 
 
-def is_redundant_deployer_diff(group: DiffGroup, versions: NewVersions) -> bool:
-    """Return whether the diff only sets versions in deployers, and other objects change too."""
-    for shared in group.changes:
-        is_deployer = shared.change.kind in DEPLOYER_KINDS
-        if not (is_deployer and changes_only_versions(shared.change, versions)):
-            return False
-        if all(change.kind in DEPLOYER_KINDS for change in shared.targets[0].resources):
-            return False  # no deployed object shows the new version
-    return True
+def is_needless_input(shared: SharedChange) -> bool:
+    """Return whether a change is an input, unless it's a file of a target that has no render."""
+    change = shared.change
+    if change.result_kind != UNRENDERED:
+        return not change.is_object and change.impact is Impact.NONE  # Helm values
 
+    def needs_input(rollup: TargetRollup) -> bool:
+        objects = (other for other in rollup.resources if other.kind not in DEPLOYER_KINDS)
+        has_render = any(other.action is not Action.NO_OP for other in objects)
+        return change.name in rollup.changed_files and not has_render
 
-def find_repeated_inputs(changes: Sequence[SharedChange]) -> set[SharedChange]:
-    """Return the changed input files of which other diffs show every changed line."""
-    inputs = [shared for shared in changes if shared.change.result_kind == UNRENDERED]
-    if not inputs:
-        return set()
-
-    others = {
-        shared: _count_changed_lines(shared.change)
-        for shared in changes
-        if shared.change.result_kind != UNRENDERED
-    }
-    input_names = {file.change.name for file in inputs}
-    repeated = set()
-    for file in inputs:
-        shown = Counter[str]()
-        for other, lines in others.items():
-            if _comes_from(other, file, input_names):
-                shown.update(lines)
-        if shown and _count_changed_lines(file.change) <= shown:
-            repeated.add(file)
-    return repeated
-
-
-def _comes_from(shared: SharedChange, file: SharedChange, input_names: Container[str]) -> bool:
-    """Return whether a file causes a change. Equal lines alone could be a coincidence."""
-    if shared.change.file in input_names:
-        return shared.change.file == file.change.name
-
-    # A patch or a values file changes the same fields on the same targets.
-    paths = tuple(field.path for field in shared.change.fields)
-    fields = file.change.fields
-    has_same_fields = bool(fields) and all(field.path.endswith(paths) for field in fields)
-    return has_same_fields and file.variants.keys() <= shared.variants.keys()
-
-
-def _count_changed_lines(change: ResourceChange) -> Counter[str]:
-    """Count the added and removed lines, without their indentation or any document separators."""
-    lines = Patch.read(change.diff).list_changed_lines()
-    return Counter(line[0] + line[1:].lstrip(" -") for line in lines if line[1:] != "---")
+    return not any(map(needs_input, shared.targets))
 
 
 def title_diffs(
-    groups: Sequence[DiffGroup], destinations: Destinations, everywhere: Scopes
-) -> Iterator[str]:
-    """Yield each diff's title. Add " on prod" unless it's unique and applies `everywhere`."""
-    titles = [_format_title(group) for group in groups]
-    title_counts = Counter(titles)
-    for group, title in zip(groups, titles, strict=True):
-        change = group.changes[0].change
-        targets = [
-            rollup
-            for shared in group.changes
-            if shared.change.short_title == change.short_title
-            for rollup in shared.targets
-        ]
-        is_partial = change.is_object and not everywhere <= destinations.list_scopes(targets)
-        if is_partial or title_counts[title] > 1:
-            title += destinations.locate_object(targets).replace("`", "")
-        yield title
+    groups: Sequence[DiffGroup], destinations: Destinations, implied: Scopes | None
+) -> Iterator[DiffGroup]:
+    """Yield each diff with the name of its object, and with the other objects in its last lines.
+
+    Args:
+        implied: The destinations that need no mention, because the headline names them.
+    """
+    for group in groups:
+        first, *statements = _list_objects(group, destinations)
+        title = _format_title(group, first, destinations)
+        if group.changes[0].change.result_kind != UNRENDERED:
+            title += destinations.locate_unless(first.targets, implied)
+
+        others = []
+        for names, targets in (NameGroup(first.names[1:], first.targets), *statements):
+            lines = wrap_names(names)
+            where = destinations.locate_unless(targets, implied)
+            if lines[1:]:
+                count = format_count(len(names), "other object")
+                others += [f"{group.similarity} in {count}{where}:", *lines]
+            elif names:
+                others.append(f"{group.similarity} in {lines[0]}{where}.")
+        if len({copy.plan_text for copy in _list_copies(group)}) > 1:
+            others.append("Unchanged values, such as `id`, are those of the first resource.")
+
+        is_plan = all(map(is_stack, first.targets))
+        yield replace(
+            group,
+            title=_unquote(title),
+            others=tuple(map(_unquote, others)),
+            patch=group.patch if is_plan else _shorten_ciphertext(group.patch),
+            target_names=(),
+        )
 
 
-def _format_title(group: DiffGroup) -> str:
-    """Return a title such as "Deployment web (new)" or "values.yaml (changed input)"."""
+def _list_copies(group: DiffGroup) -> list[ResourceChange]:
+    return [variant.change for shared in group.changes for variant in shared.variants.values()]
+
+
+def _list_objects(group: DiffGroup, destinations: Destinations) -> list[NameGroup]:
+    return destinations.group_by_scopes(
+        (destinations.name_object(shared.variants[rollup.target.id].change), rollup)
+        for shared in group.changes
+        for rollup in shared.targets
+    )
+
+
+def _format_title(group: DiffGroup, first: NameGroup, destinations: Destinations) -> str:
+    """Return a title such as "Deployment shop/web (new)" or "values.yaml (changed input)"."""
     change = group.changes[0].change
+    copies = [copy for copy in _list_copies(group) if copy.key.short == change.key.short]
+    name = first.names[0]
     if not change.is_object:
-        if group.is_helm_values:
-            return group.title
-        return f"{change.name} (changed input)" if change.result_kind == UNRENDERED else change.name
+        name = "Helm values" if change.result_kind == VALUES else change.name
+    elif has_own_namespace(change.key) and all(copy.key == change.key for copy in copies):
+        name = name_object(change, with_namespace=True)
 
-    name = name_object(change, with_namespace=group.needs_namespace)
-    # A title isn't Markdown, so backticks are kept only to delimit a name with spaces.
-    if " " not in change.name:
-        name = name.replace("`", "")
-    tags = ("new", *change.tags) if change.effect is Effect.CREATED else change.tags
+    tags = ["new"] if change.effect is Effect.CREATED and "new target" not in change.tags else []
+    tags += list_tags_without_cluster(change)
+    # A hub's clusters are named here, unless the destinations already tell them apart.
+    clusters = sorted({copy.cluster for copy in copies} - {""})
+    is_only_one = len(clusters) == 1 and all(copy.cluster for copy in copies)
+    if is_only_one or len(clusters) > len(destinations.list_names(first.targets)):
+        tags.append(f"cluster {join_names(clusters)}")
     return f"{name} ({', '.join(tags)})" if tags else name
+
+
+def _unquote(text: str) -> str:
+    """A diff isn't Markdown, so keep backticks only to delimit a name with spaces."""
+    return re.sub(r"`([^`]*+)`", lambda match: match[0] if " " in match[1] else match[1], text)
+
+
+def _shorten_ciphertext(patch: Patch) -> Patch:
+    def shorten(text: str) -> str:
+        return _CIPHERTEXT.sub(lambda match: f"{match[1] or match[2]}…", text)
+
+    return patch.with_hunks(hunk._replace(text=shorten(hunk.text)) for hunk in patch.hunks)

@@ -1,31 +1,132 @@
-"""The wording for diagnostics."""
+"""Write the alerts for diagnostics: one for each cause, with all objects that it concerns.
 
-from collections.abc import Iterable
+    Unknown for HelmRelease `db` on dev, and for HelmRelease `web` on prod: cannot fetch a chart …
+
+An alert has only the observation. Its advice is for the end of the report.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence, Set
 
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.finding import Severity
+from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup, list_open_diagnostics
+from foretell.reasons import Reason
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.sentences import join_objects, wrap_names
+from foretell.report.changes.target_status import has_render_finding
+from foretell.report.sections.findings import FindingLine
+from foretell.report.sections.headline_model import Clause, DisplayStatus
+from foretell.text.wording import format_count
+
+_MAX_PLACE_LENGTH = 200
+_MAX_OBSERVATIONS = 3
+_Occurrence = tuple[Diagnostic, TargetRollup]
 
 
-def name_common_cause(targets: Iterable[TargetRollup]) -> str | None:
-    """Return why all these targets are unknown in a few words, or None if their reasons differ."""
-    first, *others = (
-        [diagnostic.reason for diagnostic in list_open_diagnostics(rollup)] for rollup in targets
-    )
-    for reason in first:
-        if all(reason in reasons for reasons in others):
-            return reason.cause
-    return None
+def list_diagnostic_lines(
+    targets: Sequence[TargetRollup], destinations: Destinations
+) -> Iterator[FindingLine]:
+    """Yield a line for each distinct reason and text. Downloads that fail share one."""
+    by_cause = defaultdict[tuple[Reason, str], list[_Occurrence]](list)
+    for rollup in targets:
+        for diagnostic in _select_diagnostics(rollup):
+            is_download = diagnostic.reason in (Reason.NOT_FETCHED, Reason.NOT_ALLOWED)
+            key = diagnostic.reason, "" if is_download else diagnostic.detail
+            by_cause[key].append((diagnostic, rollup))
+
+    for occurrences in by_cause.values():
+        line = _make_line([diagnostic for diagnostic, _ in occurrences])
+        yield _locate(line, occurrences, destinations)
 
 
-def explain_diagnostic(diagnostic: Diagnostic) -> str:
-    """Return the diagnostic's detail, followed by advice.
+def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
+    """Yield the diagnostics that the change causes, unless another alert already reports them."""
+    diagnostics = list_open_diagnostics(rollup)
+    reasons = {diagnostic.reason for diagnostic in diagnostics}
+    # A render error makes everything below it unknown. That is noise until the error is fixed.
+    if not (rollup.status is Status.ERRORED and Reason.NEW_ERROR in reasons):
+        has_finding = has_render_finding(rollup)
+        for diagnostic in diagnostics:
+            if not ((has_finding and diagnostic.is_certain) or is_consequence(diagnostic, reasons)):
+                yield diagnostic
 
-    >>> from foretell.reasons import Reason
-    >>> explain_diagnostic(Diagnostic(Reason.RANDOM, "a template uses the time"))
-    'a template uses the time. Pass a fixed value to the template.'
-    """
-    detail = diagnostic.text.styled.rstrip(".")
-    advice = diagnostic.reason.advice
-    if diagnostic.text.has_advice or not advice:
-        return f"{detail}."
-    return f"{detail}. {advice}."
+    yield from (one for one in rollup.diagnostics if is_stated_assumption(one, rollup))
+
+
+def is_consequence(diagnostic: Diagnostic, reasons: Set[Reason]) -> bool:
+    """Return whether a diagnostic only follows from another of a target's open `reasons`."""
+    return diagnostic.reason is Reason.ONE_SIDE and len(reasons) > 1
+
+
+def is_stated_assumption(diagnostic: Diagnostic, rollup: TargetRollup) -> bool:
+    """Return whether an assumption gets an alert. A headline's condition always has one."""
+    if diagnostic.reason is Reason.RENDERED_STANDALONE:
+        return bool(rollup.has_changes or rollup.findings or rollup.status is Status.ERRORED)
+    return diagnostic.is_assumption and not diagnostic.is_preexisting
+
+
+def get_advice(diagnostic: Diagnostic) -> str:
+    """Return the diagnostic's own advice, or else that of its reason, which may be ""."""
+    return diagnostic.text.split_advice()[1].styled or diagnostic.reason.advice
+
+
+def _make_line(diagnostics: Sequence[Diagnostic]) -> FindingLine:
+    first = diagnostics[0]
+    if first.reason is Reason.NEW_ERROR:
+        return FindingLine(Severity.FAILS, "Error", f": {first.text.styled}")
+
+    observations = (diagnostic.text.split_advice()[0].styled for diagnostic in diagnostics)
+    texts = list(dict.fromkeys(observations))
+    if count := len(texts[_MAX_OBSERVATIONS:]):
+        texts[_MAX_OBSERVATIONS:] = [f"and {count} more: see `--output json`"]
+    text = f": {'; '.join(texts)}"
+    advice = get_advice(first)
+    if advice and (cause := first.reason.cause):  # it's read apart from the alert
+        advice = f"{cause[0].upper()}{cause[1:]}. {advice}"
+    if first.reason is Reason.REPAIRED:
+        return FindingLine(Severity.NOTE, "Note", text, advice=advice)
+    label = "Warning" if first.is_assumption else "Unknown"
+    return FindingLine(Severity.BREAKS, label, text, advice=advice)
+
+
+def _locate(
+    line: FindingLine, occurrences: Sequence[_Occurrence], destinations: Destinations
+) -> FindingLine:
+    """Add the objects and their destinations, and the claim about the first of them."""
+    pairs = [
+        (destinations.identify(diagnostic.about).styled, rollup)
+        for diagnostic, rollup in occurrences
+        if diagnostic.about and diagnostic.about.kind
+    ]
+    statements = destinations.group_by_scopes(pairs)
+    phrases = [
+        f" for {names}{destinations.locate(group)}"
+        for all_names, group in statements
+        for names in wrap_names(all_names)
+    ]
+    named = {rollup.target.id for _, rollup in pairs}
+    others = [rollup for _, rollup in occurrences if rollup.target.id not in named]
+    if others:
+        phrases.append(destinations.locate_applications(others))
+
+    targets = [rollup for _, rollup in occurrences]
+    place = ", and".join(filter(None, phrases))
+    if len(place) > _MAX_PLACE_LENGTH and statements:
+        line = line._replace(items=tuple(phrase.strip() for phrase in phrases if phrase))
+        place = "" if others else f" for {format_count(len(dict(pairs)), 'object')}"
+
+    names, group = statements[0] if statements else destinations.group_applications(others)[0]
+    subject = join_objects(names, 2) if statements or len(names) == 1 else ""
+    claim = _make_claim(occurrences[0][0], subject)
+    return line.at(targets, place)._replace(claim=claim and claim._replace(targets=group))
+
+
+def _make_claim(diagnostic: Diagnostic, subject: str) -> Clause | None:
+    if diagnostic.reason is Reason.NEW_ERROR:
+        return Clause(f"{subject or 'The change'} can't be rendered", DisplayStatus.ERRORED)
+    if diagnostic.is_assumption:
+        return None
+    text = f"Can't tell: {diagnostic.reason.cause}" + (f" for {subject}" if subject else "")
+    return Clause(text, DisplayStatus.UNKNOWN)

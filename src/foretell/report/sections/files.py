@@ -10,92 +10,89 @@ from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.model.plan import PlanStatus
+from foretell.report.changes.quoting import format_code, quote_name
 from foretell.report.sections.findings import FindingLine
-from foretell.text.wording import format_count, join_names
-
-_MAX_PATHS = 10
-_LABELS = {
-    Coverage.PLANNED: "read by targets",
-    Coverage.CONFIGURATION: "of the inventory or rules",
-    Coverage.NOT_COVERED: "not covered",
-    Coverage.OTHER_DEPLOYMENT: "left to other deployments",
-    Coverage.EXCLUDED: "not planned",
-    Coverage.NO_INPUT: "read by none",
-}
+from foretell.report.sections.headline_model import Clause, DisplayStatus
+from foretell.text.wording import format_count
 
 
 def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
     """Yield the alerts that don't belong to any one target."""
     for plan, message in report.list_plan_messages():
         if plan.status is PlanStatus.FAILED:
-            yield FindingLine(Severity.FAILS, "Failed", f": {message}")
+            yield _make_error(
+                f": {message}", f"{quote_name(plan.deployment_name)} can't be planned"
+            )
         else:
             yield FindingLine(Severity.BREAKS, "Warning", f": {message}")
 
     for problem in report.entry_problems:
         text = f" in `discovery.apps`: {problem.message}"
         if problem.fails:
-            yield FindingLine(Severity.FAILS, "Error", text)
+            yield _make_error(text, "The inventory has a wrong entry")
         else:
             yield FindingLine(Severity.BREAKS, "Warning", text)
 
     if report.inventory_changes:
-        yield FindingLine(
-            Severity.BREAKS,
-            "Inventory and rules",
-            ". The target branch's version applies to this change. After the merge, these apply:",
-            items=report.inventory_changes,
+        text = (
+            ": the inventory or its rules change. The target branch's version applies to this "
+            "change. After the merge, these apply:"
         )
+        yield FindingLine(Severity.BREAKS, "Warning", text, items=report.inventory_changes)
 
     yield from _list_uncovered_lines(report)
 
-    if paths := [f"`{file.path}`" for file in report.unseen_files]:
-        yield FindingLine(Severity.NOTE, "No visible effect", f": {join_names(paths, _MAX_PATHS)}")
+    if paths := list(map(_quote_path, report.unseen_files)):
+        line = FindingLine(Severity.NOTE, "Note", "")
+        yield line.with_names(": No visible effect from the edit of ", paths, noun="file")
     for file in report.files:
         if file.coverage in (Coverage.NO_INPUT, Coverage.PLANNED) and file.note:
-            yield FindingLine(Severity.NOTE, "Note", f" on `{file.path}`: {file.note}")
+            yield FindingLine(Severity.NOTE, "Note", f" on {_quote_path(file)}: {file.note}")
     for ambiguity in report.ambiguities:
-        yield FindingLine(Severity.NOTE, "Ambiguous", f": {ambiguity}")
+        yield FindingLine(Severity.NOTE, "Note", f": {ambiguity}")
+
+
+def _make_error(text: str, headline: str) -> FindingLine:
+    claim = Clause(headline, DisplayStatus.ERRORED)
+    return FindingLine(Severity.FAILS, "Error", text, claim=claim, fails_check=True)
 
 
 def _list_uncovered_lines(report: CommitReport) -> Iterator[FindingLine]:
-    files = report.uncovered_files
-    blocking = tuple(_format_file(file) for file in files if file.blocks)
-    if blocking:
-        text = ". No target reads these changed files, so mandatory rules can't see their effect"
-        if report.lists_files:  # a server's own inventory isn't on any branch
-            text += (
-                ". Add a target for them, or say on the target branch that they aren't deployed, "
-                "in `discovery.exclude` or the policy's `undeployedPaths`"
-            )
-        yield FindingLine(Severity.FAILS, "Not covered, and blocked", f"{text}:", items=blocking)
+    if blocking := [file for file in report.uncovered_files if file.blocks]:
+        advice = (
+            "Add a target for the blocked files, or state on the target branch that they aren't "
+            "deployed, in `discovery.exclude` or the policy's `undeployedPaths`"
+        )
+        yield FindingLine(
+            Severity.FAILS,
+            "Blocked",
+            ": no target reads these changed files, so mandatory rules can't see their effect:",
+            items=tuple(map(_format_file, blocking)),
+            claim=Clause(f"No rule can check {_join_files(blocking)}", DisplayStatus.BLOCKED),
+            fails_check=True,
+            advice=advice if report.lists_files else "",  # a server's own inventory has no branch
+        )
 
-    others = tuple(_format_file(file) for file in files if not file.blocks)
-    if others:
+    if others := [file for file in report.uncovered_files if not file.blocks]:
+        claim = Clause(f"Can't tell: no plan covers {_join_files(others)}", DisplayStatus.UNKNOWN)
         yield FindingLine(
             Severity.BREAKS,
             "Not covered",
-            ". These changed files look like deployment input, but their effect is uncertain:",
-            items=others,
+            ": no plan shows the effect of these changed files:",
+            items=tuple(map(_format_file, others)),
+            claim=claim,
         )
 
 
 def _format_file(file: ChangedFile) -> str:
-    return f"`{file.path}` ({file.note})" if file.note else f"`{file.path}`"
+    return f"{_quote_path(file)} ({file.note})" if file.note else _quote_path(file)
 
 
-def describe_files(files: Sequence[ChangedFile]) -> str:
-    """Count the files: `3 changed files: 2 read by targets, 1 read by none`.
+def _quote_path(file: ChangedFile) -> str:
+    return format_code(file.path, limit=len(file.path))
 
-    Returns "" if the report already shows the effect of each file, or lists it as not covered.
-    """
-    if all(file.coverage in (Coverage.PLANNED, Coverage.NOT_COVERED) for file in files):
-        return ""
 
-    counts = []
-    for coverage, label in _LABELS.items():
-        paths = [file.path for file in files if file.coverage is coverage]
-        if paths:
-            names = f" ({join_names(paths)})" if coverage is Coverage.CONFIGURATION else ""
-            counts.append(f"{len(paths):,} {label}{names}")
-    return f"{format_count(len(files), 'changed file')}: {', '.join(counts)}."
+def _join_files(files: Sequence[ChangedFile]) -> str:
+    """Name the first file, and count the others."""
+    first = format_code(files[0].path)
+    return f"{first} and {format_count(len(files) - 1, 'other file')}" if files[1:] else first

@@ -20,23 +20,24 @@ from foretell.model.impact import scales_to_zero
 from foretell.model.plan import TargetId
 from foretell.model.rollup import TargetRollup
 from foretell.model.summary_text import format_denial_note
+from foretell.model.verdict import Verdict
 from foretell.prose import ObjectKey, Text
-from foretell.report.changes.destinations import Destinations, Scopes
-from foretell.report.changes.sentences import join_objects
+from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.sentences import Verb, join_objects, wrap_names
+from foretell.report.sections.headline_model import Clause, DisplayStatus
 from foretell.text.wording import format_count
 
 LABELS = {Severity.FAILS: "Will fail", Severity.BREAKS: "Breaks", Severity.NOTE: "Note"}
 
-LOSES_DATA = "Loses data"
-MORE_PRIVILEGES = "More privileges"
-NOT_CHECKED = "Not checked"
-
-PRIVILEGE_CHECKS = (Check.MORE_PRIVILEGES, Check.EXPOSED)
-_DEFAULT_MAX_LINES = 20
-"""How many findings with one label a report lists. JSON has all of them."""
-_MAX_LINES = {LABELS[Severity.NOTE]: 8, MORE_PRIVILEGES: 1_000}  # no new privilege should be hidden
+_LOSES_DATA = "Loses data"
+_PRIVILEGE_CHECKS = (Check.MORE_PRIVILEGES, Check.EXPOSED)
+_NOTABLE_NOTES: Mapping[str, str] = {
+    Check.DOWNTIME: "Downtime",
+    Check.NO_RESTART: "No restart",
+    **dict.fromkeys(_PRIVILEGE_CHECKS, "More privileges"),
+}
+"""The notes that are yellow, and their labels."""
 _MAX_CAUSES = 2
-_MAX_OBJECTS_PER_LINE = 6
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
 
 
@@ -53,15 +54,17 @@ class FindingLine(NamedTuple):
     Attributes:
         severity: Sets the color and the order. `FAILS` is red, for failures, denials and lost
             data. `BREAKS` is yellow, for all other warnings.
-        label: The first words, such as "Will fail". Each label has its own limit of lines.
-        place: Follows the label if the line needs no other location: " on prod".
-        text: Follows those directly, so it starts with a separator: ": ..." or " in web: ...".
+        label: The first words, such as "Will fail". docs/reference/reports.md lists them.
+        place: Follows the label: " on prod".
+        text: Follows those directly, so it starts with a separator: ": ...".
         note: Follows the text in parentheses, such as the name of the check.
         block: Code for the reader to paste.
         items: A list to show below the line.
         causes: The path and line number of each edit that caused the finding.
-        is_restart_note: Whether the line only notes a restart, or the downtime during one.
-        is_preexisting: Whether it's about a check that the base can't run either, as without a CRD.
+        claim: For a problem or a gap, the headline if this is the first one.
+        fails_check: Whether it's a reason why the check fails.
+        advice: A sentence about settings, for the end of the report.
+        targets: Those that `place` names.
     """
 
     severity: Severity
@@ -71,16 +74,27 @@ class FindingLine(NamedTuple):
     block: str = ""
     items: tuple[str, ...] = ()
     causes: tuple[tuple[str, int], ...] = ()
-    is_restart_note: bool = False
-    is_preexisting: bool = False
     link: DiffLink | None = None
     place: str = ""
+    claim: Clause | None = None
+    fails_check: bool = False
+    advice: str = ""
+    targets: Sequence[TargetRollup] = ()
 
-    def at(self, where: str, place: str) -> "FindingLine":
-        """Add the location. `place` names only the destinations, and `where` may say more."""
-        if where == place:
-            return self._replace(place=place)
-        return self._replace(text=where + self.text)
+    def at(self, targets: Sequence[TargetRollup], place: str) -> "FindingLine":
+        """Add the location."""
+        claim = self.claim and self.claim._replace(targets=targets)
+        return self._replace(place=place, targets=targets, claim=claim)
+
+    def with_names(
+        self, start: str, names: Sequence[str], end: str = "", noun: str = "object"
+    ) -> "FindingLine":
+        """Append names to the text. If they don't fit, count them, and list them below."""
+        first, *others = wrap_names(names)
+        if not others:
+            return self._replace(text=self.text + start + first + end)
+        count = format_count(len(names), noun)
+        return self._replace(text=self.text + start + count + end, items=(first, *others))
 
     @property
     def tone(self) -> str:
@@ -96,53 +110,53 @@ class FindingLine(NamedTuple):
 class _Entry(NamedTuple):
     """One target's finding, before it's merged with others of the same problem."""
 
+    name: str
     rollup: TargetRollup
     finding: Finding
-    line: FindingLine
 
 
 def list_finding_lines(
     targets: Sequence[TargetRollup], destinations: Destinations, files: Sequence[ChangedFile] = ()
 ) -> list[FindingLine]:
-    """Return a line for each distinct finding, the most urgent first. Restarts share one line."""
+    """Return a line for each distinct finding, except for restarts and lasting limitations."""
     causes_by_message = find_causes(files)
-    by_object = defaultdict[tuple[FindingLine, ObjectKey | None], list[_Entry]](list)
-    restarts = defaultdict[ObjectKey, list[TargetRollup]](list)
+    by_problem = defaultdict[tuple[FindingLine, Text], list[_Entry]](list)
     for rollup in targets:
-        for finding in _list_unrepeated_findings(rollup):
-            if is_restart(finding) and finding.about:
-                restarts[destinations.identify(finding.about)].append(rollup)
-            else:
-                causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
-                line = _make_line(finding, _describe_check(finding, rollup))._replace(causes=causes)
-                problem = line._replace(text=str(identify_problem(rollup, finding, destinations)))
-                subject = finding.about and destinations.generalize(rollup, finding.about)
-                by_object[problem, subject].append(_Entry(rollup, finding, line))
-
-    by_problem = defaultdict[tuple[Scopes, FindingLine], list[_Entry]](list)
-    for (problem, _), entries in by_object.items():
-        scopes = destinations.list_scopes(entry.rollup for entry in entries)
-        by_problem[scopes, problem] += entries
+        for finding in _list_alerting_findings(rollup):
+            causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
+            line = _make_line(finding, _describe_check(finding, rollup))
+            line = line._replace(text="", causes=causes, fails_check=_blocks(finding, rollup))
+            name = destinations.identify(finding.about).styled if finding.about else ""
+            by_problem[line, _identify_problem(finding)].append(_Entry(name, rollup, finding))
 
     lines = []
-    for entries in by_problem.values():
-        affected = [entry.rollup for entry in entries]
-        line = _merge_entries(entries, destinations)
-        lines.append(line.at(destinations.locate_object(affected), destinations.locate(affected)))
-    if restarts:
-        lines.append(_make_restart_line(restarts, destinations))
-    return sort_lines(_limit_lines(lines))
+    for (line, _), entries in by_problem.items():
+        findings = {entry.name: entry.finding for entry in reversed(entries)}
+        pairs = ((entry.name, entry.rollup) for entry in entries)
+        for names, affected in destinations.group_by_scopes(pairs):
+            merged = _merge_findings(line, {name: findings[name] for name in names}, destinations)
+            link = DiffLink(affected[0].target.id, findings[names[0]].object)
+            lines.append(
+                merged._replace(link=link).at(affected, destinations.locate_object(affected))
+            )
+    return sort_lines(lines)
 
 
-def identify_problem(rollup: TargetRollup, finding: Finding, destinations: Destinations) -> Text:
-    """Return a key that is equal for findings that differ only in their object or destination."""
-    if not finding.about or finding.check in (Check.LOST_DATA, *PRIVILEGE_CHECKS):
+def _list_alerting_findings(rollup: TargetRollup) -> Iterator[Finding]:
+    stopped = {change.title for change in rollup.resources if scales_to_zero(change)}
+    for finding in rollup.findings:
+        is_downtime_note = finding.check == Check.DOWNTIME and finding.severity is Severity.NOTE
+        is_repeated = is_downtime_note and finding.object in stopped  # by `deletions.py`
+        if not (is_repeated or is_restart(finding) or is_preexisting_limit(finding)):
+            yield finding
+
+
+def _identify_problem(finding: Finding) -> Text:
+    """Return a key that is equal for findings that differ only in their object."""
+    if not finding.about or finding.check in (Check.LOST_DATA, *_PRIVILEGE_CHECKS):
         return finding.text  # a reviewer has to weigh each of these on its own
-
     subject = finding.about.short if finding.about.kind else finding.about.name
-    text = _generalize_use(finding).substitute({subject: ""})
-    keys = (fact for fact in text.facts if isinstance(fact, ObjectKey) and not fact.namespace)
-    return text.substitute({key: destinations.generalize(rollup, key) for key in keys})
+    return _generalize_use(finding).substitute({subject: ""})
 
 
 def _generalize_use(finding: Finding) -> Text:
@@ -152,29 +166,40 @@ def _generalize_use(finding: Finding) -> Text:
     return finding.text.substitute({"reads": "uses", "mounts": "uses"})
 
 
-def _merge_entries(entries: Sequence[_Entry], destinations: Destinations) -> FindingLine:
-    """Return the first entry's line, with the names of the other objects."""
-    rollup, first, line = entries[0]
-    findings = [entry.finding for entry in entries]
-    words = {fact for other in findings for fact in other.text.facts if isinstance(fact, str)}
+def _merge_findings(
+    line: FindingLine, by_name: Mapping[str, Finding], destinations: Destinations
+) -> FindingLine:
+    """Return the line with the first object's finding, and with the names of the other objects."""
+    first, *others = by_name.values()
+    words = {fact for other in others for fact in other.text.facts if isinstance(fact, str)}
     text = first.text if words <= set(first.text.facts) else _generalize_use(first)
+    if first.about:
+        text = text.substitute({first.about.short: destinations.identify(first.about)})
 
-    subjects = [destinations.identify(other.about) for other in findings if other.about]
-    text = text.substitute({key.short: key for key in subjects[:1]})
-    sentence = text.styled
-    if others := [key.styled for key in list(dict.fromkeys(subjects))[1:] if key not in text.facts]:
-        period = "" if sentence.endswith((".", "?")) else "."
-        sentence += f"{period} The same applies to {join_objects(others, _MAX_OBJECTS_PER_LINE)}"
-    return line._replace(text=f": {sentence}", link=DiffLink(rollup.target.id, first.object))
+    line = line._replace(text=f": {text.styled}", claim=_make_claim(line, first, list(by_name)))
+    mentioned = {fact.styled for fact in text.facts if isinstance(fact, ObjectKey)}
+    if names := [name for name in list(by_name)[1:] if name not in mentioned]:
+        period = "" if line.text.endswith((".", "?")) else "."
+        line = line.with_names(f"{period} The same applies to ", names)
+    return line
 
 
-def _list_unrepeated_findings(rollup: TargetRollup) -> Iterator[Finding]:
-    """Skip the notes that only repeat the warning "Scales to 0" of `deletions.py`."""
-    stopped = {change.title for change in rollup.resources if scales_to_zero(change)}
-    for finding in rollup.findings:
-        is_downtime_note = finding.check == Check.DOWNTIME and finding.severity is Severity.NOTE
-        if not (is_downtime_note and finding.object in stopped):
-            yield finding
+def _make_claim(line: FindingLine, finding: Finding, names: Sequence[str]) -> Clause | None:
+    status = DisplayStatus.BLOCKED if line.fails_check else DisplayStatus.DELETES
+    if finding.check == Check.NOT_CHECKED:
+        verb = Verb("can't be validated", "can't be validated") if line.fails_check else None
+    elif finding.severity is Severity.FAILS:
+        verb = Verb("will fail", "will fail")
+    elif finding.check == Check.LOST_DATA:
+        verb = Verb("loses its data", "lose their data")
+    else:
+        verb = Verb("breaks", "break") if finding.severity is Severity.BREAKS else None
+    if verb is None:
+        return None
+
+    subject = join_objects(names, 2) or "The deployment"
+    text = f"{subject} {verb.plural if names[1:] else verb.singular}"
+    return Clause(text, status, needs_pruning=IF_PRUNED in finding.text.facts)
 
 
 def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:
@@ -183,8 +208,12 @@ def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:
 
 
 def sort_lines(lines: Iterable[FindingLine]) -> list[FindingLine]:
-    """Return the red lines, then the yellow ones, and then the notes."""
-    return sorted(lines, key=lambda line: list(Severity).index(line.severity))
+    """Return the red lines, the yellow ones and the notes. Whatever fails the check leads."""
+
+    def rank(line: FindingLine) -> tuple[int, bool, bool]:
+        return list(Severity).index(line.severity), not line.fails_check, line.label != _LOSES_DATA
+
+    return sorted(lines, key=rank)
 
 
 def _make_line(finding: Finding, note: str) -> FindingLine:
@@ -194,66 +223,37 @@ def _make_line(finding: Finding, note: str) -> FindingLine:
         text=f": {finding.text.styled}",
         note=", ".join(filter(None, (note, finding.validator))),
         block=finding.snippet,
-        is_restart_note=is_downtime(finding),
-        is_preexisting=is_preexisting_limit(finding),
     )
+    if finding.check == Check.NOT_CHECKED and finding.severity is Severity.FAILS:
+        return line._replace(label="Error")
 
-    # Lost data and new privileges must stand out, even if they don't block the change.
+    # Lost data must stand out, even if it doesn't block the change.
     if finding.check == Check.LOST_DATA and finding.severity is not Severity.FAILS:
         severity = Severity.BREAKS if IF_PRUNED in finding.text.facts else Severity.FAILS
-        return line._replace(severity=severity, label=LOSES_DATA, note="")
-    if finding.check in PRIVILEGE_CHECKS and finding.severity is Severity.NOTE:
-        return line._replace(severity=Severity.BREAKS, label=MORE_PRIVILEGES, note="")
+        return line._replace(severity=severity, label=_LOSES_DATA, note="")
 
-    # A suspended Job or CronJob serves no traffic, so the name of its check would mislead.
-    is_suspension = finding.check == Check.DOWNTIME and finding.field == "spec.suspend"
-    if is_suspension and finding.severity is Severity.NOTE:
-        return line._replace(note="")
-
-    if line.is_preexisting:
-        return line._replace(label=NOT_CHECKED)
-    if finding.check == Check.NOT_CHECKED:
-        return line._replace(label="Not validated")
+    if finding.severity is Severity.NOTE and finding.check in _NOTABLE_NOTES:
+        if finding.field == "spec.suspend":  # a suspended Job serves no traffic
+            return line._replace(note="")
+        return line._replace(severity=Severity.BREAKS, label=_NOTABLE_NOTES[finding.check], note="")
     return line
+
+
+def _list_verdicts(finding: Finding, rollup: TargetRollup) -> list[Verdict]:
+    if finding.severity is not Severity.FAILS:
+        return []
+    return [one for one in rollup.verdicts if one.is_finding and one.rule == finding.check]
+
+
+def _blocks(finding: Finding, rollup: TargetRollup) -> bool:
+    return any(verdict.blocks for verdict in _list_verdicts(finding, rollup))
 
 
 def _describe_check(finding: Finding, rollup: TargetRollup) -> str:
     """Return the name of the finding's check, and who has overridden it."""
     parts = [] if finding.check == Check.NOT_CHECKED else [finding.check]
-    if finding.severity is Severity.FAILS:
-        for verdict in rollup.verdicts:
-            if verdict.is_finding and verdict.rule == finding.check:
-                parts.append(format_denial_note(verdict))
+    parts += map(format_denial_note, _list_verdicts(finding, rollup))
     return ", ".join(filter(None, dict.fromkeys(parts)))
-
-
-def _make_restart_line(
-    targets_by_workload: Mapping[ObjectKey, list[TargetRollup]], destinations: Destinations
-) -> FindingLine:
-    """Return one line for all restarts. StatefulSets come first, as a long list is cut."""
-    targets = [rollup for affected in targets_by_workload.values() for rollup in affected]
-    keys = sorted(targets_by_workload, key=lambda key: key.kind != "StatefulSet")
-    text = f"{destinations.locate(targets)}: {join_objects([key.styled for key in keys])}"
-    return FindingLine(Severity.NOTE, "Restarts", text, is_restart_note=True)
-
-
-def _limit_lines(lines: Sequence[FindingLine]) -> list[FindingLine]:
-    """Limit each label separately, so that a flood of one kind of finding can't hide another."""
-    by_label = defaultdict[str, list[FindingLine]](list)
-    for line in lines:
-        by_label[line.label].append(line)
-
-    kept = []
-    for label, same_label in by_label.items():
-        limit = _MAX_LINES.get(label, _DEFAULT_MAX_LINES)
-        kept += same_label[:limit]
-        if count := len(same_label[limit:]):
-            text = f": `--output json` lists {format_count(count, 'other finding')} of this kind"
-            first = same_label[0]
-            kept.append(
-                FindingLine(first.severity, label, text, is_preexisting=first.is_preexisting)
-            )
-    return kept
 
 
 def split_code(text: str) -> list[tuple[str, bool]]:
@@ -269,9 +269,3 @@ def split_code(text: str) -> list[tuple[str, bool]]:
 def is_restart(finding: Finding) -> bool:
     """Return whether a finding only notes that a workload restarts."""
     return finding.severity is Severity.NOTE and finding.check == Check.RESTART
-
-
-def is_downtime(finding: Finding) -> bool:
-    """Return whether a finding notes that a workload is down while it restarts."""
-    is_note = finding.severity is Severity.NOTE
-    return is_note and finding.check == Check.DOWNTIME and bool(finding.reason)

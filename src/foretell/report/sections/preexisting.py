@@ -1,21 +1,19 @@
-"""Write "About this plan": the plan's limitations that the base branch has too.
+"""Write "About this plan": the limitations that the base branch has too.
 
 Examples are a chart that calls `lookup`, and an object that can't be checked because its CRD is
-missing. The change doesn't cause them, so reports collapse them instead of showing alerts.
+missing. The change doesn't cause them, so reports fold them.
 """
 
 from collections.abc import Iterator, Sequence
 
 from foretell.frozen import replace
-from foretell.model.diagnostic import describe_diagnostics
+from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.finding import Check, is_preexisting_limit
-from foretell.model.rollup import TargetRollup
-from foretell.report.changes.sentences import join_objects
-from foretell.report.sections.findings import (
-    NOT_CHECKED,
-)
+from foretell.model.rollup import TargetRollup, list_open_diagnostics
+from foretell.report.changes.sentences import wrap_names
+from foretell.report.sections.diagnostics import is_consequence, is_stated_assumption
 
-_ORDINARY_FIRST_WORDS = ("the", "a", "it", "no", "too")
+_ORDINARY_FIRST_WORDS = ("the", "a", "it", "no", "too", "changes")
 """Any other first word of a sentence may be a name or a path, which must keep its case."""
 
 
@@ -24,12 +22,21 @@ def list_preexisting_facts(targets: Sequence[TargetRollup]) -> list[str]:
     diagnostics = [
         replace(diagnostic, detail=diagnostic.brief or diagnostic.detail)
         for rollup in targets
-        for diagnostic in rollup.diagnostics
-        if diagnostic.is_preexisting
+        for diagnostic in _select_diagnostics(rollup)
     ]
     sentences = [text.styled for text in describe_diagnostics(diagnostics)]
     sentences += _describe_unchecked_objects(targets)
     return list(map(_capitalize, sentences))
+
+
+def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
+    reasons = {diagnostic.reason for diagnostic in list_open_diagnostics(rollup)}
+    for diagnostic in rollup.diagnostics:
+        if not diagnostic.is_preexisting:
+            if is_consequence(diagnostic, reasons):  # the alert of its cause stands for it
+                yield diagnostic
+        elif not is_stated_assumption(diagnostic, rollup):
+            yield diagnostic
 
 
 def _describe_unchecked_objects(targets: Sequence[TargetRollup]) -> Iterator[str]:
@@ -45,8 +52,8 @@ def _describe_unchecked_objects(targets: Sequence[TargetRollup]) -> Iterator[str
                 names.append(finding.about.short.styled)
 
     for reason, names in names_by_reason.items():
-        objects = join_objects(list(dict.fromkeys(names)))
-        yield ": ".join(filter(None, (NOT_CHECKED, objects, reason)))
+        for objects in wrap_names(list(dict.fromkeys(names))):
+            yield ": ".join(filter(None, ("Not checked", objects, reason)))
 
 
 def _capitalize(sentence: str) -> str:

@@ -13,6 +13,7 @@ from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.target_status import UNDEPLOYED
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
+from foretell.report.sections.commit_diffs import title_diffs
 from foretell.report.sections.findings import FindingLine
 
 
@@ -29,19 +30,21 @@ def list_undeployed_notes(
 
         first = group.targets[0]
         if first.has_changes:
-            lines.append(FindingLine(Severity.NOTE, UNDEPLOYED, f"{where}: {group.title}"))
+            lines.append(
+                FindingLine(Severity.NOTE, "Note", f"{where}: {UNDEPLOYED}: {group.title}")
+            )
         else:
             causes = [diagnostic.detail for diagnostic in list_open_diagnostics(first)]
-            text = f"{where}: {causes[0]}" if causes else where
-            lines.append(FindingLine(Severity.NOTE, "Pre-existing problem", text))
+            text = ": ".join([where, "Pre-existing problem", *causes[:1]])
+            lines.append(FindingLine(Severity.NOTE, "Note", text))
     return lines
 
 
-def list_undeployed_diffs(groups: Sequence[ChangeGroup]) -> list[DiffGroup]:
+def list_undeployed_diffs(
+    groups: Sequence[ChangeGroup], destinations: Destinations
+) -> list[DiffGroup]:
     """Return the diffs of the change groups, labeled and collapsed."""
     return [
-        replace(
-            diff, title=f"{diff.title} ({UNDEPLOYED.lower()})", target_names=(), is_collapsed=True
-        )
-        for diff in group_diffs(groups, is_brief=True)
+        replace(diff, title=f"{diff.title} ({UNDEPLOYED.lower()})", is_collapsed=True)
+        for diff in title_diffs(group_diffs(groups, is_brief=True), destinations, implied=None)
     ]

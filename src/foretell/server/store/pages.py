@@ -23,7 +23,7 @@ from foretell.model.plan import (
 from foretell.model.pull_request import PullRequest
 from foretell.model.summary import Summary
 from foretell.report.document.decoding import read_summary
-from foretell.report.sections.headline.model import Headline
+from foretell.report.sections.headline_model import Headline
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, dump, load
 from foretell.server.store.plans import HISTORY_RETENTION

@@ -40,7 +40,7 @@ from foretell.model.push import PlannedCommit, PushChanges
 from foretell.model.rollup import TargetRollup, aggregate_target, aggregate_targets, arrange_targets
 from foretell.model.state import TargetState, add_overrides
 from foretell.model.wait import Wait, WaitKind
-from foretell.report.sections.headline.model import Headline
+from foretell.report.sections.headline_model import Headline
 from foretell.server.metrics import record_plan
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, decode_all, dump, dump_jsonb

@@ -16,7 +16,7 @@ from foretell.model.summary import Summary
 from foretell.report.html.paging import select_page
 from foretell.report.html.query import Query
 from foretell.report.sections.headline.counts import summarize_plan
-from foretell.report.sections.headline.model import DisplayStatus, Headline
+from foretell.report.sections.headline_model import DisplayStatus, Headline
 from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.items import ItemLookup
 from foretell.server.api.services import get_services, require_deployment, require_uuid

@@ -28,7 +28,7 @@ from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query
 from foretell.report.html.stored_text import TextRef
 from foretell.report.html.syntax import ColorBudget
-from foretell.report.sections.headline.model import DisplayStatus
+from foretell.report.sections.headline_model import DisplayStatus
 from foretell.server.api.approvals import find_terraform_plans
 from foretell.server.api.bodies import OverrideBody
 from foretell.server.api.requests import validate

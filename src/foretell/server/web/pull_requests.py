@@ -23,7 +23,7 @@ from foretell.model.revision import is_same_commit
 from foretell.model.summary import Summary
 from foretell.report.layout import ReportLayout
 from foretell.report.sections.headline.counts import summarize_plan
-from foretell.report.sections.headline.model import DisplayStatus, Headline
+from foretell.report.sections.headline_model import DisplayStatus, Headline
 from foretell.server.plans.commit_report import select_current_plans
 from foretell.server.plans.outages import describe_outage
 from foretell.server.plans.repository_plan import load_commit_report

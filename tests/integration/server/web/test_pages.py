@@ -27,10 +27,10 @@ from tests.support.server.pages import NEXT_PUSH, find_target, read_page
 async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     expected = {
-        "": "The rule memory-limits denies Storefront on eu-central-02 (and 1 other problem)",
+        "": "The rule memory-limits denies Storefront on eu-central-02 (and 2 other problems)",
         "show=blocked": "eu-central-02 Blocked +8 \N{MINUS SIGN}10 2 memory-limits Deployment pay",
         "view=targets": "on eu-central-02 by memory-limits: payments has no memory limit",
-        "view=groups&show=deletes": "(and 4 other changes) may lose data ap-south-01",
+        "view=groups&show=deletes": "(and 5 other changes) may lose data ap-south-01",
         "show=changed": "Groups 4 Targets 9",
         "show=errored": "af-south-01 Error Unknown",
         "environment=staging": "Showing 2 of 9 targets",
@@ -38,8 +38,8 @@ async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
         "q=memory-limits&show=blocked": "Showing 1 of 9 targets",
         "q=pinned-images": "Showing 7 of 9 targets",
         "view=objects&q=guard-rails&show=blocked": "Showing 5 of 6 objects",
-        "view=groups": "Deployment payments loses limits.memory (and 4 other changes)",
-        "view=groups&q=limit": "loses limits.memory (and 4 other changes) eu-central-02",
+        "view=groups": "Deployment payments loses limits.memory (and 5 other changes)",
+        "view=groups&q=limit": "loses limits.memory (and 5 other changes) eu-central-02",
         "view=groups&q=sessions": "Showing 1 of 7 rows",
         "view=objects": "Deployment payments modified 1 5 2 5 targets eu-central-02",
         "view=objects&q=deployment": "Showing 3 of 6 objects",

@@ -101,7 +101,7 @@ async def test_no_report_says_that_a_canceled_plan_is_computing(
         capsys.readouterr().out,
     ):
         assert not re.search("computing|pending", text.lower())
-        assert re.search("5 (are )?unfinished|Not planned on 5 clusters", text)
+        assert re.search(r"5 (are )?unfinished|Note on [^:]+: Not planned", text)
         assert "Not planned" in text
 
 

@@ -36,7 +36,11 @@ from foretell.kubernetes.gitops.compare.cluster_diff import (
     ClusterDiff,
     list_clusters,
 )
-from foretell.kubernetes.gitops.compare.environments import index_environments, list_environments
+from foretell.kubernetes.gitops.compare.environments import (
+    index_environments,
+    list_environments,
+    name_cluster,
+)
 from foretell.kubernetes.gitops.compare.failed_sources import UNKNOWN_RESULT, FailedSources
 from foretell.kubernetes.gitops.compare.shared_secrets import (
     find_shared_secrets,
@@ -147,8 +151,11 @@ class ApplicationComparer(Frozen):
             registered = await self.tools.isolation.run(read_clusters, cluster_secrets)
             environments = index_environments(target.config.clusters, registered)
             for application in applications:
-                own = list_environments(application, environments)
-                outcomes[application.name] = replace(outcomes[application.name], environments=own)
+                outcomes[application.name] = replace(
+                    outcomes[application.name],
+                    environments=list_environments(application, environments),
+                    cluster_name=name_cluster(application, target.config.clusters),
+                )
 
         # The target is either the one application that a request selects, or the objects outside of
         # any application. Only the former is also listed in `applications`.

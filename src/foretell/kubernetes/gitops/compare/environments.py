@@ -59,9 +59,7 @@ def list_environments(
         environments: The result of `index_environments`.
     """
     names = [TARGET_ENVIRONMENT] if application.name == NO_APPLICATION else []
-    clusters = []
-    for revision in reversed(list(application.revisions)):
-        clusters += sorted(set(map(_find_destination, revision.objects)))
+    clusters = _list_clusters(application)
     for cluster in clusters:
         names += environments.get(cluster, [TARGET_ENVIRONMENT])
 
@@ -70,6 +68,25 @@ def list_environments(
     if is_in_hub and is_unknown(application.diagnostics):
         names += sorted(chain(*environments.values()))
     return tuple(dict.fromkeys(names))
+
+
+def name_cluster(application: ApplicationObjects, configured: Sequence[ClusterConfig]) -> str:
+    """Return the name of an application's cluster if its environment has others too, or ""."""
+    destinations = _list_clusters(application)[:1]
+    for entry in configured:
+        if entry.environment and not {entry.name, _normalize(entry.server)}.isdisjoint(
+            destinations
+        ):
+            peers = {other.server for other in configured if other.environment == entry.environment}
+            return entry.name if len(peers) > 1 else ""
+    return ""
+
+
+def _list_clusters(application: ApplicationObjects) -> list[str]:
+    clusters = []
+    for revision in reversed(list(application.revisions)):
+        clusters += sorted(set(map(_find_destination, revision.objects)))
+    return clusters
 
 
 def _find_destination(obj: RenderedObject) -> str:

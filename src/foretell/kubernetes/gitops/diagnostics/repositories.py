@@ -39,10 +39,8 @@ def diagnose_assumed_repositories(pair: SourcePair, change: TargetChange) -> Ite
             yield _describe_assumption(name, subject)
         else:
             # With a new `repoURL`, both revisions would render the same files and hide the change.
-            detail = (
-                f"the source repository changes, and `{name}` may be this one. If it is, add it "
-                "to `discovery.repoAliases`"
-            )
+            detail = compose("the source repository changes, and `{}` may be this one", name)
+            detail = detail.advise("If it is, add it to `discovery.repoAliases`")
             yield Diagnostic.of(Reason.MISSING_SETTING, detail, subject)
 
     # The Flux or Argo CD object itself may have been read from an assumed repository.
@@ -86,8 +84,9 @@ def _find_assumed_names(repositories: Iterable[_Repository], change: TargetChang
 
 
 def _describe_assumption(name: str, subject: ObjectKey | None) -> Diagnostic:
-    detail = (
-        f"the plan assumes that `{name}` is this repository, because paths that are deployed from "
-        "it exist here. To confirm that, add it to `discovery.repoAliases`"
-    )
+    detail = compose(
+        "the plan assumes that `{}` is this repository, because paths that are deployed from it "
+        "exist here",
+        name,
+    ).advise("To confirm that, add it to `discovery.repoAliases`")
     return Diagnostic.of(Reason.ASSUMED_SOURCE, detail, subject, is_preexisting=True)

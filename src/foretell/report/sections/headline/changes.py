@@ -1,319 +1,470 @@
 """The headlines for a change that has no problems. The first form that fits is used.
 
-    wiki is removed from staging
-    orders deletes Deployment `worker` on prod
-    orders replaces Service `api` with `web` on prod
-    shop and billing on prod: 2 to change, 1 to destroy
-    wiki scales Deployment `wiki` to 0 on staging
-    web renders again on staging
-    loyalty is added to staging
-    web 1.8.2 → 1.9.0 on prod             (see `versions.py`)
-    orders: replicas 2 → 3 on prod
-    orders and menu change on prod
+    HelmRelease `wiki` is removed from prod-eu and staging
+    shop on prod: 4 to add, 1 to destroy
+    Chart `traefik` 40.0.0 → 41.0.0 on prod, and 3 other objects change
+    Deployment `orders`: replicas 2 → 0 on prod
+    Deployment `web` and 5 other objects change on prod and staging
 
-A result of None means that the form doesn't fit. The forms are ordered from alarming to routine,
-and the last one fits any change, so add a new form above it.
+Each form reads only the changed objects. It names those that have the same destinations, and ends
+with the rest, which it doesn't explain. A result of None means that the form doesn't fit.
 """
 
-from collections import Counter
-from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from functools import cached_property
+from itertools import filterfalse
 
-from foretell.frozen import replace
-from foretell.model.change import Action, Effect, ResourceChange
+from foretell.model.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
 from foretell.model.change_summary import shorten_value
-from foretell.model.impact import is_destructive, rank_by_risk, scales_to_zero
+from foretell.model.impact import (
+    classify_kind,
+    get_impact,
+    is_destructive,
+    rank_by_risk,
+    scales_to_zero,
+)
+from foretell.model.result import PLAN_KIND
 from foretell.model.rollup import TargetRollup
+from foretell.model.summary import TargetCategory
 from foretell.model.update import Update
 from foretell.model.versions import is_checksum
-from foretell.reasons import Reason
-from foretell.report.changes.application_names import WORKLOAD_KINDS, is_stack
-from foretell.report.changes.applications import ApplicationChange
+from foretell.report.changes.change_groups import ChangeGroup
+from foretell.report.changes.destinations import Destinations, Scopes
 from foretell.report.changes.quoting import format_code, quote_change, quote_name
-from foretell.report.changes.sentences import Verb, name_field, name_object
-from foretell.report.sections.deletions import is_routine_deletion
-from foretell.report.sections.headline.context import (
-    WITH_OTHER_CHANGES,
-    HeadlineContext,
-    HeadlineSubject,
-    Occurrence,
-    describe_other_changes,
-    list_targets,
-    make_subject,
-    rank_destination,
+from foretell.report.changes.sentences import Verb, format_versions, join_objects, name_field
+from foretell.report.changes.target_status import is_application, is_stack
+from foretell.report.changes.updates import (
+    find_new_versions,
+    list_declared_updates,
+    list_image_updates,
+    list_label_updates,
+    list_other_fields,
 )
-from foretell.report.sections.headline.model import DisplayStatus, Headline
-from foretell.report.sections.headline.versions import describe_new_version
+from foretell.report.sections.deletions import is_routine_deletion
+from foretell.report.sections.headline_model import NAMES_WIDTH, Clause, DisplayStatus
 from foretell.text.diff.fields import FieldAction, FieldChange
 from foretell.text.stages import rank_stage
+from foretell.text.wording import format_count, join_with_and
 
+_MAX_NAMED = 2
+_APPLICATION_KINDS = ("Application", "ApplicationSet", "HelmRelease", "Kustomization")
+_CHANGES = Verb("changes", "change")
+_IS_ADDED = Verb("is added", "are added")
+_IS_DELETED = Verb("is deleted", "are deleted")
+_IS_REMOVED = Verb("is removed", "are removed")
+_IS_STOPPED = Verb("is scaled to 0", "are scaled to 0")
+_VERBS = {
+    Effect.CREATED: _IS_ADDED,
+    Effect.DELETED: _IS_DELETED,
+    Effect.RECREATED: Verb("is replaced", "are replaced"),
+    Effect.KEPT: Verb("is no longer managed", "are no longer managed"),
+    Effect.NOT_APPLIED: Verb("changes only in git", "change only in git"),
+}
 _TERRAFORM_VERBS = {
     Action.ADD: "add",
     Action.MODIFY: "change",
     Action.REPLACE: "replace",
     Action.DELETE: "destroy",
 }
-_PREDICATES = {
-    Effect.DELETED: Verb("deletes {}", "delete {}"),
-    Effect.RECREATED: Verb("replaces {}", "replace {}"),
-    Effect.UPDATED: Verb("scales {} to 0", "scale {} to 0"),
-}
 
 
-class Destruction(NamedTuple):
-    """An object that a target deletes, replaces or stops."""
+@dataclass(eq=False)
+class _Object:
+    """An object, and the targets on which `verb` is true of it. `changes` has their copies.
 
-    rollup: TargetRollup
-    change: ResourceChange
+    It isn't significant if it only causes other changes, as a HelmRelease's new values do.
+    """
+
+    name: str
+    verb: Verb
+    targets: list[TargetRollup] = field(default_factory=list)
+    changes: list[ResourceChange] = field(default_factory=list)
+    scopes: Scopes = frozenset()
+    is_significant: bool = False
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether it's deleted, replaced or stopped."""
+        change = self.changes[0]
+        return scales_to_zero(change) or (
+            is_destructive(change) and not is_routine_deletion(change)
+        )
+
+    @property
+    def fate(self) -> tuple[Verb, bool]:
+        return self.verb, self.changes[0].needs_pruning
+
+    @cached_property
+    def stage(self) -> int:
+        return max(map(_rank_destination, self.targets))
 
 
-def describe_main_change(context: HeadlineContext) -> Headline | None:
-    """Return the headline for the most serious change, or None if nothing changes."""
-    applications = context.applications
-    removed = [application for application in applications if application.is_removed]
-    if removed:
-        removed.sort(key=lambda application: application.needs_pruning)
-        return _mention_other_changes(context, describe_removal(context, removed), named=removed)
+def describe_changes(groups: Sequence[ChangeGroup], destinations: Destinations) -> Clause | None:
+    """Return the claim about the main change, or None if no change is known."""
+    changed = [group for group in groups if group.category is not TargetCategory.UNCHANGED]
+    objects = _list_objects(changed, destinations)
+    if not objects:
+        targets = [rollup for group in changed for rollup in group.targets if rollup.has_changes]
+        return _describe_opaque_change(targets, destinations) if targets else None
 
-    if headline := _describe_destruction(context):
-        return headline.with_status(DisplayStatus.DELETES)
-    if headline := _describe_repair(context):
-        return headline
-    if not applications:
-        return None
-
-    if added := [application for application in applications if application.is_added]:
-        return _mention_other_changes(context, _describe_addition(context, added), named=added)
-    if headline := describe_new_version(context):
-        return headline
-    return context.add_ending(_describe_single_field(context) or _describe_any_change(context))
-
-
-def describe_removal(context: HeadlineContext, removed: Sequence[ApplicationChange]) -> Headline:
-    """Return "wiki is removed from staging", for all that are as certain as the first one."""
-    needs_pruning = removed[0].needs_pruning
-    named = [application for application in removed if application.needs_pruning == needs_pruning]
-
-    # The alerts below list the clusters, so the headline names at most two.
-    destination = context.destinations.locate(list_targets(named), limit=2, preposition="from")
-    text = _name_applications(named).with_verb("is removed", "are removed") + destination
-    headline = Headline(
-        text,
-        DisplayStatus.DELETES,
-        destination,
-        names_removal=len(named) == len(removed),
-        needs_pruning=needs_pruning,
+    claim = (
+        _describe_application(objects, destinations)
+        or _describe_stacks(objects, destinations)
+        or _describe_version(objects, destinations)
+        or _describe_objects(objects, destinations)
     )
-    if destination:
-        return headline
-    return context.add_destination(headline, list_targets(named), preposition="from")
+    return claim._replace(status=DisplayStatus.DELETES) if objects[0].is_lost else claim
 
 
-def _describe_destruction(context: HeadlineContext) -> Headline | None:
-    """Describe the worst of the objects that are deleted, replaced or scaled to 0."""
-    destructions = [
-        Destruction(rollup, change)
-        for rollup in context.targets
-        for change in rollup.resources
-        if scales_to_zero(change) or (is_destructive(change) and not is_routine_deletion(change))
+def _list_objects(groups: Sequence[ChangeGroup], destinations: Destinations) -> list[_Object]:
+    """Return the objects: losses first, then those closest to production, then workloads."""
+    objects: dict[tuple[str, Verb], _Object] = {}
+    for group in groups:
+        significant = set(group.significant_changes)
+        regenerated = {one.change.successor for one in group.changes if one.change.is_regenerated}
+        for shared in filter(lambda shared: _is_counted(shared.change), group.changes):
+            verb = _CHANGES if shared.change.key in regenerated else _choose_verb(shared.change)
+            for rollup in group.targets:
+                change = shared.variants[rollup.target.id].change
+                name = destinations.name_object(change)
+                obj = objects.setdefault((name, verb), _Object(name, verb))
+                obj.targets.append(rollup)
+                obj.changes.append(change)
+                obj.is_significant |= shared in significant
+
+    for obj in objects.values():
+        obj.scopes = destinations.list_scopes(obj.targets)
+
+    def rank(obj: _Object) -> tuple[float, ...]:
+        change = obj.changes[0]
+        is_workload = classify_kind(change.kind) is Impact.WORKLOAD
+        is_major = is_workload or get_impact(change) is Impact.DATA_LOSS
+        urgency = not obj.is_lost, change.needs_pruning, not obj.is_significant, -obj.stage
+        return *urgency, not is_major, rank_by_risk(change), -len(obj.scopes)
+
+    return sorted(objects.values(), key=rank)
+
+
+def _is_counted(change: ResourceChange) -> bool:
+    """Leave out inputs, ignored differences, and the old name of a generated ConfigMap."""
+    if change.action is Action.NO_OP:
+        return change.result_kind == PLAN_KIND  # an import, a move or an output
+    return change.is_object and not (change.is_regenerated and change.action is Action.DELETE)
+
+
+def _choose_verb(change: ResourceChange) -> Verb:
+    return _IS_STOPPED if scales_to_zero(change) else _VERBS.get(change.effect, _CHANGES)
+
+
+def _rank_destination(rollup: TargetRollup) -> int:
+    """Return a number that is highest for production, and 0 if no name suggests a stage."""
+    target = rollup.target
+    return rank_stage(target.environment_name) or rank_stage(target.resource_name) or 0
+
+
+# Phrases
+
+
+def _claim(text: str, objects: Sequence[_Object], destinations: Destinations) -> Clause:
+    """Return a claim about objects that have the same scopes."""
+    targets = objects[0].targets
+    needs_pruning = any(change.needs_pruning for obj in objects for change in obj.changes)
+    if all(map(is_stack, targets)):
+        where = destinations.locate_object(targets, NAMES_WIDTH)
+        return Clause(text + where, needs_pruning=needs_pruning)
+    return Clause(text, targets=targets, needs_pruning=needs_pruning)
+
+
+def _state(subject: str, objects: Sequence[_Object]) -> str:
+    """Append the verb that is true of all objects."""
+    verb, *others = {obj.verb for obj in objects}
+    verb = _CHANGES if others else verb
+    return f"{subject} {verb.plural if len(_list_names(objects)) > 1 else verb.singular}"
+
+
+def _list_names(objects: Iterable[_Object]) -> list[str]:
+    return list(dict.fromkeys(obj.name for obj in objects))
+
+
+def _subtract(objects: Sequence[_Object], others: Sequence[_Object]) -> list[_Object]:
+    return list(filterfalse(set(others).__contains__, objects))
+
+
+def _add_rest(
+    claim: Clause, lead: Sequence[_Object], rest: Sequence[_Object], destinations: Destinations
+) -> Clause:
+    """End a claim about `lead` with ", and 3 other objects change"."""
+    if not rest:
+        return claim
+
+    lead_names = set(_list_names(lead))
+    names = _list_names(rest)
+    scopes = {obj.scopes for obj in rest}
+    is_within_lead = all(other <= lead[0].scopes for other in scopes)
+    has_namesake = len(names) > 1 and not lead_names.isdisjoint(names)
+    if has_namesake or not (len(scopes) == 1 or is_within_lead):  # no one clause is true of all
+        targets = [rollup for obj in rest for rollup in obj.targets]
+        where = destinations.locate(targets, width=NAMES_WIDTH)
+        return claim._replace(ending=f", and more changes{where}")
+
+    subject = names[0]
+    if names[1:]:
+        is_counted = len(lead_names) > _MAX_NAMED
+        subject = f"{len(names):,} more" if is_counted else format_count(len(names), "other object")
+    ending = f", and {_state(subject, rest)}"
+    if len(scopes) == 1 and lead[0].scopes not in scopes:
+        ending += destinations.locate_object(rest[0].targets, NAMES_WIDTH)
+    needs_pruning = claim.needs_pruning or all(obj.changes[0].needs_pruning for obj in rest)
+    return claim._replace(ending=ending, needs_pruning=needs_pruning)
+
+
+# The forms
+
+
+def _describe_application(objects: Sequence[_Object], destinations: Destinations) -> Clause | None:
+    """Describe the deployers that are removed, or else those that are added."""
+    verb = _IS_DELETED if objects[0].is_lost else _IS_ADDED
+    deployers = [obj for obj in objects if obj.verb is verb and _is_application(obj.changes[0])]
+    keys = {change.key for obj in deployers for change in obj.changes}
+    roots = [obj for obj in deployers if obj.changes[0].deployer_key not in keys]
+    if not roots:
+        return _describe_entry(objects, verb, destinations)
+
+    lead = [obj for obj in roots if (obj.scopes, obj.fate) == (roots[0].scopes, roots[0].fate)]
+    claim = _state_presence(_list_names(lead), verb, _claim("", lead, destinations))
+    rest = [
+        obj
+        for obj in _subtract(objects, lead)
+        if any(change.deployer_key not in keys for change in obj.changes)
     ]
-    if not destructions:
+    return _add_rest(claim, lead, rest, destinations)
+
+
+def _is_application(change: ResourceChange) -> bool:
+    is_renamed = bool(change.successor or change.fields)
+    return change.kind in _APPLICATION_KINDS and not is_renamed
+
+
+def _describe_entry(
+    objects: Sequence[_Object], verb: Verb, destinations: Destinations
+) -> Clause | None:
+    """Describe the one stack or entry of the inventory that makes up the whole change."""
+    targets = [rollup for obj in objects for rollup in obj.targets]
+    is_whole = all(rollup.target.change and not is_application(rollup) for rollup in targets)
+    name, *others = set(map(destinations.name_application, targets))
+    if others or not (name and is_whole) or any(obj.verb is not verb for obj in objects):
+        return None
+    needs_pruning = any(obj.changes[0].needs_pruning for obj in objects)
+    return _state_presence([name], verb, Clause("", targets=targets, needs_pruning=needs_pruning))
+
+
+def _state_presence(names: Sequence[str], verb: Verb, claim: Clause) -> Clause:
+    verb, preposition = (_IS_ADDED, "to") if verb is _IS_ADDED else (_IS_REMOVED, "from")
+    text = f"{join_objects(names, _MAX_NAMED)} {verb.plural if names[1:] else verb.singular}"
+    return claim._replace(text=text, preposition=preposition)
+
+
+def _describe_stacks(objects: Sequence[_Object], destinations: Destinations) -> Clause | None:
+    """Return Terraform's own summary, if more than two resources change and nothing else does."""
+    by_id = {rollup.target.id: rollup for obj in objects for rollup in obj.targets}
+    stacks = list(by_id.values())
+    if len(objects) <= _MAX_NAMED or not all(map(is_stack, stacks)) or not _summarize(stacks):
         return None
 
-    worst = min(destructions, key=_rank_destruction)
-    if is_stack(worst.rollup):
-        stacks = [rollup for rollup, _ in destructions if is_stack(rollup)]
-        return _describe_stacks(context, stacks)
-    # "wiki: replicas 2 → 0" is more precise, if that is the only change.
-    return _describe_single_field(context) or _describe_object(context, worst, destructions)
+    (names, _), *others = destinations.group_applications(stacks)
+    summary, *differing = {_summarize([rollup]) for rollup in stacks}
+    if differing or names[1:] or others:
+        summary = f"{_summarize(stacks)} in total"
+    if others or len(names) > _MAX_NAMED:
+        return Clause(f"Terraform: {summary}")
+    return Clause(join_with_and(names), targets=stacks, ending=f": {summary}")
 
 
-def _rank_destruction(destruction: Destruction) -> tuple[int, bool, bool, float]:
-    """Return a sort key: production first, and there, workloads first and renames last."""
-    rollup, change = destruction
-    stage = rank_destination(rollup) or rank_stage(change.namespace) or 0
-    is_minor = not is_stack(rollup) and change.kind not in WORKLOAD_KINDS
-    return -stage, is_minor, change.successor is not None, rank_by_risk(change)
-
-
-def _describe_object(
-    context: HeadlineContext, main: Destruction, destructions: Sequence[Destruction]
-) -> Headline:
-    """Return "orders deletes Deployment `worker` on prod", with each cluster where that happens."""
-    same = [
-        Occurrence(rollup, change)
-        for rollup, change in destructions
-        if _describe_fate(change) == _describe_fate(main.change)
-    ]
-    singular, plural = _describe_fate(main.change)
-    text = context.name_subject(same).with_verb(singular, plural)
-    headline = Headline(text, needs_pruning=main.change.needs_pruning)
-    count = len(same)
-    if main.change.successor:
-        count += sum(map(_is_only_renamed, same))
-        # The old namespace would read as the new one.
-        same = [
-            occurrence._replace(change=replace(main.change, namespace="")) for occurrence in same
-        ]
-    headline = context.add_location(headline, same)
-    return _mention_other_objects(
-        context, headline, [occurrence.rollup for occurrence in same], count
-    )
-
-
-def _is_only_renamed(occurrence: Occurrence) -> bool:
-    """Return whether an object's successor has the same content."""
-    successor = occurrence.change and occurrence.change.successor
-    return all(
-        field.path in ("metadata.name", "metadata.namespace")
-        for change in occurrence.rollup.resources
-        if change.key == successor
-        for field in change.fields
-    )
-
-
-def _describe_fate(change: ResourceChange) -> Verb:
-    name = name_object(change)
-    if change.successor is None:
-        return Verb(*(form.format(name) for form in _PREDICATES[change.effect]))
-    if change.successor.name == change.name:
-        return Verb(f"moves {name} to another namespace", f"move {name} to another namespace")
-    new_name = format_code(change.successor.name)
-    # "Renames" would be a guess, as the two objects may only be similar.
-    return Verb(f"replaces {name} with {new_name}", f"replace {name} with {new_name}")
-
-
-def _describe_stacks(context: HeadlineContext, destructive: Sequence[TargetRollup]) -> Headline:
-    """Return Terraform's summary for all stacks in the destinations of the `destructive` ones."""
-    list_names = context.destinations.list_names
-    destinations = set(list_names(destructive))
-    # `context.applications` lacks a stack whose result is unknown, even if it destroys something.
-    candidates = (*list_targets(context.applications), *destructive)
-    by_id = {rollup.target.id: rollup for rollup in candidates}
-    stacks = [
-        rollup
-        for rollup in by_id.values()
-        if is_stack(rollup) and destinations.issuperset(list_names([rollup]))
-    ]
-
-    subject = context.name_subject(list(map(Occurrence, stacks)))
-    summary, *differing = {_summarize_terraform([rollup]) for rollup in stacks}
-    if differing or subject.is_plural:
-        summary = _summarize_terraform(stacks) + (" in total" if len(destinations) > 1 else "")
-
-    headline = context.add_destination(Headline(subject.text), stacks).append(f": {summary}")
-    return _mention_other_objects(context, headline, stacks, _count_objects(stacks))
-
-
-def _describe_repair(context: HeadlineContext) -> Headline | None:
-    repaired = [Occurrence(rollup) for rollup in context.targets if _is_repaired(rollup)]
-    if not repaired:
-        return None
-
-    headline = context.write_clause(repaired, "renders again", plural="render again")
-    if any(rollup.has_changes and not _is_repaired(rollup) for rollup in context.targets):
-        return context.add_ending(headline, WITH_OTHER_CHANGES)
-    return headline
-
-
-def _is_repaired(rollup: TargetRollup) -> bool:
-    """Return whether the target fails to render at the base, but renders at the head."""
-    return any(diagnostic.reason is Reason.REPAIRED for diagnostic in rollup.diagnostics)
-
-
-def _describe_addition(context: HeadlineContext, added: Sequence[ApplicationChange]) -> Headline:
-    text = _name_applications(added).with_verb("is added", "are added")
-    return context.add_destination(Headline(text), list_targets(added), preposition="to")
-
-
-def _describe_single_field(context: HeadlineContext) -> Headline | None:
-    edit = _find_only_edit(
-        change for application in context.applications for change in application.significant_changes
-    )
-    if edit is None:
-        return None
-
-    # Numbers stay plain. `quote_change` would put 0 in backticks.
-    quoted_old, quoted_new = quote_change(edit.old, edit.new)
-    old = edit.old if edit.old.isdecimal() else quoted_old
-    new = edit.new if edit.new.isdecimal() else quoted_new
-
-    subject = _name_applications(context.applications)
-    text = f"{subject.text}: {quote_name(edit.name)} {old} → {new}"
-    headline = Headline(text, new_value=edit.new)
-    return context.add_destination(headline, list_targets(context.applications))
-
-
-def _find_only_edit(changes: Iterable[ResourceChange]) -> Update | None:
-    """Return the one edit that all changes consist of, apart from checksums, or None."""
-    edits = set()
-    for change in changes:
-        if change.effect is not Effect.UPDATED or not change.fields:
-            return None
-        for field in change.fields:
-            if is_checksum(field):
-                continue
-            edit = _make_short_edit(field)
-            if edit is None:
-                return None
-            edits.add(edit)
-    return edits.pop() if len(edits) == 1 else None
-
-
-def _make_short_edit(field: FieldChange) -> Update | None:
-    """Return None unless the field changes from one short, unmasked value to another."""
-    if field.action is not FieldAction.MODIFY or field.text_line:
-        return None
-
-    old = shorten_value(field.old)
-    new = shorten_value(field.new)
-    if old is None or new is None or old == new:
-        return None
-    return Update(name_field(field.path), old, new)
-
-
-def _describe_any_change(context: HeadlineContext) -> Headline:
-    """Return "web changes on prod", or for one Terraform stack, "shop on prod: 4 to add"."""
-    subject = _name_applications(context.applications)
-    targets = list_targets(context.applications)
-    if not subject.is_plural and all(map(is_stack, targets)):
-        summary, *differing = {_summarize_terraform([rollup]) for rollup in targets}
-        if summary and not differing:
-            return context.add_destination(Headline(subject.text), targets).append(f": {summary}")
-    return context.add_destination(Headline(subject.with_verb("changes", "change")), targets)
-
-
-def _summarize_terraform(stacks: Iterable[TargetRollup]) -> str:
-    """Return Terraform's own summary: "4 to add, 5 to change"."""
+def _summarize(stacks: Iterable[TargetRollup]) -> str:
     counts = Counter(change.action for rollup in stacks for change in rollup.resources)
     parts = (f"{counts[key]:,} to {verb}" for key, verb in _TERRAFORM_VERBS.items() if counts[key])
     return ", ".join(parts)
 
 
-def _name_applications(applications: Sequence[ApplicationChange]) -> HeadlineSubject:
-    names = [application.name for application in applications]
-    return make_subject(names, list_targets(applications))
+def _describe_version(objects: Sequence[_Object], destinations: Destinations) -> Clause | None:
+    """Describe the version of a chart, or else of an image, if it's the main change."""
+    declared = _find_main_version(objects, list_declared_updates)
+    labeled = _find_main_version(objects, list_label_updates)
+    holders = declared or labeled or _find_main_version(objects, list_image_updates)
+    is_chart = bool(declared or labeled)
+    if not holders:
+        return None
 
+    lead = list(holders)
+    updates = [update for found in holders.values() for update in found]
+    rest = _list_unexplained(objects, updates, destinations, is_chart=is_chart)
+    if max(obj.stage for obj in (*lead, *rest)) > max(obj.stage for obj in lead):
+        return None  # another change on production matters more than a version on staging
+    has_other_edits = not set(_list_names(lead)).isdisjoint(_list_names(rest))
+    if not is_chart and (has_other_edits or any(obj.is_lost for obj in rest)):
+        return None
 
-def _mention_other_changes(
-    context: HeadlineContext, headline: Headline, named: Sequence[ApplicationChange]
-) -> Headline:
-    """Add the ending to a headline that describes only the `named` applications."""
-    has_others = len(named) < len(context.applications) or any(map(_is_repaired, context.targets))
-    return context.add_ending(headline, WITH_OTHER_CHANGES if has_others else "")
+    subject = _name_chart(lead, updates) if is_chart else _name_images(holders, destinations)
+    if subject is None:
+        return None
+    if len({update.bare_old for update in updates}) == 1:
+        text = f"{subject} {format_versions(updates[0])}"
+    else:
+        text = f"{subject} → {quote_name(updates[0].new)}"
 
-
-def _mention_other_objects(
-    context: HeadlineContext, headline: Headline, named: Sequence[TargetRollup], count: int
-) -> Headline:
-    """Add the ending to a headline that describes only `count` objects of the `named` targets."""
-    has_others = count < _count_objects(context.targets)
-    return context.add_ending(
-        headline, describe_other_changes(context, named) if has_others else ""
+    targets = [rollup for obj in lead for rollup in obj.targets]
+    version = _Object(
+        subject, _CHANGES, targets, lead[0].changes, destinations.list_scopes(targets)
     )
+    return _add_rest(_claim(text, [version], destinations), [version], rest, destinations)
 
 
-def _count_objects(targets: Iterable[TargetRollup]) -> int:
-    return sum(
-        change.action is not Action.NO_OP for rollup in targets for change in rollup.resources
-    )
+def _find_main_version(
+    objects: Sequence[_Object], list_updates: Callable[[ResourceChange], Iterable[Update]]
+) -> dict[_Object, list[Update]]:
+    """Return the updates to the version that the first updated object gets, by object.
+
+    An object counts only if it gets that version on each of its targets.
+    """
+    main = None
+    holders = {}
+    for obj in objects:
+        copies = [list(list_updates(change)) for change in obj.changes]
+        main = main or next((update.bare_new for updates in copies for update in updates), None)
+        if all(any(update.bare_new == main for update in updates) for updates in copies):
+            holders[obj] = [one for updates in copies for one in updates if one.bare_new == main]
+    return holders
+
+
+def _list_unexplained(
+    objects: Sequence[_Object],
+    updates: Sequence[Update],
+    destinations: Destinations,
+    *,
+    is_chart: bool,
+) -> list[_Object]:
+    """Return the objects, on those targets where more changes than `updates` explain."""
+    pairs = {(update.bare_old, update.bare_new) for update in updates}
+    changes = [change for obj in objects for change in obj.changes]
+    versions = find_new_versions(changes)
+    updated = {change.key for change in changes if not pairs.isdisjoint(_list_pairs(change))}
+
+    def is_explained(change: ResourceChange) -> bool:
+        if not (change.is_object_update and change.fields) or change.immutable_fields:
+            return False
+        if all(map(is_checksum, change.fields)):
+            return False
+        # A chart brings its own images and subcharts, but a major upgrade is news in itself.
+        is_in_chart = is_chart and not updated.isdisjoint((change.key, change.deployer_key))
+        if not is_in_chart or any(image.is_major for image in list_image_updates(change)):
+            fields = (field for field in change.fields if not is_checksum(field))
+            if not all(updates[0].bare_new in str(field.new) for field in fields):
+                return False
+        return all(_repeats(change, one, pairs) for one in list_other_fields(change, versions))
+
+    rest = []
+    for obj in filter(lambda obj: obj.is_significant, objects):
+        copies = zip(obj.targets, obj.changes, strict=True)
+        if unexplained := [
+            (rollup, change) for rollup, change in copies if not is_explained(change)
+        ]:
+            targets = [rollup for rollup, _ in unexplained]
+            own = [change for _, change in unexplained]
+            rest.append(
+                _Object(obj.name, obj.verb, targets, own, destinations.list_scopes(targets))
+            )
+    return rest
+
+
+def _list_pairs(change: ResourceChange) -> Iterator[tuple[str, str]]:
+    for list_updates in (list_declared_updates, list_label_updates, list_image_updates):
+        yield from ((update.bare_old, update.bare_new) for update in list_updates(change))
+
+
+def _repeats(change: ResourceChange, field: FieldChange, pairs: Set[tuple[str, str]]) -> bool:
+    """Return whether a deployer's field, such as a generator's, only has the same new version."""
+    is_deployer = change.kind in (*DEPLOYER_KINDS, *_APPLICATION_KINDS)
+    return is_deployer and (str(field.old).lstrip("v"), str(field.new).lstrip("v")) in pairs
+
+
+def _name_chart(holders: Sequence[_Object], updates: Sequence[Update]) -> str | None:
+    """Return "Chart `redis`", or the deployer if no object has the name of what it selects."""
+    changes = [change for obj in holders for change in obj.changes]
+    if not any(list_declared_updates(changes[0])):
+        names = {update.name for update in updates}
+    elif "" in (names := {change.chart for change in changes}):
+        return holders[0].name if len(holders) == 1 else None
+    return f"Chart {format_code(names.pop())}" if len(names) == 1 else None
+
+
+def _name_images(
+    holders: Mapping[_Object, Sequence[Update]], destinations: Destinations
+) -> str | None:
+    """Return "Image `web`", or "Images `api` and `web`" if both have the same destinations."""
+    scopes = defaultdict[str, Scopes](frozenset)
+    for obj, updates in holders.items():
+        for rollup, change in zip(obj.targets, obj.changes, strict=True):
+            for update in set(updates).intersection(list_image_updates(change)):
+                scopes[update.name] |= destinations.list_scopes([rollup])
+
+    names = sorted(scopes)
+    if len(names) > _MAX_NAMED or len(set(scopes.values())) > 1 or (names[1:] and "" in names):
+        return None
+    quoted = join_with_and([format_code(name) for name in names if name])
+    return f"Images {quoted}" if names[1:] else f"Image {quoted}".rstrip()
+
+
+def _describe_objects(objects: Sequence[_Object], destinations: Destinations) -> Clause:
+    """Name the first objects. The others share their clause only if they share their scopes."""
+    main = [obj for obj in objects if obj.is_significant or obj.is_lost] or objects
+    if edit := _describe_only_edit(main):
+        text = f"{join_objects(_list_names(main), _MAX_NAMED)}: {edit}"
+        has_one_scope = len({obj.scopes for obj in main}) == 1
+        return _claim(text, main, destinations) if has_one_scope else Clause(text)
+
+    shown = main if len(main) <= _MAX_NAMED else objects
+    first = shown[0]
+    lead = [obj for obj in shown if obj.scopes == first.scopes]
+    if first.is_lost:
+        lead = [obj for obj in lead if obj.is_lost and obj.fate == first.fate]
+
+    claim = _claim(_state(join_objects(_list_names(lead), _MAX_NAMED), lead), lead, destinations)
+    return _add_rest(claim, lead, _subtract(shown, lead), destinations)
+
+
+def _describe_only_edit(objects: Sequence[_Object]) -> str | None:
+    """Return "replicas 2 → 3" if that is the whole change of each object, apart from checksums."""
+    edits = set()
+    for change in (change for obj in objects for change in obj.changes):
+        fields = [field for field in change.fields if not is_checksum(field)]
+        if change.effect is not Effect.UPDATED or len(fields) != 1:
+            return None
+        edits.add(_describe_edit(fields[0]))
+    return edits.pop() if len(edits) == 1 else None
+
+
+def _describe_edit(field: FieldChange) -> str | None:
+    """Return None unless the field changes from one short, unmasked value to another."""
+    old, new = shorten_value(field.old), shorten_value(field.new)
+    if (
+        field.action is not FieldAction.MODIFY
+        or field.text_line
+        or not old
+        or not new
+        or old == new
+    ):
+        return None
+    # Numbers stay plain. `quote_change` would put 0 in backticks.
+    values = zip((old, new), quote_change(old, new), strict=True)
+    change = " → ".join(value if value.isdecimal() else quoted for value, quoted in values)
+    return f"{quote_name(name_field(field.path))} {change}"
+
+
+def _describe_opaque_change(targets: Sequence[TargetRollup], destinations: Destinations) -> Clause:
+    """Describe targets whose diffs list no objects, such as those of a plug-in."""
+    (names, _), *others = destinations.group_applications(targets)
+    if others or len(names) != 1:
+        return Clause("The deployment changes", targets=targets)
+    return Clause(f"{names[0]} changes", targets=targets)

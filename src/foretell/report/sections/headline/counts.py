@@ -5,7 +5,7 @@ This is for unfinished and failed plans, and for lists of plans, which don't loa
 
 from foretell.model.plan import PlanReason, PlanStatus
 from foretell.model.summary import Summary
-from foretell.report.sections.headline.model import DisplayStatus, Headline
+from foretell.report.sections.headline_model import DisplayStatus, Headline
 from foretell.text.wording import format_count
 
 _FAILURES: dict[PlanReason | None, Headline] = {
