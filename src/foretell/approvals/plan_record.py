@@ -8,12 +8,14 @@ that comment. If the plans stay the same, the new record continues the old one (
     push 3   plan B   starts anew, so it needs a new review
     push 4   plan A   starts anew too, because a reviewer may have seen B
 
+A review approves only a plan that the comment shows whole. The record omits any other.
+
 Only the record has an effect. The next steps and warnings are advice: the apply job checks the
 reviews itself, in `decisions`.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
@@ -34,13 +36,15 @@ from foretell.approvals.records import (
 )
 from foretell.approvals.schedule import StackCoordinates, format_stack_name, name_stacks
 from foretell.errors import InvalidRequest
-from foretell.forges.pipeline import AttachRecord, retry_request
+from foretell.forges.pipeline import AttachRecord, FitComment, retry_request
 from foretell.frozen import Frozen
 from foretell.model.commit import CommitReport
-from foretell.model.plan import ResultId
+from foretell.model.plan import ResultId, TargetId
 from foretell.model.pull_request_history import PullRequestComment, ReviewState, Vote
 from foretell.model.state import InvocationState, TargetState
 from foretell.reasons import Reason
+from foretell.report.markdown.comment import COMMENT_LIMIT
+from foretell.report.markdown.commit import CommitComment, fit_commit_comment
 from foretell.report.markdown.escape import escape_inline
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.local.agent import TerraformAgent
@@ -49,6 +53,8 @@ from foretell.text.wording import join_names
 
 _MAX_EARLIER_HEADS: Final = 20
 _MAX_NAMES: Final = 3
+_STEPS_LENGTH: Final = 2_000
+"""An estimate of the characters for the next steps, which depend on the stacks that are cut."""
 
 _DESTROY_STEP: Final = (
     "A review isn't enough to destroy {stacks}. After the merge, a new comment shows the plan, and "
@@ -57,6 +63,10 @@ _DESTROY_STEP: Final = (
 _REPLANNED_STEP: Final = (
     "There is no plan to approve for {stacks} yet. If the apply job can plan changes there after "
     f"the merge, a new comment shows them, and asks for a {Vote.APPROVE}."
+)
+_CUT_STEP: Final = (
+    "A review doesn't approve {stacks}, because this comment has too little room. After the merge, "
+    f"a new comment shows the plan, and asks for a {Vote.APPROVE}."
 )
 _REFUSED_STEP: Final = (
     "The apply job will refuse {stacks} and fail, unless the cause of the Unknown result is "
@@ -94,22 +104,28 @@ async def sign_plans(
 
     signer = conversation.signer
     record = _make_record(report, stacks, conversation, cache_dir=cache_dir, passed=passed)
+    room = COMMENT_LIMIT - measure_record(shrink_record(record, COMMENT_LIMIT // 2)) - _STEPS_LENGTH
+    target_ids = {name: stack.target.id for name, stack in stacks.items()}
+    cut = _list_cut_stacks(record, target_ids, fit_commit_comment(report, room, has_hashes=False))
+    record = _omit_plans(record, cut)
+
     previous = find_same_plans(record, signer, conversation.comments)
     if previous:
         record = continue_record(record, previous.record, previous.comment)
 
-    def attach(format_text: Callable[[int], str], limit: int) -> str:
+    def attach(fit: FitComment, limit: int) -> str:
+        sign = partial(attach_plan_record, signer=signer, fit=fit, target_ids=target_ids)
         # Keep the previous comment if the new one would differ only in `shown_since`.
         if previous:
             unchanged = structs.replace(record, shown_since=previous.record.shown_since)
-            if attach_plan_record(unchanged, signer, format_text, limit) == previous.comment.body:
+            if sign(unchanged, limit=limit) == previous.comment.body:
                 return previous.comment.body
-        return attach_plan_record(record, signer, format_text, limit)
+        return sign(record, limit=limit)
 
     if not passed:
         return SignedPlans(attach, [])
 
-    steps = await _list_steps(record, stacks, conversation)
+    steps = await _list_steps(record, stacks, conversation, cut)
     changing_environments = {
         stack.target.environment_name
         for name, stack in stacks.items()
@@ -198,13 +214,16 @@ def continue_record(
 
 
 async def _list_steps(
-    record: PlanRecord, stacks: Mapping[str, _PlannedStack], conversation: Conversation
+    record: PlanRecord,
+    stacks: Mapping[str, _PlannedStack],
+    conversation: Conversation,
+    cut: Collection[str],
 ) -> list[str]:
     """Explain what the apply job will do, and which approvals it will need."""
     reviewable = []
     labels_by_step = defaultdict[str, list[str]](list)
     for name, plan in record.stacks.items():
-        if template := _choose_step(stacks[name], plan):
+        if template := _CUT_STEP if name in cut else _choose_step(stacks[name], plan):
             labels_by_step[template].append(format_stack_name(name, conversation.signer.repository))
         else:
             reviewable.append(plan)
@@ -315,15 +334,39 @@ def _digest_invocation(
 
 
 def attach_plan_record(
-    record: PlanRecord, signer: RecordSigner, format_text: Callable[[int], str], limit: int
+    record: PlanRecord,
+    signer: RecordSigner,
+    fit: FitComment,
+    limit: int,
+    *,
+    target_ids: Mapping[str, TargetId],
 ) -> str:
     """Return a comment's text with its record, in at most `limit` characters.
 
     The text is cut to make room. The record is left out if it needs more than half of the space,
     as for a thousand stacks. Their plans are then posted after the merge.
+
+    Args:
+        target_ids: The target of each stack in the record.
     """
     record = shrink_record(record, limit // 2)
     length = measure_record(record)
     if length > limit // 2:
-        return format_text(limit)
-    return signer.attach(record, format_text(limit - length))
+        return fit(limit).text
+
+    # The forge may have a lower limit than `sign_plans` has assumed.
+    comment = fit(limit - length)
+    return signer.attach(
+        _omit_plans(record, _list_cut_stacks(record, target_ids, comment)), comment.text
+    )
+
+
+def _list_cut_stacks(
+    record: PlanRecord, target_ids: Mapping[str, TargetId], comment: CommitComment
+) -> list[str]:
+    changing = (name for name, plan in record.stacks.items() if plan and plan != NO_CHANGES)
+    return [name for name in changing if target_ids[name] in comment.cut_targets]
+
+
+def _omit_plans(record: PlanRecord, names: Collection[str]) -> PlanRecord:
+    return structs.replace(record, stacks={**record.stacks, **dict.fromkeys(names)})

@@ -24,7 +24,7 @@ from foretell.model.digest import digest
 from foretell.model.plan import CommitRef, DeploymentId
 from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.comment import MARKER_LENGTH
-from foretell.report.markdown.commit import format_commit_comment
+from foretell.report.markdown.commit import CommitComment, fit_commit_comment
 from foretell.system.retry import Attempt, call_with_retries
 from foretell.system.settings import Settings
 
@@ -33,9 +33,9 @@ _MAX_ATTEMPTS = 3
 _MAX_WAIT = timedelta(minutes=2)
 """The job fails if a rate limit lasts longer."""
 T = TypeVar("T")
-FormatText = Callable[[int], str]
-"""Returns a text of at most the given length."""
-AttachRecord = Callable[[FormatText, int], str]
+FitComment = Callable[[int], CommitComment]
+"""Returns a comment of at most the given length."""
+AttachRecord = Callable[[FitComment, int], str]
 """Formats a comment within a length limit, and adds the signed record of its Terraform plans."""
 
 
@@ -254,19 +254,22 @@ async def _write_comment(
     is_signed = attach_record is not None
     footer = f"*See the [job's log]({client.job.url}) for more.*" if client.job.url else ""
 
-    def format_body(limit: int) -> str:
-        text = format_commit_comment(
+    def fit(limit: int) -> CommitComment:
+        comment = fit_commit_comment(
             report,
             limit - MARKER_LENGTH,
             footer=footer,
             has_hashes=not is_signed,
             next_steps=next_steps,
         )
-        return f"{marker}\n{text}"
+        return comment._replace(text=f"{marker}\n{comment.text}")
+
+    def format_body(limit: int) -> str:
+        return attach_record(fit, limit) if attach_record else fit(limit).text
 
     may_create = len(report.plans) == 1 or report.needs_comment or is_signed
     writer = CommentWriter(client.comments, marker, may_create=may_create, is_signed=is_signed)
-    await writer.write(None, partial(attach_record, format_body) if attach_record else format_body)
+    await writer.write(None, format_body)
 
 
 async def retry_request(request: Callable[[], Awaitable[T]]) -> T:

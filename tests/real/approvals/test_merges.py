@@ -775,6 +775,22 @@ def test_a_review_survives_a_push_only_with_the_same_plan(shop: Shop, github: Gi
     check_emergency(shop, github.read(2)[-1])
 
 
+def test_a_plan_that_is_cut_needs_its_own_approval(shop: Shop, github: GithubShop) -> None:
+    use_only_dns(shop, DISCOVERY, "")
+    github.push()
+    shop.append(
+        DNS, 'resource "terraform_data" "zone" { input = [for a in range(99) : range(99)] }\n'
+    )
+    github.open(1)
+    assert "A review doesn't approve" in github.read(1)[0]
+    github.merge(1)
+
+    assert "didn't show its whole plan" in shop.run("apply", 2)
+
+    github.react(1)
+    assert "1 added" in shop.run("apply")
+
+
 def check_emergency(shop: Shop, comment: str) -> None:
     """Run the commands of the comment, without the key of the jobs."""
     _, plan, apply = comment.partition("```sh\n")[2].partition("```")[0].splitlines()

@@ -42,9 +42,11 @@ from foretell.approvals.schedule import (
     choose_apply_exit_code,
     find_blocking_stacks,
 )
+from foretell.forges.pipeline import FitComment
 from foretell.frozen import replace
 from foretell.model.approvers import ApproverRule
 from foretell.model.commit import CommitReport
+from foretell.model.plan import TargetId
 from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
@@ -53,6 +55,7 @@ from foretell.model.pull_request_history import (
     ReviewState,
     Vote,
 )
+from foretell.report.markdown.commit import CommitComment
 from foretell.terraform.plan.approval import LINEAGE
 from foretell.terraform.plan.fingerprint import (
     ChangeFingerprint,
@@ -207,6 +210,20 @@ def test_approvals_expire_and_the_plan_is_posted_again() -> None:
     assert (approvals.reviewed, approvals.approved_by_reaction, approvals.pending) == ({}, [], [])
 
 
+def attach(record: PlanRecord, fit: FitComment, limit: int) -> str:
+    target_ids = {name: TargetId(name) for name in record.stacks}
+    return attach_plan_record(record, SIGNER, fit, limit, target_ids=target_ids)
+
+
+def test_a_review_approves_only_the_plans_that_the_comment_shows_whole() -> None:
+    stacks = {"whole": PlanDigests(b"a" * 12), "cut": PlanDigests(b"b" * 12)}
+    shown = CommitComment("the plans", cut_targets=frozenset({TargetId("cut")}))
+
+    body = attach(PlanRecord("head", True, stacks), lambda _: shown, 65_000)
+
+    assert list(decide([comment(body)]).reviewed) == ["whole"]
+
+
 def test_the_record_of_hundreds_of_stacks_fits_and_the_text_is_cut() -> None:
     noise = random.Random(1).randbytes
     stacks = {
@@ -215,7 +232,7 @@ def test_the_record_of_hundreds_of_stacks_fits_and_the_text_is_cut() -> None:
         )
         for n in range(500)
     }
-    body = attach_plan_record(PlanRecord("head", True, stacks), SIGNER, "x".__mul__, 65_000)
+    body = attach(PlanRecord("head", True, stacks), lambda room: CommitComment("x" * room), 65_000)
     assert 64_900 < len(body) <= 65_000
     reviewed = decide([comment(body)]).reviewed
     assert [plan.approval for plan in reviewed.values()] == [p.approval for p in stacks.values()]
@@ -489,7 +506,7 @@ def test_a_record_that_does_not_fit_is_left_out() -> None:
     stacks = {digest.hex(): PlanDigests(digest) for digest in make_digests(100)}
     record = PlanRecord("head", True, stacks)
 
-    assert attach_plan_record(record, SIGNER, lambda _: "the plan", 2_000) == "the plan"
+    assert attach(record, lambda _: CommitComment("the plan"), 2_000) == "the plan"
 
 
 def test_a_report_with_too_many_errors_still_lists_each_stack() -> None:
