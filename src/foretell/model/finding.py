@@ -367,16 +367,8 @@ class Check(StrEnum):
 
     Move the clients to another address first."""
     EXPOSED = "exposed"
-    """Your change makes something accessible to more clients:
-
-    - A Service becomes a `LoadBalancer` or `NodePort`, stops being internal, or loses its source
+    """A Service becomes a `LoadBalancer` or `NodePort`, stops being internal, or loses its source
     ranges.
-
-    - Terraform opens a port other than 80 and 443 to the internet.
-
-    - Terraform makes a bucket or a database public.
-
-    - A policy in Terraform allows all actions or all principals.
 
     Check who gets access, and restrict it if you didn't intend that."""
     DUPLICATE_PORT = "duplicate-port"

@@ -166,7 +166,6 @@ def test_what_will_fail_fails_and_the_corrected_change_is_applied(  # noqa: PLR0
     assert "(lost-prevent-destroy" in comment
     assert set(re.findall(r"\*\*Will fail\*\*.*?`(.+?)`", comment)) == ERRORS.keys()
     assert "aws_lambda_function" not in comment.replace("\\", "")  # its zip file is the same
-    assert "`data.aws_iam_policy_document.jobs` now allows `kms:*`" in comment
 
     write_files(directory, {"shop.tf": failing})
     assert list_missing(terraform("plan", "-no-color"), comment) == []

@@ -50,16 +50,7 @@ def list_needed_paths() -> Iterator[tuple[str, tuple[str, ...]]]:
         yield kind, (name.attribute, *name.scopes)
     for kind in tables.SNAPSHOT_TYPES:
         yield kind, (tables.FINAL_SNAPSHOT, tables.SKIP_FINAL_SNAPSHOT)
-    for kind, path in tables.ALLOWED_NETWORKS.items():
-        yield kind, (path,)
     yield from tables.COPY_MARKERS.items()
-    yield tables.BUCKET, ("bucket",)
-    yield tables.PUBLIC_ACCESS_BLOCK, ("bucket",)
-    yield f"data.{tables.GOOGLE_POLICY}", ("binding.members",)
-    statement = "effect", "actions", "principals.identifiers", "condition"
-    documents = "source_policy_documents", "override_policy_documents"
-    paths = (*(f"statement.{name}" for name in statement), *documents)
-    yield f"data.{tables.AWS_POLICY_DOCUMENT}", paths
 
 
 def test_each_type_has_its_attributes(attributes: Attributes) -> None:
@@ -72,7 +63,7 @@ def test_each_type_has_its_attributes(attributes: Attributes) -> None:
     assert missing == []
 
 
-@pytest.mark.parametrize("table", [tables.PROTECTIONS, tables.RETENTIONS, tables.OPEN_VALUES])
+@pytest.mark.parametrize("table", [tables.PROTECTIONS, tables.RETENTIONS])
 def test_some_resource_can_have_each_listed_value(
     attributes: Attributes, table: Mapping[str, tuple[object, ...]]
 ) -> None:
@@ -84,14 +75,6 @@ def test_some_resource_can_have_each_listed_value(
             if not any(item in (expected, ["list", expected], ["set", expected]) for item in types):
                 impossible.append((path, value))
     assert impossible == []
-
-
-def test_some_resource_has_each_attribute_of_firewalls_and_policies(attributes: Attributes) -> None:
-    resources = [paths for kind, paths in attributes.items() if not kind.startswith("data.")]
-    paths = {path for paths in resources for path in paths}
-    names = {path.rpartition(".")[2] for path in paths}
-    assert {*tables.FIREWALL_SOURCES, *tables.FIREWALL_PORTS} - names == set()
-    assert set(tables.POLICY_TEXTS).union(*tables.ADDRESS_RANGES) - paths == set()
 
 
 def test_no_kind_of_deletion_protection_is_missing(attributes: Attributes) -> None:

@@ -260,12 +260,7 @@ SCENARIOS: dict[Check, dict[str, Cluster | Terraform]] = {
     },
     Check.NETWORK_POLICY: {"first": Cluster([], [POLICY], unchanged=[workload(), service()])},
     Check.LOST_ADDRESS: {"load-balancer": Cluster([service(type="LoadBalancer")], [service()])},
-    Check.EXPOSED: {
-        "load-balancer": Cluster([service()], [service(type="LoadBalancer")]),
-        "database": Terraform(
-            [change("aws_db_instance.main", "update", {}, {"publicly_accessible": True})]
-        ),
-    },
+    Check.EXPOSED: {"load-balancer": Cluster([service()], [service(type="LoadBalancer")])},
     Check.DUPLICATE_PORT: {"sidecar": Cluster([], [workload(pod={"containers": SAME_PORTS})])},
     Check.DUPLICATE_ROUTE: {"ingress": Cluster([], [route("new")], unchanged=[route("old")])},
     Check.WRONG_UNIT: {"memory": edit_container(resources={"limits": {"memory": "512m"}})},

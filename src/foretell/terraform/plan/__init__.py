@@ -7,7 +7,7 @@ of the steps below.
 Read a plan:
 
     parse            Validates the JSON, and returns a `ParsedPlan`.
-    configuration    The provisioners, providers and references in the plan's configuration.
+    configuration    The provisioners and providers in the plan's configuration.
     verdict          Counts the changes, and picks a category such as "destructive".
     counts           The counts in the form that the Kubernetes operator stores.
 
@@ -26,8 +26,7 @@ Decide whether it is the approved plan. These need the unmasked plan:
 
 Warn about it:
 
-    findings         Likely failures, data loss and public access. It uses `exposure`, `renames`
-                     and the tables in `resource_types`.
+    findings         Likely failures and data loss. It uses `renames` and `resource_types`.
 
 Format it:
 

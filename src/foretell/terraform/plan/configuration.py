@@ -1,4 +1,4 @@
-"""Read a plan's `configuration` section: its provisioners, providers and references.
+"""Read a plan's `configuration` section: its provisioners and providers.
 
 The configuration lists *blocks*, such as `module.a.aws_instance.web`. With `count` or `for_each`,
 one block has many objects, whose addresses have *instance keys*: `module.a.aws_instance.web[0]`.
@@ -69,18 +69,6 @@ def find_providers(plan: ParsedPlan) -> dict[str, str]:
     return providers
 
 
-def find_references(plan: ParsedPlan) -> dict[str, set[str]]:
-    """Map the address of each block to the addresses that it refers to, without instance keys."""
-    references = {}
-    for address, block in _list_blocks(plan):
-        # Terraform writes a block's address and its references relative to the block's module.
-        module_prefix = address.removesuffix(str(block.get("address", "")))
-        references[address] = {
-            module_prefix + remove_instance_keys(reference) for reference in _list_references(block)
-        }
-    return references
-
-
 def remove_instance_keys(address: str) -> str:
     """Return the address of an object's block.
 
@@ -91,12 +79,9 @@ def remove_instance_keys(address: str) -> str:
 
 
 def _refers_to_each(block: Any) -> bool:
-    return any(reference.startswith("each.") for reference in _list_references(block))
-
-
-def _list_references(block: Any) -> Iterator[str]:
-    for expression in find_maps(get_map(block, "expressions")):
-        yield from find_strings(expression.get("references"))
+    expressions = find_maps(get_map(block, "expressions"))
+    references = find_strings([expression.get("references") for expression in expressions])
+    return any(reference.startswith("each.") for reference in references)
 
 
 def _list_blocks(plan: ParsedPlan) -> Iterator[tuple[str, Mapping[str, Any]]]:

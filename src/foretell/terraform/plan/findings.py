@@ -1,8 +1,7 @@
-"""Warn that applying a plan will fail, lose data, or make something public.
+"""Warn that applying a plan will fail, or lose data.
 
 Terraform plans a deletion of a protected database without complaint, and only fails during the
-apply. The checks here predict such problems from the tables in `resource_types.py`. An "opening" is
-a phrase from `exposure.py` that describes public access.
+apply. The checks here predict such problems from the tables in `resource_types.py`.
 
 The checks read real values, because a masked value could hide a problem. So a check's message may
 contain a secret until `list_findings` masks it, as its last step.
@@ -14,29 +13,22 @@ from typing import Any, Final
 
 from foretell.frozen import replace
 from foretell.model.finding import Check, Finding, Severity, sort_findings
-from foretell.prose import ObjectKey, Text, compose, join_facts
+from foretell.prose import ObjectKey, Text, compose
 from foretell.secrets.masking import Secrets
-from foretell.secrets.sensitivity import normalize_flags
 from foretell.terraform.plan.configuration import (
     find_providers,
-    find_references,
     remove_instance_keys,
 )
-from foretell.terraform.plan.exposure import list_openings
 from foretell.terraform.plan.labels import format_address
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.renames import find_renames, group_renames
 from foretell.terraform.plan.resource_types import (
-    AWS_POLICY_DOCUMENT,
-    BUCKET,
     COPY_MARKERS,
     DATA_TYPES,
     FINAL_SNAPSHOT,
-    GOOGLE_POLICY,
     NAME_SCOPES,
     PROTECTIONS,
-    PUBLIC_ACCESS_BLOCK,
     RETENTIONS,
     SKIP_FINAL_SNAPSHOT,
     SNAPSHOT_TYPES,
@@ -65,12 +57,11 @@ def list_findings(
         secrets: The values that were masked in `redacted`.
         unguarded: The addresses of the resource blocks that have lost their `prevent_destroy`.
     """
-    all_changes = [
+    changes = [
         replace(change, address=format_address(masked))
         for change, masked in zip(plan.changes, redacted.changes, strict=True)
+        if change.mode == "managed"
     ]
-    changes = [change for change in all_changes if change.mode == "managed"]
-    reads = [change for change in all_changes if change.actions == ("read",)]
     destroyed = [change for change in changes if change.is_destructive]
     renames = find_renames(changes)
 
@@ -81,8 +72,6 @@ def list_findings(
         *_describe_renames(renames),
         *_find_unguarded(changes, unguarded),
         *_find_lost_data(destroyed, {rename.previous_address for rename in renames}),
-        *_find_exposed(changes, renames),
-        *_find_exposed_by_reads(reads, changes, plan),
     ]
     if not findings:
         return ()
@@ -234,69 +223,6 @@ def _find_lost_data(destroyed: Sequence[Change], renamed: Collection[str]) -> It
             yield Finding.of(
                 Severity.BREAKS, Check.LOST_DATA, ObjectKey.at(change.address), message
             )
-
-
-def _find_exposed(changes: Sequence[Change], renames: Sequence[Change]) -> Iterator[Finding]:
-    """Find objects that get a new opening, and buckets that lose their public access block."""
-    values_before_rename = {rename.address: rename.before for rename in renames}
-    remaining_buckets = [
-        _get_values(change.after).get("bucket") for change in changes if change.type == BUCKET
-    ]
-    for change in changes:
-        if change.is_no_op:
-            continue
-
-        if change.type == PUBLIC_ACCESS_BLOCK and change.actions == ("delete",):
-            if _get_values(change.before).get("bucket", "") in remaining_buckets:
-                yield _make_exposure_finding(change, compose("is destroyed, but its bucket stays"))
-            continue
-
-        before = values_before_rename.get(change.address, change.before)
-        old_openings = set(list_openings(change.type, before))
-        added_openings = set(list_openings(change.type, change.after)) - old_openings
-        if added_openings:
-            yield _make_exposure_finding(
-                change, compose("now {}", join_facts(sorted(added_openings)))
-            )
-
-
-def _find_exposed_by_reads(
-    reads: Sequence[Change], changes: Sequence[Change], plan: ParsedPlan
-) -> Iterator[Finding]:
-    """Find new openings in policy documents that are read during the apply.
-
-    A data source has no old values, so compare it with the old policies of the resources that use
-    it. Their new policies are unknown until the apply. If none of those resources refers to the
-    data source directly, compare it with all of them.
-    """
-    references = find_references(plan) if reads else {}
-    possible_users = [change for change in changes if _has_unknown_policy(change)]
-    for read in reads:
-        if read.type not in (AWS_POLICY_DOCUMENT, GOOGLE_POLICY):
-            continue
-
-        block = remove_instance_keys(read.address)
-        direct_users = [
-            user
-            for user in possible_users
-            if block in references.get(remove_instance_keys(user.address), ())
-        ]
-        openings = set(list_openings(read.type, read.after))
-        for user in direct_users or possible_users:
-            openings -= set(list_openings(user.type, user.before))
-        if openings:
-            yield _make_exposure_finding(read, compose("now {}", join_facts(sorted(openings))))
-
-
-def _make_exposure_finding(change: Change, effect: Text) -> Finding:
-    message = compose("`{}` {}", change.address, effect)
-    return Finding.of(Severity.NOTE, Check.EXPOSED, ObjectKey.at(change.address), message)
-
-
-def _has_unknown_policy(change: Change) -> bool:
-    unknown = _get_values(change.after_unknown)
-    # "polic" matches both `policy` and `access_policies`.
-    return any("polic" in name and normalize_flags(unknown[name]) for name in unknown)
 
 
 def _get_values(side: Any) -> dict[str, Any]:

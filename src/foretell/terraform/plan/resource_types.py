@@ -1,8 +1,7 @@
 """Facts about common resource types of AWS, Google Cloud and Azure that a plan doesn't contain.
 
-The tables list which names must be unique, which objects hold data or are protected from deletion
-(used by `findings.py`), and which values make an object public (used by `exposure.py`). Long lists
-of types are strings, split at whitespace.
+The tables list which names must be unique, and which objects hold data or are protected from
+deletion. Long lists of types are strings, split at whitespace.
 
 An attribute in a nested block is written as a path, such as `settings.tier`. `make check-providers`
 looks up every type and attribute of this module in the schemas of the real providers.
@@ -156,56 +155,11 @@ _ROUTINE: Final = """
 ROUTINE_TYPES: Final = frozenset(_ROUTINE.split())
 """Replacing such an object is the normal way to publish a new version of it."""
 
-EVERYBODY: Final = ("allUsers", "allAuthenticatedUsers")
-OPEN_VALUES: Final[Mapping[str, tuple[object, ...]]] = {
-    "access.iam_member": EVERYBODY,
-    "access.special_group": ("allAuthenticatedUsers",),
-    "acl": ("public-read", "public-read-write"),
-    "block_public_acls": (False,),
-    "block_public_policy": (False,),
-    "container_access_type": ("blob", "container"),
-    "entity": EVERYBODY,
-    "ignore_public_acls": (False,),
-    "member": EVERYBODY,
-    "members": EVERYBODY,
-    "publicly_accessible": (True,),
-    "restrict_public_buckets": (False,),
-}
-"""These values make an object of any type public."""
-ALLOWED_NETWORKS: Final[Mapping[str, str]] = {
-    "google_alloydb_instance": "network_config.authorized_external_networks.cidr_range",
-    "google_container_cluster": "master_authorized_networks_config.cidr_blocks.cidr_block",
-    "google_sql_database_instance": "settings.ip_configuration.authorized_networks.value",
-}
-"""By type, the attribute with the address ranges that may connect."""
-ADDRESS_RANGES: Final = (("start_ip_address", "end_ip_address"), ("start_ip", "end_ip"))
-"""The first and the last address that a firewall rule of an Azure database lets in."""
-FIREWALL_SOURCES: Final = (
-    *("cidr_blocks", "ipv6_cidr_blocks", "cidr_ipv4", "cidr_ipv6"),  # AWS
-    "source_ranges",  # Google Cloud
-    *("source_address_prefix", "source_address_prefixes"),  # Azure
-)
-"""The attributes of a firewall rule that hold the addresses that it lets in."""
-FIREWALL_PORTS: Final = ("ports", "destination_port_range", "destination_port_ranges")
-"""The first is Google Cloud's, and the others are Azure's. AWS has `from_port` and `to_port`."""
-POLICY_TEXTS: Final = (
-    *("access_policies", "access_policy", "assume_role_policy", "inline_policy"),
-    *("inline_policy.policy", "policy", "policy_data", "policy_document", "resource_policy"),
-)
-"""The attributes that have an IAM policy as JSON."""
 
-# The data sources that build an IAM policy.
-AWS_POLICY_DOCUMENT: Final = "aws_iam_policy_document"
-GOOGLE_POLICY: Final = "google_iam_policy"
-
-BUCKET: Final = "aws_s3_bucket"
-PUBLIC_ACCESS_BLOCK: Final = "aws_s3_bucket_public_access_block"
-
-
-def list_values(values: Any, path: str) -> list[Any]:
+def _list_values(values: Any, path: str) -> list[Any]:
     """Return the values at an attribute's path. Lists and repeated blocks are flattened.
 
-    >>> list_values({"rule": [{"ports": [80, 443]}, {"ports": None}]}, "rule.ports")
+    >>> _list_values({"rule": [{"ports": [80, 443]}, {"ports": None}]}, "rule.ports")
     [80, 443]
     """
     level = [values]
@@ -224,5 +178,5 @@ def find_matches(values: Any, table: Mapping[str, tuple[object, ...]]) -> list[t
     """Return each attribute of a table that has one of its listed values, with that value."""
     matches = []
     for path, listed in table.items():
-        matches += [(path, value) for value in list_values(values, path) if value in listed]
+        matches += [(path, value) for value in _list_values(values, path) if value in listed]
     return matches

@@ -1,6 +1,5 @@
 """What is foretold about a plan. `make test-aws` records `aws_plan.json`, and sees it come true."""
 
-import json
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +14,6 @@ from foretell.terraform.plan.result import make_plan_result
 from tests.support.terraform.plan_samples import SECRET, change, plan
 
 AWS_PLAN = Path(__file__).parent / "aws_plan.json"
-EVERYWHERE = ["0.0.0.0/0"]
 
 
 def list_messages(*changes: Any, **fields: Any) -> list[str]:
@@ -24,7 +22,7 @@ def list_messages(*changes: Any, **fields: Any) -> list[str]:
 
 def test_findings_of_a_real_plan() -> None:
     unguarded = "aws_s3_bucket.invoices", "aws_vpc.main"
-    settings = CompareSettings(checks=(("lost-data", None), ("exposed", Severity.FAILS)))
+    settings = CompareSettings(checks=(("lost-data", None), ("missing-moved", Severity.FAILS)))
     plan_result = make_plan_result(parse(AWS_PLAN.read_bytes()), unguarded=unguarded)
     result = plan_result.with_severities(settings).result
     assert {f"{item.severity} {item.check} {item.object}" for item in result.findings} == {
@@ -33,10 +31,7 @@ def test_findings_of_a_real_plan() -> None:
         "fails deletion-protection aws_db_instance.orders",
         "fails deletion-protection aws_db_instance.reports",
         "fails deletion-protection aws_dynamodb_table.carts",
-        "fails exposed aws_iam_policy.web",
-        "fails exposed aws_s3_bucket_public_access_block.assets",
-        "fails exposed aws_security_group.bastion",
-        "breaks missing-moved aws_s3_bucket.logs",
+        "fails missing-moved aws_s3_bucket.logs",
         "breaks lost-prevent-destroy aws_s3_bucket.invoices",
         "note lost-prevent-destroy aws_vpc.main",
     }
@@ -106,48 +101,6 @@ def test_only_an_unambiguous_rename_gets_a_moved_block(
     assert [" ".join(message.split()[-6:-2:3]) for message in messages] == expected
 
 
-@pytest.mark.parametrize(
-    ("kind", "values", "expected"),
-    [
-        ("aws_security_group_rule", {"type": "egress", "cidr_blocks": EVERYWHERE}, ""),
-        ("aws_security_group_rule", {"from_port": 443, "to_port": 443, "cidr_ipv6": "::/0"}, ""),
-        ("aws_vpc_security_group_egress_rule", {"cidr_ipv4": "0.0.0.0/0"}, ""),
-        ("aws_vpc_security_group_ingress_rule", {"cidr_ipv4": "0.0.0.0/0"}, "all ports"),
-        ("google_compute_firewall", {"source_ranges": EVERYWHERE, "allow": []}, ""),
-        (
-            "google_compute_firewall",
-            {"source_ranges": EVERYWHERE, "allow": [{"ports": ["22"]}]},
-            "22",
-        ),
-        ("azurerm_network_security_rule", {"source_address_prefix": "*", "access": "Deny"}, ""),
-        ("azurerm_network_security_rule", {"source_address_prefix": "Internet"}, "all ports"),
-        ("google_storage_bucket_iam_member", {"member": "allUsers"}, "`member = allUsers`"),
-        (
-            "google_sql_database_instance",
-            {
-                "settings": [
-                    {"ip_configuration": [{"authorized_networks": [{"value": "0.0.0.0/0"}]}]}
-                ]
-            },
-            "whole internet",
-        ),
-        (
-            "azurerm_mssql_firewall_rule",
-            {"start_ip_address": "0.0.0.1", "end_ip_address": "255.255.255.255"},
-            "whole internet",
-        ),
-        ("azurerm_mssql_firewall_rule", {"start_ip_address": "10.0.0.1"}, ""),
-        ("x", {"policy_data": json.dumps({"bindings": [{"members": ["allUsers"]}]})}, "allUsers"),
-        ("x", {"policy": json.dumps({"Effect": "Deny", "Action": "*"})}, ""),
-        ("x", {"policy": json.dumps({"Effect": "Allow", "Principal": {"AWS": "*"}})}, "principal"),
-    ],
-)
-def test_only_a_new_opening_is_reported(kind: str, values: dict[str, Any], expected: str) -> None:
-    messages = list_messages(change(f"{kind}.a", "create", None, values))
-    assert [expected in message for message in messages] == [True] * bool(expected)
-    assert not list_messages(change(f"{kind}.a", "update", values, values | {"size": 2}))
-
-
 def test_a_mask_hides_no_finding_and_a_finding_shows_no_secret() -> None:
     values = {"password": SECRET, "deletion_protection": True}
     messages = list_messages(change(f'x.a["{SECRET}"]', "delete", values, before_sensitive=True))
@@ -210,16 +163,3 @@ def test_a_global_name_collides_in_any_location(kind: str, scope: str, collides:
     sides = ({"name": "a", scope: value} for value in ("eu", "us"))
     messages = list_messages(change(f"{kind}.a", "create+delete", *sides, replace_paths=[[scope]]))
     assert any("must be unique" in message for message in messages) is collides
-
-
-@pytest.mark.parametrize(("old_action", "expected"), [("sqs:Get", 1), ("*", 0)])
-def test_a_policy_document_that_is_read_during_the_apply_is_checked(
-    old_action: str, expected: int
-) -> None:
-    old = {"policy": json.dumps({"Statement": [{"Effect": "Allow", "Action": old_action}]})}
-    document = {"statement": [{"actions": ["*"], "effect": None, "condition": []}]}
-    messages = list_messages(
-        change("aws_iam_policy.a", "update", old, {}, after_unknown={"policy": True}),
-        change("data.aws_iam_policy_document.a", "read", None, document, mode="data"),
-    )
-    assert messages == ["`data.aws_iam_policy_document.a` now allows `*`"] * expected
