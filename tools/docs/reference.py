@@ -30,6 +30,7 @@ from foretell.inventory.json_schema import (
 from foretell.inventory.load.schema import InventoryModel
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Check
+from foretell.policy.input_paths import make_example_input
 from foretell.reasons import Consequence, Reason
 from foretell.report.document.schema import CommitDocument
 from foretell.system.settings import PREFIX, Settings
@@ -38,6 +39,7 @@ from foretell.text.durations import format_duration
 ROOT = Path(__file__).parents[2]
 DIRECTORY = ROOT / "docs" / "reference"
 PLAN_SCHEMA = DIRECTORY / "plan.schema.json"
+POLICY_INPUT_SCHEMA = DIRECTORY / "policy-input.schema.json"
 MARKER = "<!-- `make reference` generates the rest of this page from the code. -->\n"
 SERVER_OPTIONS = ("--server", "--token")
 """Options of many commands, which the page explains once."""
@@ -302,7 +304,30 @@ def generate_plan_schema() -> str:
     return json.dumps(dialect | msgspec.json.schema(CommitDocument), indent=2) + "\n"
 
 
+def generate_policy_input_schema() -> str:
+    """Return the JSON Schema of a rule's `input`, in the newest dialect that OPA reads."""
+    dialect = {"$schema": "http://json-schema.org/draft-07/schema#"}
+    schema = _describe_shape(make_example_input())
+    keys = schema["properties"]
+    for name in ("current_version", "proposed_version"):
+        keys[name] = {"anyOf": [keys[name], {"type": "null"}]}
+    return json.dumps(dialect | schema, indent=2) + "\n"
+
+
+def _describe_shape(example: object) -> Schema:
+    """Return a schema with an example's keys and lists. An empty map stands for any value."""
+    match example:
+        case dict() if example:
+            properties = {key: _describe_shape(value) for key, value in sorted(example.items())}
+            return {"type": "object", "properties": properties}
+        case [element, *_]:
+            return {"type": "array", "items": _describe_shape(element)}
+        case _:
+            return {}
+
+
 if __name__ == "__main__":
     for page in PAGES:
         (DIRECTORY / page).write_text(generate_page(page))
     PLAN_SCHEMA.write_text(generate_plan_schema())
+    POLICY_INPUT_SCHEMA.write_text(generate_policy_input_schema())

@@ -2,9 +2,12 @@
 
 Such a reference is undefined in Rego, which OPA accepts: the rule would deny nothing, and pass.
 
-There is no schema of the input. Instead, `_make_example_input` builds an input that has every key,
-and each reference is looked up in it. An optional key must be present in that example, or rules
-that read it are rejected.
+`make_example_input` builds an input that has every key, and each reference is looked up in it. An
+optional key must be present in that example, or rules that read it are rejected. The published
+schema of the input derives from the same example.
+
+`opa check --schema` can't replace this module. It misses typos in `every` and in the key of
+`object.get`, and it rejects a plug-in's kind, fallbacks, and rules that use `with input as`.
 
 Results are at `input.KIND`, where the *kind* is `manifest`, `plan` and so on. A plug-in can add a
 kind of any name, so an unknown one isn't always a mistake:
@@ -196,7 +199,7 @@ def _explain_undefined(reference: Reference) -> str | None:
     """Explain why the reference is never defined, or return None if there is nothing to report."""
     path = reference.path
     # The parts of the example that `path[:index]` selects. After `[_]`, there can be several.
-    values: Sequence[Any] = [_make_example_input()]
+    values: Sequence[Any] = [make_example_input()]
     for index, segment in enumerate(path[1:], start=1):
         if {} in values:  # free-form content, which can have any key
             return None
@@ -266,16 +269,16 @@ def _explain_missing_key(parent: RefPath, key: str, values: Sequence[Any]) -> st
 
 
 def _list_top_level_keys() -> list[str]:
-    return list(_make_example_input())
+    return list(make_example_input())
 
 
 def _list_kind_fields() -> list[str]:
     """Return the fields that every kind has, such as `proposed` and `changes`."""
-    return list(_make_example_input()[PLAN_KIND])
+    return list(make_example_input()[PLAN_KIND])
 
 
 @cache
-def _make_example_input() -> dict[str, Any]:
+def make_example_input() -> dict[str, Any]:
     """Return an input with every documented key.
 
     Only its shape matters, so the strings are placeholders. An empty map stands for free-form

@@ -1,6 +1,7 @@
 """Rules evaluated by OPA."""
 
 import asyncio
+import subprocess
 from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
@@ -13,7 +14,7 @@ from foretell.frozen import replace
 from foretell.policy.opa import Opa
 from foretell.policy.runtime import LIMITS
 from tests.support.paths import ROOT
-from tests.support.policy.opa_contract import ALWAYS_DENY, OpaContract, make_rule
+from tests.support.policy.opa_contract import ALWAYS_DENY, CASES, OpaContract, make_rule
 from tests.support.tools.downloads import make_opa
 
 EXAMPLES = ROOT / "examples" / "policies"
@@ -60,3 +61,19 @@ def test_every_example_passes_its_own_tests(
         assert f"pass  {rule.stem}_test.rego: test_" in output
         assert f"pass  {rule.stem}." in output.replace(f"pass  {rule.name}", "")
     assert "FAIL" not in output
+
+
+def test_opa_checks_rules_with_the_published_schema(
+    real_tool: Callable[[str], Path], tmp_path: Path
+) -> None:
+    def check(rego: str) -> str:
+        (tmp_path / "rule.rego").write_text(rego)
+        schema = ROOT / "docs/reference/policy-input.schema.json"
+        command = [str(real_tool("opa")), "check", "--schema", str(schema), "rule.rego"]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stderr
+
+    rules = [path for path in EXAMPLES.glob("*.rego") if not path.stem.endswith("_test")]
+    valid = [*(path.read_text() for path in rules), CASES["null is defined"].text]
+    assert list(filter(None, map(check, valid))) == []
+    for typo in ("input.plan.chnages[_]", "input.environment.nmae"):
+        assert "rule.rego:2" in check(f'package main\ndeny contains "x" if {typo}')
