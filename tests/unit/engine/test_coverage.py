@@ -134,6 +134,7 @@ def account(
         ("live/prod/disk/terragrunt.hcl", "Terragrunt"),
         ("live/prod/disk/terragrunt.hcl.json", "Terragrunt"),
         ("main.tf.json", "Terraform"),
+        ("two\nlines.tf", "Terraform"),
         ("stack/index.ts", "infrastructure code"),
         ("nas/compose.yaml", "Docker Compose"),
         ("vendor/platform", "submodule"),

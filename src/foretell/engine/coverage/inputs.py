@@ -270,7 +270,7 @@ def _is_settings_dotfile(path: str) -> bool:
 
 
 _TOOL_FILES = tuple(
-    (input_type, re.compile(rf"\A(?:{names})"))
+    (input_type, re.compile(rf"\A(?:{names})", re.DOTALL))
     for input_type, names in (
         (InputType.HELMFILE, r"helmfile.*\.(?:ya?ml|lock|d)|.*\.gotmpl"),
         (InputType.HELM, r"Chart\.(?:yaml|lock)|\.helmignore"),
