@@ -211,7 +211,8 @@ def _stores_secret(resource_type: str) -> bool:
 def _make_configuration_flags(module: Mapping[str, Any]) -> SensitiveFlags:
     """Return the sensitive parts of a module's configuration.
 
-    These are the defaults of sensitive variables, and the constants that are passed to them.
+    These are the defaults of sensitive variables, the constants that are passed to them, and the
+    constants of sensitive outputs.
     """
     calls = RecordFlags()
     for name, call in list_child_objects(module.get("module_calls")):
@@ -222,10 +223,13 @@ def _make_configuration_flags(module: Mapping[str, Any]) -> SensitiveFlags:
             "module": _make_configuration_flags(called_module),
         }
     variables = _list_sensitive_names(module.get("variables"))
+    outputs: dict[str, SensitiveFlags] = {"*": {"depends_on": SpecialFlag.PUBLIC}}
+    for name in _list_sensitive_names(module.get("outputs")):
+        outputs[name] = {"depends_on": SpecialFlag.PUBLIC, "expression": {"constant_value": True}}
     return {
         "variables": {name: {"default": True} for name in variables},
         "module_calls": calls,
-        "outputs": {"*": {"depends_on": SpecialFlag.PUBLIC}},
+        "outputs": outputs,
     }
 
 
@@ -240,11 +244,11 @@ def _make_action_flags(node: Any) -> SensitiveFlags:
 
 
 def _list_sensitive_names(declarations: Any) -> list[str]:
-    """Return the names of the variables or outputs that have `sensitive: true`."""
+    """Return the names of the variables or outputs that are sensitive or ephemeral."""
     return [
         name
         for name, declaration in list_child_objects(declarations)
-        if declaration.get("sensitive") is True
+        if declaration.get("sensitive") is True or declaration.get("ephemeral") is True
     ]
 
 

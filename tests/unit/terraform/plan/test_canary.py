@@ -206,6 +206,7 @@ def test_no_output_contains_the_secret_of_a_real_plan(path: Path) -> None:
 SENSITIVE_VARIABLE = {
     "configuration": {"root_module": {"variables": {"tok": {"sensitive": True, "default": SECRET}}}}
 }
+SENSITIVE_CONSTANT = {"sensitive": True, "expression": {"constant_value": SECRET}}
 COPY = change("x.a", "create", None, {"t": SECRET})
 
 
@@ -233,6 +234,17 @@ COPY = change("x.a", "create", None, {"t": SECRET})
                             "module": {"variables": {"pw": {"sensitive": True}}},
                         }
                     }
+                }
+            },
+        ),
+        document(
+            configuration={"root_module": {"variables": {"a": {"ephemeral": True}}}},
+            variables={"a": {"value": SECRET}},
+        ),
+        document(
+            configuration={
+                "root_module": {
+                    "module_calls": {"m": {"module": {"outputs": {"o": SENSITIVE_CONSTANT}}}}
                 }
             },
         ),
