@@ -28,6 +28,9 @@ inputs:
   load-terraform:
     description: A directory with the plans of an earlier job. Terraform doesn't run in this one.
     default: ""
+  terraform-json:
+    description: A directory. A plan saves each stack's masked plan there, in Terraform's JSON format.
+    default: ""
   cache:
     description: If false, the action neither restores nor saves its cache.
     default: "true"
@@ -39,6 +42,12 @@ outputs:
   commit:
     description: The head of the pull request that was planned.
     value: ${{ steps.foretell.outputs.commit }}
+  headline:
+    description: The first line of the plan's report. A pull request chooses parts of it, so pass it to a script in a variable.
+    value: ${{ steps.foretell.outputs.headline }}
+  report:
+    description: The path of the plan's JSON report.
+    value: ${{ steps.foretell.outputs.report }}
 
 runs:
   using: composite
@@ -209,6 +218,7 @@ runs:
         DIRECTORY: ${{ inputs.working-directory }}
         FILE: ${{ inputs.file }}
         DEPLOYMENT: ${{ inputs.deployment }}
+        TERRAFORM_JSON: ${{ inputs.terraform-json }}
         GITHUB_TOKEN: ${{ inputs.token }}
         FORETELL_SAVE_TERRAFORM: ${{ inputs.save-terraform }}
         FORETELL_LOAD_TERRAFORM: ${{ inputs.load-terraform }}
@@ -225,7 +235,7 @@ runs:
         fi
         set -- ${FILE:+--file "$FILE"} --deployment "$DEPLOYMENT"
         case $COMMAND in
-          plan) "$foretell" plan --local --comment "$@" 2>&1 ;;
+          plan) "$foretell" plan --local --comment "$@" ${TERRAFORM_JSON:+--terraform-json "$TERRAFORM_JSON"} 2>&1 ;;
           drift) "$foretell" drift --issue "$@" 2>&1 ;;
           apply)
             if [ "$ALLOW_PROVISIONERS" = true ]; then set -- "$@" --allow-provisioners; fi

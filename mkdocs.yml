@@ -59,6 +59,7 @@ nav:
           - guides/terragrunt.md
           - guides/terraform-cloud.md
           - guides/terraform-ci.md
+          - guides/integrations.md
           - guides/apply.md
           - guides/approvers.md
           - guides/apply-recovery.md

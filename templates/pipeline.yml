@@ -74,7 +74,7 @@ spec:
   script:
     - *options
     - if [ "$[[ inputs.terraform ]]" = true ]; then export FORETELL_LOAD_TERRAFORM=.foretell-plans; fi
-    - foretell plan --local --comment "$@"
+    - foretell plan --local --comment "$@" ${PLAN_TERRAFORM_JSON:+--terraform-json "$PLAN_TERRAFORM_JSON"}
 
 "$[[ inputs.job-name ]]-apply":
   extends: .$[[ inputs.job-name ]]

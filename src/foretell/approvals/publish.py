@@ -13,13 +13,14 @@ Without the key, nothing can be signed, so nobody can override or approve anythi
 """
 
 import os
+import tempfile
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from foretell.errors import Forbidden
-from foretell.forges.github.workflow_commands import format_annotation_commands
+from foretell.forges.github.workflow_commands import format_annotation_commands, format_output_value
 from foretell.forges.pipeline import (
     AttachRecord,
     CiJob,
@@ -33,6 +34,8 @@ from foretell.model.commit import CommitReport
 from foretell.model.conclusion import EXIT_CHANGES, EXIT_OK
 from foretell.planning.local import describe_scope, locate_inventory
 from foretell.planning.options import LocalPlanOptions
+from foretell.report.document.encoding import encode, make_commit_document
+from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import make_annotations
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import Advice, explain_why_no_override_helps
@@ -154,6 +157,7 @@ class Publisher(Frozen):
         job = self.client.job
         summary = format_commit_comment(report, next_steps=steps)
         _append_to_job_file("GITHUB_STEP_SUMMARY", f"{summary}\n")
+        _save_report(report)
         if not self.is_app:
             _save_annotations(report)
         for line in (f"Risk: {report.risk}", *steps):
@@ -189,6 +193,21 @@ def _describe_update(job: CiJob, *, is_written: bool) -> str:
     if job.is_queued:
         return f"Updated the merge queue's check for pull request {job.ref.pr_number}."
     return f"Updated pull request {job.ref.pr_number}."
+
+
+def _save_report(report: CommitReport) -> None:
+    """Set the outputs `headline` and `report` of GitHub Actions, the latter to a JSON file."""
+    if not os.environ.get("GITHUB_OUTPUT"):
+        return
+
+    # The runner empties this directory after the job. A job can run the action several times.
+    directory = os.environ.get("RUNNER_TEMP")
+    handle, path = tempfile.mkstemp(prefix="foretell-report-", suffix=".json", dir=directory)
+    with open(handle, "wb") as file:
+        file.write(encode(make_commit_document(report)))
+
+    headline = format_output_value(ReportLayout(report).headline.text)
+    _append_to_job_file("GITHUB_OUTPUT", f"headline={headline}\nreport={path}\n")
 
 
 def _save_annotations(report: CommitReport) -> None:

@@ -1,6 +1,6 @@
 """Run a plan on this machine, with its notes, warnings and progress on standard error."""
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, TypeVar
 
 from foretell.cli.log import print_note, show_warnings
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 def run_locally(
     plan: Callable[[Settings, PlanObserver], Coroutine[Any, Any, T]],
-    on_results: ResultsCallback | None = None,
+    on_results: Sequence[ResultsCallback] = (),
 ) -> T:
     """Read the settings, and run `plan`. Raises CommandExit if a signal stops it."""
     settings = read_settings()

@@ -227,6 +227,10 @@ class AgentRef:
     name: str
     type: str
 
+    @property
+    def is_terraform(self) -> bool:
+        return self.type.startswith("terra")
+
 
 @dataclass(frozen=True, slots=True)
 class TargetIdentity:

@@ -73,8 +73,8 @@ async def plan_commit(
         if runner.validator:
             await _warn_about_rules(runner.validator, policies, observer.log)
 
-    if observer.on_results:
-        await observer.on_results(report.plans, planner.invocations)
+    for callback in observer.on_results:
+        await callback(report.plans, planner.invocations)
     return replace(report, plans=planner.with_context_lines(report.plans, options.context_lines))
 
 

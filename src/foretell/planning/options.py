@@ -53,9 +53,10 @@ class PlanObserver(Frozen):
 
     Attributes:
         log: Gets notes and warnings for the user.
-        on_results: Gets the finished plans, and their invocations with the whole, masked objects.
+        on_results: Each gets the finished plans, and their invocations with the whole, masked
+            objects.
     """
 
     log: Callable[[str], None]
     progress: ProgressCallback = ignore_progress
-    on_results: ResultsCallback | None = None
+    on_results: Sequence[ResultsCallback] = ()

@@ -332,12 +332,20 @@ async def test_a_file_that_is_not_covered_is_in_the_comment_and_the_status(
     assert "no plan covers" in status.description.lower()
 
 
-async def test_the_step_has_the_risk_and_the_commit(github, branches, tmp_path, monkeypatch):
-    monkeypatch.setenv("GITHUB_OUTPUT", str(tmp_path / "outputs"))
-    await run_plan()
-    await run_plan("-d", "web")
-    lines = [f"risk={risk}\ncommit={branches.head}\n" for risk in ("blocked", "unknown")]
-    assert (tmp_path / "outputs").read_text() == "".join(lines)
+async def test_each_run_sets_the_outputs_of_its_step(github, branches, tmp_path, monkeypatch):
+    monkeypatch.setenv("RUNNER_TEMP", str(tmp_path))
+    outputs = {}
+    for risk, arguments in {"blocked": (), "unknown": ("-d", "web")}.items():
+        monkeypatch.setenv("GITHUB_OUTPUT", str(tmp_path / risk))
+        await run_plan(*arguments)
+        lines = (tmp_path / risk).read_text().splitlines()
+        outputs[risk] = dict(line.split("=", 1) for line in lines)
+
+    for risk, output in outputs.items():
+        assert output.keys() == {"headline", "report", "risk", "commit"}
+        assert (output["risk"], output["commit"]) == (risk, branches.head)
+        assert json.loads(Path(output["report"]).read_text())["risk"] == risk
+        assert f"Foretell: {output['headline']}\n" in "".join(list_comments(github))
 
 
 async def test_a_fork_gets_its_report_in_the_summary(github, branches, tmp_path, monkeypatch):

@@ -6,6 +6,7 @@ It has no Docker here, so the jobs use the Foretell of the tests instead of the 
 import asyncio
 import json
 import os
+import re
 import subprocess
 from collections.abc import Mapping
 from functools import partial
@@ -15,6 +16,7 @@ from foretell.system.http_server import serve_app
 from tests.support.forges.ci_jobs import Branches, make_gitlab_variables
 from tests.support.paths import ROOT
 from tests.support.server.installation import FORETELL
+from tests.support.server.live_server import read_code_block
 from tests.support.services.gitlab import TOKEN, FakeGitlab
 from tests.support.waiting import TIMEOUT
 
@@ -38,7 +40,7 @@ async def test_a_merge_request_is_planned_applied_and_checked_for_drift(
     real_tool("rsync")
     state = tmp_path / "states/infra"
     files = {
-        ".gitlab-ci.yml": PIPELINE,
+        ".gitlab-ci.yml": PIPELINE + read_code_block("guides/integrations.md", "GIT_STRATEGY"),
         ".gitlab-ci-local-variables.yml": json.dumps(PROJECT_VARIABLES),
         "templates/pipeline.yml": (ROOT / "templates/pipeline.yml").read_text(),
         "foretell.yaml": "discovery: {stacks: {paths: {infra: [prod]}}}",
@@ -53,7 +55,7 @@ async def test_a_merge_request_is_planned_applied_and_checked_for_drift(
     async def run_pipeline(source: str, commit: str) -> str:
         branches.git("checkout", "--detach", commit)
         env = {
-            "PATH": f"{FORETELL.parent}:{os.environ['PATH']}",
+            "PATH": f"{FORETELL.parent}:{real_tool('checkov').parent}:{os.environ['PATH']}",
             "HOME": str(tmp_path / "home"),
             "FORETELL_TERRAFORM": str(real_tool("tofu")),
         }
@@ -76,7 +78,9 @@ async def test_a_merge_request_is_planned_applied_and_checked_for_drift(
         assert "canary" not in log + str(gitlab.notes)
         return log
 
-    assert "Saved 1 Terraform target" in await run_pipeline("merge_request_event", branches.head)
+    log = await run_pipeline("merge_request_event", branches.head)
+    assert "Saved 1 Terraform target" in log
+    assert re.search(r"checkov +> infra\+prod\+infra\.foretell\.json", log)
     (note,) = gitlab.notes.values()
     assert "`terraform_data.db` is added" in note["body"]
     assert gitlab.statuses["foretell / plan"].state == "success"

@@ -24,6 +24,7 @@ def test_the_action_chooses_the_command_for_each_event(
     gitea: Gitea, real_tool: Callable[[str], Path], tmp_path: Path
 ) -> None:
     state = tmp_path / "infra.tfstate"
+    saved = tmp_path / "saved plans"
     files = {
         ".gitea/workflows/plan.yml": read_documented_workflow("terraform-ci"),
         "foretell.yaml": INVENTORY,
@@ -38,7 +39,7 @@ def test_the_action_chooses_the_command_for_each_event(
         assert job.context["event_name"] == event
         job.variables |= read_documented_variables(SECRETS)
         job.variables["FORETELL_TERRAFORM"] = str(real_tool("tofu"))
-        process = job.run_action()
+        process = job.run_action(**{"terraform-json": str(saved)})
         assert process.returncode == 0, process.stdout + process.stderr
         for secret in SECRETS.values():
             assert_absent(secret, process.stdout + str(pull.list_comments()))
@@ -46,6 +47,8 @@ def test_the_action_chooses_the_command_for_each_event(
 
     pull = repository.open_pull_request({"infra/main.tf": 'resource "terraform_data" "db" {}\n'})
     assert "`terraform_data.db` is added" in run_job("pull_request")
+    (plan,) = saved.glob("*.json")
+    assert "terraform_data.db" in plan.read_text()
     assert not state.exists()
     pull.approve(REVIEWER)
     assert pull.merge() == ""

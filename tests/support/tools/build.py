@@ -87,6 +87,14 @@ class FromChannel:
 
 
 @dataclass(frozen=True, slots=True)
+class FromEnvironment:
+    """Installed from conda-forge with its dependencies. `package` includes the version."""
+
+    package: str
+    executable: str
+
+
+@dataclass(frozen=True, slots=True)
 class FromNpm:
     """Installed from the package-lock.json in `directory`, with Node.js from conda-forge."""
 
@@ -102,6 +110,9 @@ class FromSystem:
     debian_packages: tuple[str, ...] = ()
 
 
+CachedRecipe = FromGo | FromGoModule | FromChannel | FromEnvironment | FromNpm
+
+
 @dataclass(frozen=True, slots=True)
 class ExternalTool:
     """A tool. `version` is exact, or "system" if the system provides the tool.
@@ -110,7 +121,7 @@ class ExternalTool:
     """
 
     version: str
-    recipe: FromGo | FromGoModule | FromChannel | FromNpm | FromSystem
+    recipe: CachedRecipe | FromSystem
     version_arguments: tuple[str, ...] = ()
 
 
@@ -189,6 +200,8 @@ TOOLS: Mapping[str, ExternalTool] = {
     "opa": _from_channel("opa", "version"),
     "conftest": _from_channel("conftest", "--version"),
     "tofu": _from_channel("tofu", "version"),
+    "tofu-old": ExternalTool("1.9.1", FromEnvironment("opentofu=1.9.1", "tofu"), ("version",)),
+    "checkov": ExternalTool("3.2.489", FromEnvironment("checkov=3.2.489", "checkov")),
     "terragrunt": _from_channel("terragrunt", "--version"),
     "kubectl": _from_channel("kubectl", "version", "--client"),
     "etcd": _from_channel("etcd", "--version"),
@@ -257,7 +270,7 @@ def find(name: str) -> Path:
                 remedy = f"apt-get install {' '.join(packages)}" if packages else "add it to PATH"
                 raise MissingTool(f"{name} is not installed: {remedy}")
             return located
-        case FromGo() | FromGoModule() | FromChannel() | FromNpm():
+        case FromGo() | FromGoModule() | FromChannel() | FromEnvironment() | FromNpm():
             path = _get_cache_path(name, tool)
             if not path.exists():
                 raise MissingTool(f"{name} {tool.version} is not built: make real-tools")
@@ -346,7 +359,7 @@ def _move_into_place(built: Path, destination: Path) -> None:
             raise
 
 
-def _run_recipe(path: Path, recipe: FromGo | FromGoModule | FromChannel | FromNpm) -> None:
+def _run_recipe(path: Path, recipe: CachedRecipe) -> None:
     match recipe:
         case FromGo():
             _build(path, recipe)
@@ -354,6 +367,8 @@ def _run_recipe(path: Path, recipe: FromGo | FromGoModule | FromChannel | FromNp
             _copy_from_module(path, recipe)
         case FromChannel():
             _download(path, recipe)
+        case FromEnvironment():
+            _install_environment(path, recipe)
         case FromNpm():
             _install_from_npm(path, recipe)
         case _:
@@ -431,11 +446,22 @@ def _copy_from_module(path: Path, recipe: FromGoModule) -> None:
             shutil.copyfile(file, path / file.name)
 
 
+def _create_environment(prefix: Path, package: str) -> None:
+    options = ["--quiet", "--yes", f"--prefix={prefix}", "--channel=conda-forge"]
+    subprocess.run([find_or_build("micromamba"), "create", *options, package], check=True)
+
+
+def _install_environment(path: Path, recipe: FromEnvironment) -> None:
+    # An environment can't move, because its scripts have the path of its Python.
+    prefix = get_cache_directory() / "environments" / path.parent.name
+    shutil.rmtree(prefix, ignore_errors=True)
+    _create_environment(prefix, recipe.package)
+    path.symlink_to(prefix / "bin" / recipe.executable)
+
+
 def _install_from_npm(path: Path, recipe: FromNpm) -> None:
     node = path.parent / "node"
-    options = ["--quiet", "--yes", f"--prefix={node}", "--channel=conda-forge"]
-    package = f"nodejs={recipe.node_version}"
-    subprocess.run([find_or_build("micromamba"), "create", *options, package], check=True)
+    _create_environment(node, f"nodejs={recipe.node_version}")
 
     shutil.copytree(TOOLS_DIRECTORY / recipe.directory, path.parent, dirs_exist_ok=True)
     npm = [node / "bin/node", node / "bin/npm"]

@@ -31,7 +31,7 @@ from foretell.system.tree import WORKTREE
 if TYPE_CHECKING:
     from foretell.cli.plan.remote import RemotePlanOptions
     from foretell.model.commit import CommitReport
-    from foretell.planning.options import LocalPlanOptions
+    from foretell.planning.options import LocalPlanOptions, ResultsCallback
 
 
 BaseOption = Annotated[
@@ -80,6 +80,13 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         typer.Option(
             metavar="DIRECTORY",
             help="Save the input of policy rules to this directory, to write and test rules.",
+        ),
+    ] = None,
+    terraform_json: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="DIRECTORY",
+            help="Save each stack's masked plan to this directory, in Terraform's JSON format.",
         ),
     ] = None,
     validate: ValidateOption = True,
@@ -178,7 +185,8 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
                 plans_all=all,
                 validates=validate,
             )
-            exit_code = _plan_revisions(local_options, policy_input, printer, comments=comment)
+            on_results = _prepare_directories(file, policy_input, terraform_json)
+            exit_code = _plan_revisions(local_options, on_results, printer, comments=comment)
 
         case PlanMode.ARGO_CD:
             from foretell.cli.local_plan import run_locally
@@ -236,20 +244,31 @@ class _ReportPrinter(Frozen):
         )
 
 
+def _prepare_directories(
+    inventory: Path | None, policy_input: Path | None, terraform_json: Path | None
+) -> list["ResultsCallback"]:
+    """Return the functions that save the results. Raises InvalidRequest for a bad directory."""
+    writers = []
+    if policy_input:
+        from foretell.cli.policy_input import make_policy_input_writer
+
+        writers.append(make_policy_input_writer(policy_input))
+
+    if terraform_json:
+        from foretell.cli.terraform_json import make_terraform_json_writer
+
+        writers.append(make_terraform_json_writer(terraform_json, inventory))
+    return writers
+
+
 def _plan_revisions(
     options: "LocalPlanOptions",
-    policy_input: Path | None,
+    on_results: list["ResultsCallback"],
     printer: _ReportPrinter,
     *,
     comments: bool,
 ) -> int:
     """Plan two revisions, or plan and publish a CI job's pull request. Return the exit code."""
-    on_results = None
-    if policy_input:
-        from foretell.cli.policy_input import make_policy_input_writer
-
-        on_results = make_policy_input_writer(policy_input)
-
     if comments:
         from foretell.cli.plan.pipeline import plan_in_pipeline
 

@@ -46,6 +46,7 @@ _MODES_BY_OPTION: Final = {
     "all": _OptionModes(PlanMode.LOCAL),
     "comment": _OptionModes(PlanMode.LOCAL),
     "policy_input": _OptionModes(PlanMode.LOCAL),
+    "terraform_json": _OptionModes(PlanMode.LOCAL),
     "validate": _OptionModes(PlanMode.LOCAL, also=PlanMode.ARGO_CD),
     "workspace": _OptionModes(PlanMode.SERVER),
     "tag": _OptionModes(PlanMode.SERVER, also=PlanMode.LOCAL),

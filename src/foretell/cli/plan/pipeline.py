@@ -6,13 +6,14 @@ before the planner is imported, and the two use one core each.
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
 import typer
 
 from foretell.cli.local_plan import run_locally
+from foretell.errors import InvalidRequest
 from foretell.model.commit import CommitReport
 from foretell.planning.options import LocalPlanOptions, PlanObserver, ResultsCallback
 from foretell.system.isolation.sandbox import FunctionSandbox
@@ -22,7 +23,7 @@ from foretell.terraform.local.settings import TerraformSettings
 
 def plan_in_pipeline(
     options: LocalPlanOptions,
-    on_results: ResultsCallback | None,
+    on_results: Sequence[ResultsCallback],
     *,
     show: Callable[[CommitReport], int],
 ) -> int:
@@ -30,6 +31,11 @@ def plan_in_pipeline(
     settings = read_settings()
     terraform = make_agent_settings(settings, trusted=False).get(TerraformSettings)
     if directory := terraform.save_terraform:
+        if on_results:
+            raise InvalidRequest(
+                "--terraform-json and --policy-input need masked results, which a job with "
+                "FORETELL_SAVE_TERRAFORM doesn't have. Use them in the job that comments"
+            )
         typer.echo(run_locally(partial(_save_terraform_plans, options, directory)))
         return 0
 

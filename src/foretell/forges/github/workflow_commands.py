@@ -1,4 +1,4 @@
-"""Format annotations for the runner of GitHub Actions, which reads them from a step's output.
+"""Format annotations and outputs for the runner of GitHub Actions.
 
 Source: GitHub Actions docs, "Workflow commands", and the limits in the docs of actions/toolkit.
 """
@@ -6,6 +6,7 @@ Source: GitHub Actions docs, "Workflow commands", and the limits in the docs of 
 from collections.abc import Iterator, Sequence
 
 from foretell.report.markdown.annotations import Annotation, Level
+from foretell.text.invisible import escape_invisible
 
 _COMMANDS = {Level.FAILURE: "error", Level.WARNING: "warning", Level.NOTICE: "notice"}
 _MAX_PER_LEVEL = 10
@@ -29,3 +30,14 @@ def format_annotation_commands(annotations: Sequence[Annotation]) -> Iterator[st
             title = annotation.title.translate(_PROPERTY_ESCAPES)
             message = annotation.message.translate(_MESSAGE_ESCAPES)
             yield f"::{command} file={path},{lines},title={title}::{message}"
+
+
+def format_output_value(text: str) -> str:
+    r"""Return one line, so that it sets no other output, and is no command if a step prints it.
+
+    The runner reads a command from a line that starts with `::`, or that has `##[` anywhere.
+
+    >>> format_output_value("::a\udcff\nrisk=none ##[error]")
+    'a\\udcff risk=none ## [error]'
+    """
+    return " ".join(escape_invisible(text).split()).lstrip(": ").replace("##[", "## [")

@@ -16,8 +16,8 @@ UNDEPLOYED = "Merged, not yet deployed"
 
 def is_stack(rollup: TargetRollup) -> bool:
     """Return whether Terraform plans the target."""
-    types = [agent.invocation.agent.type for agent in rollup.agents]
-    return bool(types) and all(name.startswith("terra") for name in types)
+    agents = [agent.invocation.agent for agent in rollup.agents]
+    return bool(agents) and all(agent.is_terraform for agent in agents)
 
 
 def is_application(rollup: TargetRollup) -> bool:

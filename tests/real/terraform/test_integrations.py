@@ -1,0 +1,246 @@
+"""`--terraform-json`, and the recipes of docs/guides/integrations.md."""
+
+import json
+import os
+import subprocess
+import threading
+from collections.abc import Callable
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from foretell.cli.app import run
+from tests.real.aws.providers import format_requirements, install_providers
+from tests.support.canary import assert_absent
+from tests.support.server.live_server import read_code_block
+from tests.support.terraform.stack_plans import NEW_PASSWORD, Plan
+from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
+
+RealTool = Callable[[str], Path]
+GUIDE = "guides/integrations.md"
+LIST = "foretell-plans.txt"
+STACKS = "discovery: {stacks: {env: [%s], paths: {infra: [%s]}}}"
+SECRETS = """\
+variable "from_job" {}
+variable "with_default" {
+  default   = "canary-Df71-default"
+  sensitive = true
+}
+variable "from_file" { sensitive = true }
+resource "terraform_data" "db" {
+  input = {
+    url      = "postgres://app:${var.from_file}@db"
+    password = "canary-Lt52-literal"
+    other    = [var.from_job, var.with_default]
+  }
+}
+output "url" {
+  value     = terraform_data.db.input.url
+  sensitive = true
+}
+"""
+SECURITY_GROUP = """\
+provider "aws" {
+  region                      = "us-east-1"
+  access_key                  = "canary-Ak27-access"
+  secret_key                  = "canary-Sk93-secret"
+  skip_credentials_validation = true
+  skip_requesting_account_id  = true
+}
+resource "aws_security_group" "bastion" {
+  ingress {
+    from_port   = 22
+    to_port     = 22
+    protocol    = "tcp"
+    cidr_blocks = ["0.0.0.0/0"]
+  }
+}
+"""
+
+
+@pytest.fixture
+def saved(tmp_path: Path) -> Path:
+    return tmp_path / "json"
+
+
+def run_step(script: str, cwd: Path, **variables: str) -> subprocess.CompletedProcess[str]:
+    """Run a step as GitHub's runner does."""
+    command = ["bash", "-ec", script]
+    env = os.environ | variables
+    return subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True)
+
+
+def scan(saved: Path, checkov: Path) -> subprocess.CompletedProcess[str]:
+    job = yaml.safe_load(read_code_block(GUIDE, "pipx install"))["jobs"]["checkov"]
+    return run_step(job["steps"][-1]["run"], saved, PATH=f"{checkov.parent}:{os.environ['PATH']}")
+
+
+def list_files(directory: Path) -> set[str]:
+    return {path.name for path in directory.iterdir()}
+
+
+def test_checkov_finds_an_open_security_group(
+    shop: StackRepository, tool: Path, plan: Plan, saved: Path, real_tool: RealTool, monkeypatch
+) -> None:
+    monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(install_providers(["aws"])))
+    shop.write("foretell.yaml", STACKS % ("TF_CLI_CONFIG_FILE", "prod"))
+    shop.write("infra/setup.tf", format_requirements(["aws"]) + format_backend(shop))
+    shop.commit()
+    shop.write("infra/main.tf", SECURITY_GROUP)
+
+    plan("--terraform-json", str(saved))
+
+    assert_absent("canary", (saved / "infra+prod+infra.foretell.json").read_text())
+    process = scan(saved, real_tool("checkov"))
+    assert process.returncode
+    assert "CKV_AWS_24" in process.stdout  # SSH is open to the internet
+    assert "FAILED for resource: aws_security_group.bastion" in process.stdout
+
+
+def format_backend(repository: StackRepository, name: str = "infra") -> str:
+    return f'terraform {{\n backend "local" {{ path = "{repository.states}/{name}" }}\n}}\n'
+
+
+def test_a_saved_plan_has_every_section_and_no_secret(
+    shop: StackRepository, tool: Path, plan: Plan, saved: Path, monkeypatch
+) -> None:
+    monkeypatch.setenv("TF_VAR_from_job", "canary-Jb38-job")
+    shop.write("foretell.yaml", STACKS % ("TF_VAR_from_job", "prod"))
+    shop.write("infra/main.tf", format_backend(shop) + SECRETS)
+    shop.write("infra/terraform.tfvars", f'from_file = "{PASSWORD}"')
+    shop.commit()
+    for arguments in (["init"], ["apply", "-auto-approve"]):
+        subprocess.run([tool, *arguments], cwd=shop.directory / "infra", check=True)
+    shop.write("infra/terraform.tfvars", f'from_file = "{NEW_PASSWORD}"')
+
+    plan("--terraform-json", str(saved), secrets=["canary"])
+
+    file = saved / "infra+prod+infra.foretell.json"
+    assert_absent("canary", file.read_text())
+    sections = {"variables", "configuration", "prior_state", "planned_values", "resource_changes"}
+    assert sections < json.loads(file.read_text()).keys()
+    assert file.stat().st_mode & 0o777 == 0o600
+
+
+def test_only_a_planned_stack_has_a_file_and_the_recipe_fails_without_one(
+    repository: StackRepository, tool: Path, plan: Plan, saved: Path, real_tool: RealTool
+) -> None:
+    network, database, app, dns = (
+        f"{name}+dev+main.foretell.json" for name in ("network", "database", "app", "dns")
+    )
+    saved.mkdir()
+    for name in (database, dns, "mine.json"):
+        (saved / name).write_text("{}")
+    repository.apply(tool, "dev")
+    repository.write("live/dev/database/broken.tf", "resource {")
+    repository.replace(NETWORK_MODULE, '"first"', '"second"')
+
+    plan("--terraform-json", str(saved))
+
+    assert list_files(saved) == {network, LIST, "mine.json"}
+    assert set((saved / LIST).read_text().split()) == {network, database, app}
+    process = scan(saved, real_tool("checkov"))
+    assert process.returncode
+    assert database in process.stderr
+
+
+def test_the_recipe_passes_if_no_stack_is_affected(
+    repository: StackRepository, tool: Path, plan: Plan, saved: Path, real_tool: RealTool
+) -> None:
+    repository.replace("foretell.yaml", "{name: dns}", "{name: dns, plan: {enabled: false}}")
+    repository.commit()
+    repository.write("README.md", "Shop")
+
+    plan("--terraform-json", str(saved))
+
+    assert list_files(saved) == {LIST}
+    assert scan(saved, real_tool("checkov")).returncode == 0
+
+
+def test_neither_a_name_nor_a_link_leads_out_of_the_directory(
+    repository: StackRepository, tool: Path, plan: Plan, saved: Path, tmp_path: Path
+) -> None:
+    name = "dns+dev+..%2F..%2Fa%2Bb.foretell.json"
+    repository.replace("foretell.yaml", "name: main", "name: ../../a+b")
+    repository.commit()
+    outside = tmp_path / "outside"
+    outside.write_text("kept")
+    saved.mkdir()
+    for link in (name, LIST):
+        (saved / link).symlink_to(outside)
+    repository.write("live/dev/dns/more.tf", 'resource "terraform_data" "more" {}')
+
+    plan("--terraform-json", str(saved))
+
+    assert list_files(saved) == {name, LIST}
+    assert "terraform_data.more" in (saved / name).read_text()
+    assert outside.read_text() == "kept"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("link", "link is a symbolic link in the repository"),
+        ("link/json", "link is a symbolic link in the repository"),
+        ("foretell.yaml", "cannot write foretell.yaml"),
+        ("json --argocd argocd.example.com", "--terraform-json has no effect with --argocd"),
+        ("json --workspace shop", "--terraform-json needs --local"),
+        ("json --comment", "Use them in the job that comments"),
+    ],
+)
+def test_the_option_is_refused_where_it_cannot_work(
+    repository: StackRepository, saved: Path, arguments: str, message: str, monkeypatch, capsys
+) -> None:
+    monkeypatch.setenv("FORETELL_SAVE_TERRAFORM", "plans")
+    saved.mkdir()
+    (repository.directory / "link").symlink_to(saved)
+
+    assert run(["plan", "--terraform-json", *arguments.split()]) == 1
+
+    assert message in capsys.readouterr().err
+    assert not list_files(saved)
+
+
+def test_the_chat_gets_the_headline_without_a_mention_or_a_command(tmp_path: Path) -> None:
+    messages: list[Any] = []
+
+    class Webhook(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            messages.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            self.send_response(200)
+            self.end_headers()
+
+    (step,) = yaml.safe_load(read_code_block(GUIDE, "CHAT_WEBHOOK"))
+    headline = 'ConfigMap `"$(exit 1)" & <!channel>` changes'
+    with HTTPServer(("127.0.0.1", 0), Webhook) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}"
+        process = run_step(step["run"], tmp_path, HEADLINE=headline, LINK="link", WEBHOOK=url)
+
+    assert process.returncode == 0, process.stderr
+    assert messages == [{"text": 'ConfigMap `"$(exit 1)" &amp; &lt;!channel>` changes link'}]
+
+
+def test_each_stack_is_planned_with_its_own_version(
+    shop: StackRepository, tool: Path, plan: Plan, saved: Path, real_tool: RealTool, monkeypatch
+) -> None:
+    tools = saved.with_name("bin")
+    tools.mkdir()
+    (tools / "terraform-old").symlink_to(real_tool("tofu-old"))
+    monkeypatch.setenv("PATH", f"{tools}:{os.environ['PATH']}")
+    shop.write("foretell.yaml", read_code_block(GUIDE, "jobAgentConfig"))
+    shop.commit()
+    for name in ("billing", "shop"):
+        resource = 'resource "terraform_data" "db" {}'
+        shop.write(f"{name}/main.tf", format_backend(shop, name) + resource)
+
+    plan("--terraform-json", str(saved))
+
+    versions = {
+        file.name.partition("+")[0]: json.loads(file.read_text())["terraform_version"]
+        for file in saved.glob("*.json")
+    }
+    assert versions == {"billing": "1.9.1", "shop": "1.11.5"}
