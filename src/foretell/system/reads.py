@@ -51,6 +51,7 @@ class FrozenCheckout:
         self.root = root
         self.resolve = cache(self._resolve)
         self.list_entries = cache(lambda directory: tuple(list_entries(root, directory)))
+        self.is_directory = cache(lambda path: os.path.isdir(f"{root}/{path}"))
         self.find_paths_to_parents = cache(self._find_paths_to_parents)
         self._read_link = cache(partial(_read_link, root))
         self.reads_by_step: dict[Hashable, Reads] = {}  # the cache of `Reads.add_once`
@@ -191,7 +192,7 @@ class Reads:
             if path is None or path in seen:
                 continue
             seen.add(path)
-            if (self.root / path).is_dir():
+            if self._checkout.is_directory(path):
                 pending += self.list_files(path)
             else:
                 files.append(path)

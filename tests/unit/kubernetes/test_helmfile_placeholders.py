@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.kubernetes.helmfile.placeholders import edit_file
+from foretell.kubernetes.helmfile.placeholders import describe_edits, edit_file
 from foretell.text.yaml import load_documents
 
 
@@ -26,8 +26,8 @@ from foretell.text.yaml import load_documents
     ],
 )
 def test_it_edits_templates(text: str, edited: str | None, needs: str) -> None:
-    file = edit_file("values.yaml.gotmpl", text)
-    assert (file.text, "".join(file.features)) == (edited or text, needs)
+    assert edit_file("values.yaml.gotmpl", text) == (edited or text)
+    assert "".join(describe_edits("values.yaml.gotmpl", text).features) == needs
 
 
 @pytest.mark.parametrize(
@@ -47,12 +47,12 @@ def test_it_edits_templates(text: str, edited: str | None, needs: str) -> None:
     ids=range(10),
 )
 def test_it_finds_uses_as_go_reads_a_template(path: str, text: str, is_use: bool) -> None:
-    assert bool(edit_file(path, text).hidden_uses) == is_use
+    assert bool(describe_edits(path, text).hidden_uses) == is_use
 
 
 def test_it_leaves_the_templates_of_other_tools_alone() -> None:
     text = 'vault: {{ env "VAULT_ADDR" }}'
-    assert edit_file("values.yaml", text).text == text
+    assert edit_file("values.yaml", text) == text
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_it_leaves_the_templates_of_other_tools_alone() -> None:
 )
 def test_the_secrets_of_an_environment_become_its_last_values(lists: str) -> None:
     text = f"environments:\n  prod:\n    {lists}\n  dev: {{}}\nreleases:\n- name: a\n  secrets: [c]"
-    (document,) = load_documents(edit_file("helmfile.yaml", text).text, source="test")
+    (document,) = load_documents(edit_file("helmfile.yaml", text), source="test")
     assert document.value == {
         "environments": {"prod": {"values": ["a", "b"]}, "dev": {}},
         "releases": [{"name": "a", "secrets": ["c"]}],

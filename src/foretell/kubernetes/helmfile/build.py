@@ -33,7 +33,13 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helmfile.command import LINK_SUFFIX, BuildCommand, find_binary
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
-from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, EditedFile, edit_file
+from foretell.kubernetes.helmfile.placeholders import (
+    ENCRYPTED,
+    EXEC,
+    EditedFile,
+    describe_edits,
+    edit_file,
+)
 from foretell.kubernetes.helmfile.values_files import (
     ORIGINAL_SUFFIX,
     State,
@@ -135,15 +141,10 @@ class Build(Frozen):
 
 
 class _CheckoutCopy(Frozen):
-    """An edited checkout. Paths are relative to `root`, which is "" among the `directories`.
-
-    Attributes:
-        edited: The files that use something that a plan can't evaluate, without their text.
-    """
+    """An edited checkout. The `directories` are relative to `root`, which is "" among them."""
 
     root: Path
     directories: Sequence[str]
-    edited: NoRepr[Mapping[str, EditedFile]]
 
 
 class _Runs(Frozen):
@@ -201,7 +202,7 @@ async def build_helmfile(
         except Unavailable as error:
             raise MachineFailure(error.message) from error
 
-        edited = {file: copy.edited[file] for file in opened & copy.edited.keys()}
+        edited = await tools.isolation.run(_describe_files, root, opened)
         build = Build(opened=opened, edited=edited, is_version_0=runs.command.is_version_0)
         build = await tools.isolation.run(_read_outputs, copy.root, build, runs, secret_names)
         if build.failure or not tries_variables:
@@ -216,7 +217,6 @@ def _copy_checkout(root: Path, copy: Path) -> _CheckoutCopy:
 
     Unedited files may be hard links, so never write into them.
     """
-    edited = {}
     directories = [""]
     for directory in directories:  # it grows during the loop
         (copy / directory).mkdir()
@@ -228,33 +228,48 @@ def _copy_checkout(root: Path, copy: Path) -> _CheckoutCopy:
                 (copy / path).symlink_to(os.readlink(entry))
             elif entry.is_dir():
                 directories.append(path)
-            elif entry.is_file() and (file := _copy_file(Path(entry), copy / path)):
-                edited[path] = replace(file, text="")
-    return _CheckoutCopy(copy, directories, edited)
+            elif entry.is_file():
+                _copy_file(entry.path, f"{copy}/{path}")
+    return _CheckoutCopy(copy, directories)
 
 
-def _copy_file(source: Path, destination: Path) -> EditedFile | None:
-    with source.open("rb") as stream:
-        content = stream.read(_MAX_EDITED_BYTES)
+def _copy_file(source: str, destination: str) -> None:
+    content = _read_start(source)
     if content.startswith(ELF_MAGIC):
-        return None  # even confined, helmfile could start an executable that it can read
+        return  # even confined, helmfile could start an executable that it can read
 
     text = content.decode(errors="surrogateescape")
-    if len(content) < _MAX_EDITED_BYTES:
-        file = edit_file(source.name, text)
-    else:
-        file = EditedFile(
-            text, hidden_uses=frozenset({f"anything in the large file {source.name}"})
-        )
+    if len(content) < _MAX_EDITED_BYTES and (edited := edit_file(source, text)) != text:
+        Path(destination).write_bytes(edited.encode(errors="surrogateescape"))
+        return
 
-    if file.text != text:
-        destination.write_bytes(file.text.encode(errors="surrogateescape"))
-    else:
-        try:
-            os.link(source, destination)
-        except OSError:
-            shutil.copyfile(source, destination)
-    return file if file.features or file.hidden_uses else None
+    try:
+        os.link(source, destination)
+    except OSError:
+        shutil.copyfile(source, destination)
+
+
+def _describe_files(root: Path, opened: Collection[str]) -> dict[str, EditedFile]:
+    """Return the opened files that use something that a plan can't evaluate."""
+    files = {}
+    for path in sorted(opened):
+        source = root / path
+        if source.is_symlink() or not source.is_file():
+            continue
+
+        content = _read_start(source)
+        if len(content) < _MAX_EDITED_BYTES:
+            file = describe_edits(path, content.decode(errors="surrogateescape"))
+        else:
+            file = EditedFile(hidden_uses=frozenset({f"anything in the large file {source.name}"}))
+        if file.features or file.hidden_uses:
+            files[path] = file
+    return files
+
+
+def _read_start(file: Path | str) -> bytes:
+    with open(file, "rb") as stream:
+        return stream.read(_MAX_EDITED_BYTES)
 
 
 async def _run_and_watch(
@@ -301,19 +316,19 @@ async def _list_and_embed(
     if first.returncode != 0:
         return _Runs(command, first, last=first)
 
-    # Only the files of the first run can choose the paths of values files.
-    has_placeholders = not list_opened().isdisjoint(copy.edited)
     missing = {}
     with suppress(NotRenderable):  # `_read_outputs` reports it
         missing = await tools.isolation.run(
-            _prepare_embedding, root, copy.root, first.stdout, has_placeholders
+            _prepare_embedding, root, copy.root, first.stdout, list_opened()
         )
     return _Runs(command, first, last=await command.run("--embed-values"), missing_files=missing)
 
 
 def _prepare_embedding(
-    root: Path, copy: Path, output: bytes, has_placeholders: bool
+    root: Path, copy: Path, output: bytes, opened: Collection[str]
 ) -> dict[str, RenderProblem]:
+    # Only the files of the first run can choose the paths of values files.
+    has_placeholders = bool(_describe_files(root, opened))
     states = _parse_output(copy, output)
     missing_files = create_missing_files(root, copy, states, has_placeholders=has_placeholders)
     wrap_templates(copy, states)

@@ -21,7 +21,8 @@ SECRET = f"{PLACEHOLDER_PREFIX}secret"
 EXEC = "exec"
 ENCRYPTED = "encrypted values"
 
-_HELMFILE_KEY = re.compile(r"(?m)^(?:releases|templates|environments|hooks):")
+_HELMFILE_KEY = re.compile(r"\n(?:releases|templates|environments|hooks):")
+"""A search for a line break is much faster than one for the start of a line."""
 
 _COMMAND_FUNCTIONS = ("exec", "envExec")
 _READERS = ("requiredEnv", "env", "expandenv", *_COMMAND_FUNCTIONS)
@@ -36,6 +37,8 @@ _FUNCTIONS = (*_READERS, *_RANDOM_TEXT_FUNCTIONS, *_FIXED_RESULTS, *_UNEDITED_FU
 """The functions whose result can differ in a deployment. `tpl` can call the others."""
 
 _ACTION = compile_action()
+_FUNCTION_NAME = re.compile(rf"(?:{'|'.join(_FUNCTIONS)})\b")
+"""Rules out most actions, which is much faster than splitting them into tokens."""
 _CALL = re.compile(
     rf"""
       (?P<function> {"|".join(_FUNCTIONS)} ) \b
@@ -89,7 +92,7 @@ _ITEM = re.compile(r"\n *+- ")
 
 
 class EditedFile(Frozen):
-    """A file's new text, and what a plan can't evaluate in it.
+    """The parts of a file that a plan can't evaluate.
 
     Attributes:
         features: Names for the report, such as `requiredEnv`.
@@ -99,52 +102,57 @@ class EditedFile(Frozen):
         variables: The literal names in calls of `env`: `TAG` for `env "TAG"`.
     """
 
-    text: str
     features: frozenset[str] = frozenset()
     secret_files: tuple[str, ...] = ()
     hidden_uses: frozenset[str] = frozenset()
     variables: frozenset[str] = frozenset()
 
 
-def edit_file(path: str, text: str) -> EditedFile:
+def edit_file(path: str, text: str) -> str:
     """Replace what helmfile can't evaluate in a plan with placeholders, and turn off hooks."""
-    is_helmfile = bool(_HELMFILE_KEY.search(text))
-    is_template = is_helmfile or path.endswith((".gotmpl", ".tpl"))
+    # The actions in other files are usually for another tool, such as Helm, so they must stay.
+    if _is_template(path, text):
+        text = _ACTION.sub(_edit_action, text)
+    if "ref+" in text:
+        text = _REFERENCE.sub(PLACEHOLDER_PREFIX, text)
+    text = _ENCRYPTED.sub(SECRET, text)
+    text = _EVENTS.sub(lambda events: _PLAN_EVENT.sub(r"\g<0>-skipped", events[0]), text)
+    return _move_secrets_to_values(text.replace("\r\n", "\n")) if _is_helmfile(text) else text
 
+
+def describe_edits(path: str, text: str) -> EditedFile:
+    """Return what a plan can't evaluate in a file that helmfile has opened."""
+    is_template = _is_template(path, text)
     calls = list(_find_calls(text))
-    features = set(_list_features(text) if calls else ())
-
-    # The actions in other files are usually for another tool, such as Helm, so they must stay. But
-    # helmfile can evaluate any file with `tpl`, so their features and their `_READERS` still count.
-    edited = _ACTION.sub(_edit_action, text) if is_template else text
+    features = set(_list_features(text))
+    # helmfile can evaluate any file with `tpl`, so the `_READERS` of other files count too.
     hidden_uses = {action for action, call in calls if is_template or call["function"] in _READERS}
 
     if _OVERRIDDEN.search(text):
         hidden_uses.update(filter(_OVERRIDDEN.search, text.split("\n")))
         if is_template:
             features.add("chartPath or .Chart")
-
-    if "ref+" in edited and _REFERENCE.search(edited):
+    if _REFERENCE.search(text):
         features.add("secret references")
-        hidden_uses.update(filter(_REFERENCE.search, edited.split("\n")))
-        edited = _REFERENCE.sub(PLACEHOLDER_PREFIX, edited)
-
-    if _ENCRYPTED.search(edited):
+        hidden_uses.update(filter(_REFERENCE.search, text.split("\n")))
+    if _ENCRYPTED.search(text):
         features.add(ENCRYPTED)
-        edited = _ENCRYPTED.sub(SECRET, edited)
-
-    edited = _EVENTS.sub(lambda events: _PLAN_EVENT.sub(r"\g<0>-skipped", events[0]), edited)
-    if is_helmfile:
-        edited = _move_secrets_to_values(edited.replace("\r\n", "\n"))
 
     env_names = (call["name"] for _, call in calls if call["function"] == "env")
     return EditedFile(
-        edited,
         features=frozenset(features),
         secret_files=tuple(_REFERENCED_FILE.findall(text)),
         hidden_uses=frozenset(hidden_uses),
         variables=frozenset(filter(None, env_names)),
     )
+
+
+def _is_template(path: str, text: str) -> bool:
+    return path.endswith((".gotmpl", ".tpl")) or _is_helmfile(text)
+
+
+def _is_helmfile(text: str) -> bool:
+    return bool(_HELMFILE_KEY.search(f"\n{text}"))
 
 
 def _find_calls(text: str, depth: int = 0) -> Iterator[tuple[str, re.Match[str]]]:
@@ -175,6 +183,8 @@ def _list_features(text: str) -> Iterator[str]:
 
 def _edit_action(action: re.Match[str]) -> str:
     text = action[0]
+    if not _FUNCTION_NAME.search(text):
+        return text
     return _CALL.sub(lambda call: _edit_call(call, text), text)
 
 
