@@ -19,7 +19,8 @@ _CLOCK = re.compile(rb"(?<![.$\w])(?:now|ago)\b")
 _CONDITION = re.compile(rb"(?<![.$\w])(?:if|ternary|eq|ne|[gl][te])\b|\.(?:After|Before)\b")
 _VARIABLE = re.compile(rb"\$\w++")
 _STRING = re.compile(rb'"(?>[^"\\\n]|\\.)*+"|`[^`]*+`')
-_DEFINITION = re.compile(rb'\bdefine\s++"([^"\n]{1,200}+)"')
+_DEFINITION = re.compile(rb'define(?<!\wdefine)\s++"([^"\n]{1,200}+)"')
+"""The lookbehind replaces a leading word boundary, which would slow the search down."""
 _HELPER_CALL = re.compile(rb'\b(?:include|template)\s++"([^"\n]{1,200}+)"')
 
 
@@ -33,11 +34,12 @@ def find_queries(content: bytes, helpers: frozenset[bytes] = frozenset()) -> Ite
     def has_query(code: bytes) -> bool:
         return bool(_QUERY.search(code) or helpers.intersection(_HELPER_CALL.findall(code)))
 
-    # The test for braces is much faster than the patterns, which matters for megabytes of CRDs.
-    if b"{{" not in content or not (has_query(content) or _CLOCK.search(content)):
+    # Search only the actions, and not megabytes of CRDs around them.
+    actions = [action.strip(b"{- \t\r\n") for action in ACTION.findall(content)]
+    all_code = b"\n".join(actions)
+    if not (has_query(all_code) or _CLOCK.search(all_code)):
         return
 
-    actions = [action.strip(b"{- \t\r\n") for action in ACTION.findall(content)]
     time_conditions = set(_find_time_conditions(actions))
     for code in actions:
         if (has_query(code) or code in time_conditions) and not code.startswith(b"/*"):
