@@ -298,7 +298,7 @@ def test_an_index_gives_the_entry_that_helm_takes(index: str) -> None:
 )
 def test_a_part_of_a_url_names_no_source(tmp_path: Path, path: str, text: str) -> None:
     write_files(tmp_path, {path: text, "b.yaml": "url: 'oci://host.test/team/' # ours"})
-    assert list_named_sources(tmp_path) == {"oci://host.test/team"}
+    assert list_named_sources(tmp_path, "host.test") == {"oci://host.test/team"}
 
 
 def test_a_filter_of_tags_takes_linear_time() -> None:

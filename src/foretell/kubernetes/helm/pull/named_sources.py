@@ -23,8 +23,8 @@ _CI_FILE = re.compile(r"(?:^|/)\.(?:git(?:hub|lab|ea)|forgejo|circleci|buildkite
 """A workflow names registries to log in or to push, and deploys no chart that a plan pulls."""
 
 
-def list_named_sources(root: Path) -> frozenset[str]:
-    """Return the URLs in a checkout's manifests, without trailing slashes."""
+def list_named_sources(root: Path, host: str) -> frozenset[str]:
+    """Return all URLs, without trailing slashes, of each manifest that mentions `host`."""
     urls = set()
     for name in list_entries(root, ""):
         if not (name.endswith(_MANIFEST_SUFFIXES) or is_renderer_code(name)):
@@ -33,7 +33,10 @@ def list_named_sources(root: Path) -> frozenset[str]:
         if path is None or not path.is_file() or _CI_FILE.search(name):
             continue
 
-        for match in _SOURCE_URL.finditer(path.read_bytes()):
+        content = path.read_bytes()
+        if host.encode() not in content:
+            continue
+        for match in _SOURCE_URL.finditer(content):
             # In `oci://ghcr.io/$TEAM`, the match stops at `$` and would name the whole registry.
             if match["end"] is None:
                 continue

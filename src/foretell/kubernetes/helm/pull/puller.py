@@ -88,8 +88,9 @@ async def pull_chart(
     uses_credentials = tools.settings.trusted or is_listed
     if base and not uses_credentials:
         root = await checkouts.planned.check_out(base)
+        host = reference.url.host
         named = await tools.downloads.get_or_create(
-            f"sources {root}", partial(tools.isolation.run, list_named_sources, root)
+            f"sources {root} {host}", partial(tools.isolation.run, list_named_sources, root, host)
         )
         url = str(reference.url).rstrip("/")
         # For `oci://ghcr.io/acme/web`, a HelmRepository names only `oci://ghcr.io/acme`.
