@@ -42,7 +42,7 @@ _LINE_BREAKS = r"\n\N{NEXT LINE}\N{LINE SEPARATOR}\N{PARAGRAPH SEPARATOR}"
 _COMMENT_OR_BLANK = r"[ \t\N{BYTE ORDER MARK}]*+" + rf"(?>#[^{_LINE_BREAKS}]*+)?+"
 _ONLY_COMMENTS_OR_BLANK = re.compile(rf"(?>{_COMMENT_OR_BLANK}\n)*+{_COMMENT_OR_BLANK}\Z")
 
-_GENERATION_CHARACTERS = 4 * 1024**2
+_GENERATION_CHARACTERS = 12 * 1024**2
 """The amount of text in one cache generation. Parsed, it takes about six times as much memory."""
 
 
