@@ -58,7 +58,7 @@ class ExternalTool(Frozen):
 
     Attributes:
         advice: How to install it, for the error that it's missing.
-        alternatives: Executables that are used if they're on PATH and `name` isn't.
+        alternatives: Executables that are used if `name` is neither on PATH nor downloaded.
         directory_variable: An environment variable with a directory to search before PATH.
     """
 
@@ -188,7 +188,8 @@ class Toolchain:
         if directory and (installed := search_path(os.path.join(directory, tool.name))):
             return installed
 
-        for name in (tool.name, *tool.alternatives):
+        is_downloaded = tool.alternatives and os.path.exists(self._locate_pinned(tool, variant)[1])
+        for name in (tool.name,) if is_downloaded else (tool.name, *tool.alternatives):
             if installed := search_path(name):
                 return await self._follow_shim(installed)
         return await self.find_pinned(tool, variant)
@@ -206,15 +207,21 @@ class Toolchain:
 
     async def find_pinned(self, tool: ExternalTool, variant: str = "") -> Path:
         """Return the pinned version from the cache, or download it. Raises ToolUnusable."""
-        pins = read_pins(self._pins_file)
-        pin = pins.get(f"{tool.name}-{variant}") or pins[tool.name]
-        path = self._settings.cache_dir / "programs" / f"{tool.name}-{pin.version}" / tool.name
+        pin, path = self._locate_pinned(tool, variant)
         self._version_by_path[path] = pin.version
         if not path.exists():
             async with self._lock:
                 if not path.exists():  # another task may have downloaded it meanwhile
                     await self._download(tool, pin, path)
         return path
+
+    def _locate_pinned(self, tool: ExternalTool, variant: str) -> tuple[Pin, Path]:
+        pin = self._pins.get(f"{tool.name}-{variant}") or self._pins[tool.name]
+        return pin, self._settings.cache_dir / "programs" / f"{tool.name}-{pin.version}" / tool.name
+
+    @cached_property
+    def _pins(self) -> dict[str, Pin]:
+        return read_pins(self._pins_file)
 
     def get_pinned_version(self, path: Path) -> str | None:
         """Return the version of an executable from `find`, or None if the user installed it."""

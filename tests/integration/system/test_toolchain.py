@@ -120,6 +120,14 @@ async def test_the_setting_comes_first_and_then_path(mirror: Mirror, tmp_path: P
     assert mirror.requests == []
 
 
+async def test_a_downloaded_kustomize_is_preferred_to_kubectl(
+    mirror: Mirror, tmp_path: Path
+) -> None:
+    downloaded = await mirror.make_tools().find(KUSTOMIZE)
+    write_executable(tmp_path / "bin" / "kubectl")
+    assert await mirror.make_tools().find(KUSTOMIZE) == downloaded
+
+
 @pytest.mark.parametrize("entry", [".", "", "bin/.."])
 async def test_a_tool_in_the_working_directory_is_not_used(
     mirror: Mirror, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, entry: str
