@@ -154,6 +154,35 @@ def make_overlays(directory: Path) -> Fleet:
     return Fleet(directory, commands, {"one-app": 1})
 
 
+def make_bundle(directory: Path) -> Fleet:
+    """Return a cluster with large CRDs, and a policy that guards them, as Gateway API has.
+
+    The branch changes one image, which that policy can't refuse.
+    """
+    rule = {key: ["*"] for key in ("apiVersions", "operations", "resources")}
+    rules = {"resourceRules": [rule | {"apiGroups": ["apiextensions.k8s.io"]}]}
+    policy = "admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy"
+    pod = {"spec": {"containers": [{"name": "web", "image": "web"}]}}
+    config = {"path": "cluster", "repoAliases": [URL]}
+    agents = [{"type": "manifests", "config": config}]
+    files = _make_crds(field_count=3000) | {
+        "foretell.yaml": _make_inventory(agents, ["east"], [{"name": "fleet"}]),
+        "crds/policy.yaml": _make_object(policy, "crds", spec={"matchConstraints": rules}),
+        "web/kustomization.yaml": "resources: [web.yaml]\n",
+        "web/web.yaml": _make_object("apps/v1 Deployment", "web", spec={"template": pod}),
+        "cluster/flux.yaml": (
+            _make_object("source.toolkit.fluxcd.io/v1 GitRepository", "fleet", spec={"url": URL})
+            + _make_kustomization("crds", "crds")
+            + _make_kustomization("web", "web", images=[{"name": "web", "newTag": "v1.0"}])
+        ),
+    }
+    names = [path.removeprefix("crds/") for path in files if path.startswith("crds/")]
+    files["crds/kustomization.yaml"] = dump({"resources": names})
+    _commit(directory, files, {"one-app": [("cluster/flux.yaml", "v1.0", "v1.1")]})
+    commands = [["kustomize", "build", path] for path in ("crds", "web")]
+    return Fleet(directory, commands, {"one-app": 1})
+
+
 def _make_clusters(apps: Sequence[str], chart_url: str) -> dict[str, str]:
     component = "{apiVersion: kustomize.config.k8s.io/v1alpha1, kind: Component, "
     component += "resources: [objects.yaml]}\n"
@@ -297,7 +326,7 @@ def _make_library() -> dict[str, str]:
     return files
 
 
-def _make_crds() -> dict[str, str]:
+def _make_crds(field_count: int = 500) -> dict[str, str]:
     files = {"values.yaml": "{settings: {}, image: none, host: none, probe: /, replicas: 1}"}
     for number in range(_CRDS):
         version = {"name": "v1", "served": True, "storage": True}
@@ -305,7 +334,7 @@ def _make_crds() -> dict[str, str]:
             "group": "example.test",
             "names": {"kind": f"Thing{number}", "plural": f"things{number}"},
             "scope": "Namespaced",
-            "versions": [version | {"schema": {"openAPIV3Schema": _make_schema(500)}}],
+            "versions": [version | {"schema": {"openAPIV3Schema": _make_schema(field_count)}}],
         }
         files[f"crds/things{number}.yaml"] = _make_object(
             "apiextensions.k8s.io/v1 CustomResourceDefinition",

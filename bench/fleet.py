@@ -138,6 +138,7 @@ def run() -> Iterator[Line]:
         for count in os.environ.get("BENCH_APPS", "60,600").split(","):
             yield from _measure_flux(bench, int(count))
         yield from _measure_overlays(bench)
+        yield _measure_bundle(bench)
 
 
 def _measure_flux(bench: Bench, app_count: int) -> Iterator[Line]:
@@ -169,6 +170,13 @@ def _measure_overlays(bench: Bench) -> Iterator[Line]:
     yield Line("fleet-overlay", usage.cpu_seconds / unit, 0.4, _describe(usage, started, unit))
     note = f"{started['git']} git processes; the limit: {MAX_GIT_PROCESSES}"
     yield Line("fleet-overlay-git", started["git"] / MAX_GIT_PROCESSES, 1, note)
+
+
+def _measure_bundle(bench: Bench) -> Line:
+    fleet = _fleets.make_bundle(bench.directory / "bundle")
+    unit = bench.run_bare(fleet.path, fleet.commands)
+    usage, started = bench.plan(fleet.path, "one-app", fleet.changed_targets["one-app"])
+    return Line("fleet-bundle", usage.cpu_seconds / unit, 0.4, _describe(usage, started, unit))
 
 
 def _describe(usage: _Usage, started: Counter[str], unit: float) -> str:

@@ -197,6 +197,22 @@ async def run_in_turn(_: object, function: Any, *args: Any, **kwargs: Any) -> An
     return function(*args, **kwargs)
 
 
+@pytest.fixture
+def dry_runs(shop: Shop) -> list[object]:
+    """Turn validation on, and record the dry runs instead of starting a server."""
+    recorded: list[object] = []
+
+    async def perform_dry_run(_: object, dry_run: object) -> None:
+        recorded.append(dry_run)
+        raise CannotStart("it isn't installed")
+
+    shop.monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
+    shop.monkeypatch.setattr(
+        "foretell.kubernetes.findings.validation.session.perform_dry_run", perform_dry_run
+    )
+    return recorded
+
+
 POLICY = write_object("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", {})
 
 
@@ -212,24 +228,66 @@ POLICY = write_object("admissionregistration.k8s.io/v1", "ValidatingAdmissionPol
     ],
 )
 async def test_the_api_server_starts_only_if_it_could_refuse_something(
-    shop: Shop, kind: str, edit: tuple[str, str], others: dict[str, str], starts: bool
+    shop: Shop,
+    dry_runs: list[object],
+    *,
+    kind: str,
+    edit: tuple[str, str],
+    others: dict[str, str],
+    starts: bool,
 ) -> None:
-    shop.monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    dry_runs = []
-
-    async def perform_dry_run(_: object, dry_run: object) -> None:
-        dry_runs.append(dry_run)
-        raise CannotStart("it isn't installed")
-
-    shop.monkeypatch.setattr(
-        "foretell.kubernetes.findings.validation.session.perform_dry_run", perform_dry_run
-    )
     api, _, name = kind.rpartition("/")
     pod = {"containers": [{"name": "main", "image": "web:1"}]}
     text = write_object(api, name, {"template": {"spec": pod}})
     shop.propose(make_cluster() | others | {MANIFEST: text}, {MANIFEST: text.replace(*edit)})
     assert (await shop.plan_on_laptop()).changes
     assert bool(dry_runs) == starts
+
+
+FOR_CRDS = {"apiGroups": ["apiextensions.k8s.io"]}
+
+
+def write_policy(rule: object) -> str:
+    spec = {"matchConstraints": {"resourceRules": [FOR_CRDS, rule]}}
+    return write_object("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", spec)
+
+
+WIDEN = """\
+patches:
+  - target: {name: web}
+    patch: "- {op: add, path: /spec/matchConstraints/resourceRules/0/apiGroups/-, value: apps}"
+"""
+
+
+@pytest.mark.parametrize(
+    ("rule", "patches", "counts"),
+    [
+        (FOR_CRDS, "", False),
+        (FOR_CRDS, WIDEN, True),
+        ({"apiGroups": ["apps"]}, "", True),
+        ({"apiGroups": [""]}, "", True),
+        ({"apiGroups": ["*"]}, "", True),
+        ({"apiGroups": ["zoo.test", None]}, "", True),  # the API server reads the core group
+        ("${EXTRA_RULE}", "", True),
+    ],
+)
+async def test_a_new_image_needs_only_the_policies_that_can_read_it(
+    shop: Shop, work: Work, dry_runs: list[object], *, rule: object, patches: str, counts: bool
+) -> None:
+    pod = {"containers": [{"name": "main", "image": "web:1"}]}
+    text = write_object("apps/v1", "Deployment", {"template": {"spec": pod}})
+    files = {
+        MANIFEST: text,
+        "clusters/prod/c.yaml": write_deployer("bundle", "bundle"),
+        "bundle/kustomization.yaml": f"resources: [policy.yaml]\n{patches}",
+        "bundle/policy.yaml": write_policy(rule),
+    }
+    shop.propose(make_cluster() | files, {MANIFEST: text.replace("web:1", "web:2")})
+
+    assert (await shop.plan_on_laptop()).changes
+
+    assert bool(dry_runs) == counts
+    assert (("bundle", False) in work.builds) == counts
 
 
 async def test_the_pinned_helm_isnt_run_to_get_its_version(

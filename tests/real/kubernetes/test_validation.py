@@ -393,6 +393,18 @@ NOT_TWO = [{"key": "helm.sh/chart", "operator": "NotIn", "values": ["2"]}]
 NEARLY_FULL = stamp(SETTINGS, "x" * (256 * 1024 - 20), *ANNOTATIONS, key="a")
 EMBEDDED = {"x-kubernetes-embedded-resource": True, "x-kubernetes-preserve-unknown-fields": True}
 PINNED = policy("configmaps", expression="object.metadata.labels['helm.sh/chart'] == '1'")
+
+
+def limit_to(group: str, resource: str, **spec: Any) -> list[Object]:
+    """Return a policy that denies everything that it matches, and its binding."""
+    denial, binding = policy(resource, expression="false")
+    denial["spec"]["matchConstraints"]["resourceRules"][0]["apiGroups"] = [group]
+    denial["spec"] |= spec
+    return [denial, binding]
+
+
+FOR_CRDS = limit_to("apiextensions.k8s.io", "*")
+WITH_PARAMETER = limit_to("zoo.test", "*", paramKind={"apiVersion": "v1", "kind": "ConfigMap"})
 URGENT = make("scheduling.k8s.io/v1", "PriorityClass", "a", value=1, globalDefault=True)
 Edits = Sequence[tuple[Object | None, Object | None]]
 UPGRADES: dict[str, tuple[Edits, int, str]] = {
@@ -430,6 +442,13 @@ UPGRADES: dict[str, tuple[Edits, int, str]] = {
     "claim template": ([bump(DATABASE, "spec", "volumeClaimTemplates", 0, *LABELS)], 1, "fails"),
     "unserved API": ([bump(web() | {"apiVersion": "apps/v2"})], 1, "note"),
     "policy": ([*keep(*PINNED), bump(SETTINGS)], 1, "fails"),
+    "policy for CRDs": ([*keep(*FOR_CRDS), bump(SETTINGS), bump(web(), *POD_LABELS)], 0, ""),
+    "policy for a CRD": ([*keep(*FOR_CRDS), bump(crd(SIZE))], 1, ""),
+    "policy for pods": ([*keep(*limit_to("", "pods")), bump(web(), *POD_LABELS)], 1, "note"),
+    "policy for Jobs": ([*keep(*limit_to("batch", "jobs")), bump(web(), *POD_LABELS)], 1, ""),
+    "policy with a variable": ([*keep(*limit_to("${GROUP}", "*")), bump(SETTINGS)], 1, ""),
+    "parameter": ([*keep(*WITH_PARAMETER), bump(SETTINGS)], 1, ""),
+    "binding of an unknown policy": ([*keep(FOR_CRDS[1]), bump(SETTINGS)], 1, ""),
     "new binding": ([*keep(PINNED[0]), (None, PINNED[1]), bump(SETTINGS)], 3, "fails"),
     "refused pods": ([*keep(namespace("restricted")), bump(web(), *POD_LABELS)], 1, "note"),
     "stricter namespace": (
@@ -535,6 +554,23 @@ def test_the_crds_of_flux_accept_any_chart_version(
     assert not dry_runs
     validate.expect(before, after, [], related_objects=flux, validates_all=True)
     assert len(dry_runs) == 1
+
+
+def test_the_crd_of_flux_accepts_any_image(
+    validate: Validate, dry_runs: list[DryRun], real_tool: Callable[[str], Path]
+) -> None:
+    text = (real_tool("flux-crds") / "kustomize-controller.yaml").read_text()
+    flux = list(filter(None, yaml.safe_load_all(text)))
+    source = {"kind": "GitRepository", "name": "web"}
+    spec = {"interval": "1h", "prune": True, "sourceRef": source, "images": [{"name": "web"}]}
+    deployer = make("kustomize.toolkit.fluxcd.io/v1", "Kustomization", "web", spec=spec)
+    before, after = bump(deployer, "spec", "images", 0, key="newTag", to="!" * 200)
+
+    validate.expect([before], [after], [], related_objects=flux)
+    assert not dry_runs
+    # The new object makes the server start, and it then gets all objects.
+    validate.expect([before], [after, SETTINGS], [], related_objects=flux, validates_all=True)
+    assert sum(bool(step.after) for step in dry_runs[0].steps) == 2
 
 
 def test_a_newer_cluster_may_know_the_field(validate: Validate) -> None:

@@ -43,6 +43,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
 )
 from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_image_update
 from foretell.kubernetes.findings.validation.mutations import list_mutation_lookup_keys
+from foretell.kubernetes.findings.validation.policy_groups import list_admitted_groups
 from foretell.text.nested import get_map
 
 _ADMISSION_POLICIES = LookupKey(names=("ValidatingAdmissionPolicy",))
@@ -135,7 +136,7 @@ def _list_other_definitions(resource: ClusterObject) -> Iterator[LookupKey]:
 
 def _list_image_update_keys(resource: ClusterObject) -> Iterator[LookupKey]:
     """Yield the keys of policies and Pod Security, which alone can refuse, say, a new image tag."""
-    yield _ADMISSION_POLICIES
+    yield _ADMISSION_POLICIES._replace(policy_groups=list_admitted_groups(resource))
     if resource.pod:
         yield LookupKey(names=(resource.address.namespace, POD_SECURITY_LABEL), kind="Namespace")
 

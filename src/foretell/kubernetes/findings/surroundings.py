@@ -36,11 +36,13 @@ class LookupKey(NamedTuple):
         names: Words that must all occur in the source's files or settings.
         namespace: A namespace that the source may deploy into.
         kind: A kind of which the source may define an object.
+        policy_groups: API groups, of which an admission policy of the source may read one.
     """
 
     names: tuple[str, ...] = ()
     namespace: str = ""
     kind: str = ""
+    policy_groups: frozenset[str] = frozenset()
 
     @property
     def is_specific(self) -> bool:

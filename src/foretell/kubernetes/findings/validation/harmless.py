@@ -25,7 +25,12 @@ from foretell.kubernetes.findings.validation.candidates import (
     list_allocations,
     list_candidates,
 )
-from foretell.kubernetes.findings.validation.dry_run import LIMIT_KINDS, POLICY_AND_BINDING
+from foretell.kubernetes.findings.validation.dry_run import LIMIT_KINDS
+from foretell.kubernetes.findings.validation.policy_groups import (
+    list_admitted_groups,
+    list_policy_groups,
+    may_read_any,
+)
 from foretell.kubernetes.findings.validation.unknown_values import may_hide_unchecked_values
 from foretell.text.exact_json import dumps
 from foretell.text.nested import FieldPath, find_differences, get_at, get_map, get_maps, is_equal
@@ -54,6 +59,7 @@ _WITH_MUTABLE_TEMPLATE = (
     ("batch", "CronJob"),
 )
 _HELM_RELEASE = ("helm.toolkit.fluxcd.io", "HelmRelease")
+_FLUX_KUSTOMIZATION = ("kustomize.toolkit.fluxcd.io", "Kustomization")
 _WORD = re.compile(r"[!-~]{1,1000}")
 """Printable ASCII without spaces. The API server accepts any such word as an image."""
 _LABEL_VALUE = re.compile(r"[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?")
@@ -106,12 +112,14 @@ def triage_candidates(cluster: Transition) -> list[Triage]:
 def is_image_update(
     old: ClusterObject | None, new: ClusterObject | None, known: ClusterState
 ) -> bool:
-    """Return whether only a workload's images change, or one-word values of a HelmRelease.
+    """Return whether only images change, or one-word values of a HelmRelease.
 
     Such an update is harmless whatever CRDs and limits the cluster has, so a plan needn't search
-    for those. It doesn't count if the `known` objects include an admission policy.
+    for those. It doesn't count if an admission policy among the `known` objects may read it.
     """
-    if old is None or new is None or known.list_kind(*POLICY_AND_BINDING):
+    if old is None or new is None:
+        return False
+    if may_read_any(list_policy_groups(known), list_admitted_groups(new)):
         return False
     if new.pod and enforces_pod_security(known, new.identity.namespace):
         return False  # the running pods may be older than the restriction
@@ -121,7 +129,8 @@ def is_image_update(
     for path in paths:
         is_value = kind == _HELM_RELEASE and path[:2] == ("spec", "values") and len(path) > 2
         is_image = kind in _WITH_MUTABLE_TEMPLATE and _is_image(new, path)
-        if not ((is_value or is_image) and _all_match(_WORD, [old, new], path)):
+        is_override = kind == _FLUX_KUSTOMIZATION and path[:2] == ("spec", "images")
+        if not ((is_value or is_image or is_override) and _all_match(_WORD, [old, new], path)):
             return False
     return bool(paths)
 
@@ -140,7 +149,7 @@ class _Admission:
         states = (cluster.base, cluster.head)
         self._placeholders = cluster.input.placeholders
         self._counts = Counter(candidate.new for candidate in candidates)
-        self._has_policy = any(state.list_kind(*POLICY_AND_BINDING) for state in states)
+        self._policy_groups = list_policy_groups(cluster.base) | list_policy_groups(cluster.head)
         self._restricted = {name for state in states for name in _list_restricted(state)}
         self._redefined_groups = _list_redefined_groups(cluster)
         self._catalog_kinds = read_crd_scopes(cluster.input.catalog_crds)
@@ -185,7 +194,7 @@ class _Admission:
         defined_groups = (group for group, _ in read_crd_scopes([resource.value]))
         groups = {resource.identity.group, *defined_groups}
         return (
-            self._has_policy  # it can read any field
+            may_read_any(self._policy_groups, list_admitted_groups(resource))
             or (resource.identity.namespace or "default") in self._restricted
             or not groups.isdisjoint(self._redefined_groups)  # a group's names must be unique
             or bool(list_allocations(resource))

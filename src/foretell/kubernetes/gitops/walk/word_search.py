@@ -15,6 +15,7 @@ from collections.abc import Iterable
 
 from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.findings.surroundings import LookupKey
+from foretell.kubernetes.findings.validation.policy_groups import find_policy_groups, may_read_any
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.inputs import TokenIndex
 from foretell.kubernetes.renderers import list_file_renderers
@@ -115,8 +116,10 @@ def may_generate_secrets(source: TokenIndex) -> bool:
 
 def has_any_lookup_key(lookup_keys: Iterable[LookupKey], source: TokenIndex) -> bool:
     """Return whether a source may have an object with the names, namespace and kind of any key."""
-    for names, namespace, kind in lookup_keys:
+    for names, namespace, kind, policy_groups in lookup_keys:
         if not source.mentions(*names, namespace, kind):
+            continue
+        if policy_groups and not _may_have_policy_for(source, policy_groups):
             continue
 
         # The words may come from a mere reference, so check the fields in which they occur.
@@ -128,6 +131,11 @@ def has_any_lookup_key(lookup_keys: Iterable[LookupKey], source: TokenIndex) -> 
         if is_in_namespace and (not kind or _may_include(source.extract(_find_kinds), kind)):
             return True
     return False
+
+
+def _may_have_policy_for(source: TokenIndex, groups: frozenset[str]) -> bool:
+    is_remote = source.inputs.has_remote_charts or source.inputs.has_remote_files
+    return is_remote or may_read_any(source.extract(find_policy_groups), groups)
 
 
 def may_provide_any(references: Iterable[FluxReference], source: TokenIndex) -> bool:
