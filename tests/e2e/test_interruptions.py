@@ -11,6 +11,7 @@ import psycopg
 import pytest
 
 from tests.support.git import commit_files
+from tests.support.processes import has_ended
 from tests.support.server.installation import (
     Installation,
     follow_plan,
@@ -18,7 +19,6 @@ from tests.support.server.installation import (
     make_inventory,
     put_inventory,
     request_plan,
-    wait_for_exit,
     wait_for_first_target,
 )
 from tests.support.waiting import TIMEOUT
@@ -35,7 +35,7 @@ def test_two_servers_share_one_directory_and_the_last_one_stops_the_database(
     assert first.terminate() == 0
     assert list_statuses(request_plan(second, "v3", wait=30)) == ["completed"] * 4
     assert second.terminate() == 0
-    wait_for_exit(postmaster)
+    assert has_ended(postmaster)
     assert "queue.lost" not in first.log.read_text() + second.log.read_text()
 
 
@@ -47,7 +47,7 @@ def test_the_next_server_completes_a_plan_after_sigterm(installation: Installati
     wait_for_first_target(server, plan["id"])
     postmaster = installation.read_postmaster_pid()
     assert server.terminate() == 0
-    wait_for_exit(postmaster)
+    assert has_ended(postmaster)
     next_server = installation.serve()
     completed = follow_plan(next_server, plan["id"])
     assert list_statuses(completed) == ["completed"] * 12
@@ -61,13 +61,13 @@ def test_the_next_server_completes_a_plan_after_sigkill(installation: Installati
     wait_for_first_target(server, plan["id"])
     postmaster = installation.read_postmaster_pid()
     server.kill()
-    wait_for_exit(postmaster)
+    assert has_ended(postmaster)
     next_server = installation.serve()
     completed = follow_plan(next_server, plan["id"])
     assert list_statuses(completed) == ["completed"] * 20
     postmaster = installation.read_postmaster_pid()
     assert next_server.terminate() == 0
-    wait_for_exit(postmaster)
+    assert has_ended(postmaster)
 
 
 def test_a_plan_survives_the_loss_of_all_connections(installation: Installation) -> None:
@@ -92,7 +92,7 @@ def test_a_killed_database_is_restarted_and_the_plan_completes(installation: Ins
     wait_for_first_target(server, plan["id"])
     postmaster = installation.read_postmaster_pid()
     os.kill(postmaster, signal.SIGKILL)
-    wait_for_exit(postmaster)
+    assert has_ended(postmaster)
     completed = follow_plan(server, plan["id"])
     assert list_statuses(completed) == ["completed"] * 20
     assert list_statuses(request_plan(server, "v3", wait=30)) == ["completed"] * 20
@@ -146,7 +146,7 @@ def test_a_killed_server_leaves_no_tools_and_no_temporary_files(
     directory = Path((tmp_path / "directory").read_text().strip())
     assert directory.exists()
     server.kill()
-    wait_for_exit(int(pid.read_text()))
+    assert has_ended(int(pid.read_text()))
     wait_until(lambda: not directory.exists())
 
 

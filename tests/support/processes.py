@@ -19,6 +19,23 @@ _MAX_RESERVATIONS = 50
 _reservations: deque[socket.socket] = deque()
 
 
+def has_ended(pid: int) -> bool:
+    """Wait for a process that needn't be our child, and return whether it ended in time.
+
+    This polls `/proc`, because conda-forge's Python has no `os.pidfd_open`.
+    """
+    deadline = time.monotonic() + TIMEOUT
+    while time.monotonic() < deadline:
+        try:
+            fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        except (FileNotFoundError, ProcessLookupError):
+            return True
+        if fields[0] == "Z":
+            return True
+        time.sleep(0.01)
+    return False
+
+
 def find_free_ports(count: int) -> list[int]:
     """Return distinct TCP ports that stay free during the seconds that a server needs to start."""
     candidates = random.SystemRandom().sample(_PORTS, 100 * count)

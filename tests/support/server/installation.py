@@ -2,7 +2,6 @@
 
 import os
 import re
-import select
 import signal
 import subprocess
 import sys
@@ -16,6 +15,7 @@ from typing import Any
 import httpx
 
 from foretell.server.store.embedded.accounts import DATABASE, ROLE
+from tests.support.processes import has_ended
 from tests.support.waiting import TIMEOUT
 
 ATTEMPTS = 20
@@ -163,21 +163,8 @@ def open_installation() -> Iterator[Installation]:
             with suppress(OSError, ValueError):
                 postmaster = installation.read_postmaster_pid()
                 installation.close()
-                wait_for_exit(postmaster)
+                assert has_ended(postmaster), "PostgreSQL is still running"
             installation.close()
-
-
-def wait_for_exit(pid: int) -> None:
-    """Wait until the process has ended. Raises AssertionError if it doesn't."""
-    try:
-        handle = os.pidfd_open(pid)
-    except ProcessLookupError:
-        return
-    try:
-        ended, _, _ = select.select([handle], [], [], TIMEOUT)
-    finally:
-        os.close(handle)
-    assert ended, f"process {pid} is still running"
 
 
 def make_inventory(delay: float = 0, targets: int = 4, **config: Any) -> dict[str, Any]:

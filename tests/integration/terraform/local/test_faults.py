@@ -2,8 +2,6 @@
 
 import asyncio
 import json
-import os
-import select
 import signal
 import subprocess
 from collections.abc import AsyncIterator
@@ -39,6 +37,7 @@ from foretell.testing.agents import (
     make_side,
 )
 from tests.support.git import run_git
+from tests.support.processes import has_ended
 from tests.support.terraform.faults import KEY, SECRET, write_fake
 from tests.support.waiting import TIMEOUT, skip_time
 
@@ -137,18 +136,6 @@ class TestContract(AgentContract):
             make_context("terraform", current=None, proposed=invalid),
             (SECRET, KEY),
         )
-
-
-def has_ended(process: int) -> bool:
-    """Wait for a killed process to end."""
-    try:
-        pidfd = os.pidfd_open(process)
-    except ProcessLookupError:
-        return True
-    try:
-        return bool(select.select([pidfd], [], [], 10)[0])
-    finally:
-        os.close(pidfd)
 
 
 async def test_warnings_on_both_streams_are_ignored(harness: TerraformHarness) -> None:
