@@ -4,7 +4,7 @@ Usage, in the steps of `action.yml`: python -I action_cache.py find|unpack|fill
 
 The cache is one archive, whose key ends with its SHA-256. Only the default branch saves it. A pull
 request can save anything under the same key, and its later jobs would get that. So a job asks the
-API for the default branch's key, and unpacks only an archive that matches it. See ADR 44.
+API for the default branch's key, and unpacks only an archive that matches it. See ADR 16.
 
 It runs before Foretell is installed, so it uses only the standard library.
 """

@@ -1,4 +1,4 @@
-"""Sentences that keep their facts apart from their wording, until they're printed (ADR 74).
+"""Sentences that keep their facts apart from their wording, until they're printed (ADR 4).
 
 >>> text = compose("{} has no port `{}`", ObjectKey("Service", "", "web"), 8080)
 >>> str(text)

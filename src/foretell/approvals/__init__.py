@@ -2,7 +2,7 @@
 
 The apply job plans each Terraform stack again, and applies that plan only if somebody else with
 write access has approved the same plan, and no earlier run has used the approval. The author may
-be hostile, and can push, start jobs, and edit or delete comments (ADRs 35, 37, 53 and 56).
+be hostile, and can push, start jobs, and edit or delete comments (ADR 15).
 
 To audit this, start reading at the top of this list:
 

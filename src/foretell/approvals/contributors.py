@@ -6,7 +6,7 @@ The button "Update branch" also puts a reviewer's name on commits, but adds no w
     with a rebase   They're the committer of commits that were written before their new base.
 
 Forges identify people by the email addresses in a commit, which anyone can choose. So this stops
-people from approving their own work, but not from hiding it (ADR 56).
+people from approving their own work, but not from hiding it.
 """
 
 from collections.abc import Sequence

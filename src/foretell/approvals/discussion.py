@@ -7,7 +7,7 @@ There are three kinds of comments:
     report         The progress of the apply, which each run updates.
 
 The first two count only if nobody has ever edited them. A signature alone isn't enough: a writer
-could show a harmless plan to the reviewer, and then restore the signed text (ADR 37).
+could show a harmless plan to the reviewer, and then restore the signed text.
 """
 
 from collections.abc import Mapping, Sequence

@@ -2,7 +2,7 @@
 
 CI systems cancel, repeat and reorder jobs. So a run always applies the files of the branch's tip,
 for all recent pull requests that are unfinished. An old job can't undo a newer one, and a job that
-was canceled leaves its pull request to the next (ADR 35).
+was canceled leaves its pull request to the next.
 
 The newest pull request that affects a stack *claims* it, and only its approvals count for it:
 
@@ -120,8 +120,8 @@ class _RequirementsReader(Frozen):
     """Combines the approver rules at the branch's `tip` with those from before a merge.
 
     A pull request could weaken the inventory's `approvers` along with the change that they guard.
-    So an apply must satisfy the rules from before the merge as well as those at the branch's tip
-    (ADR 56). `protection` determines which rules of a commit apply to a stack.
+    So an apply must satisfy the rules from before the merge as well as those at the branch's tip.
+    `protection` determines which rules of a commit apply to a stack.
     """
 
     history: MergeHistory

@@ -1,4 +1,4 @@
-"""Let a second person override the findings and denials that block a pull request (ADR 53).
+"""Let a second person override the findings and denials that block a pull request.
 
 A job that is blocked posts an *offer*: a signed comment that lists all that blocks. The next job
 reads the reactions to that comment, and gives its report the same overrides as a server would.
@@ -86,7 +86,7 @@ async def read_overrides(
 
     signer = conversation.signer
     blockers = _list_blockers(report)
-    # The re-run of a job for an earlier target branch must not get overrides (ADR 56).
+    # The re-run of a job for an earlier target branch must not get overrides.
     if conversation.is_retargeted:
         step = (
             "The target branch has changed since this job was triggered. Push to start a new job."

@@ -1,7 +1,7 @@
 """Sign the plans in the plan job's comment, so that a review approves them for `foretell apply`.
 
 A review counts only if it was submitted while the comment showed these plans. Each push replaces
-that comment. If the plans stay the same, the new record continues the old one (ADR 53):
+that comment. If the plans stay the same, the new record continues the old one:
 
     push 1   plan A   the comment is posted at 10:00
     push 2   plan A   shown since 10:00, so a review of push 1 still counts

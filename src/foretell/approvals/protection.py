@@ -1,4 +1,4 @@
-"""Find the approver rules that protect a stack (ADR 56).
+"""Find the approver rules that protect a stack.
 
 A rule names an environment, but protects the states of that environment's stacks:
 

@@ -6,7 +6,7 @@
 
 Everybody with write access can edit a comment. So the secret plan key signs a record together with
 every other character of its comment, and the record is valid only for its kind, repository, pull
-request and scope (ADRs 35 and 37).
+request and scope.
 
 A signature can't prevent deleting a comment or restoring an older one. So the use of an approval is
 recorded elsewhere: as a *receipt* on the merge commit, which is a commit status or, on GitLab, a

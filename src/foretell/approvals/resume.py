@@ -1,4 +1,4 @@
-"""Decide whether a job may resume a failed apply (ADR 56).
+"""Decide whether a job may resume a failed apply.
 
 After a failure, people may be repairing the stack by hand, so the job of an unrelated merge must
 leave it alone. Even the pull request's own job isn't a request on its first attempt: an earlier job

@@ -1,4 +1,4 @@
-"""Build the Kubernetes targets that `discovery.apps` lists (ADR 70).
+"""Build the Kubernetes targets that `discovery.apps` lists (ADR 12).
 
 Each *entry* maps a path, a glob or the URL of a chart to its environments:
 

@@ -1,4 +1,4 @@
-"""Add the values files that a repository's CI passes to helm to the guessed targets (ADR 61).
+"""Add the values files that a repository's CI passes to helm to the guessed targets.
 
     Guessed from names      The command's files                 Result
     values-prod.yaml        values-prod.yaml                    the same target

@@ -1,4 +1,4 @@
-"""Assign plain manifests to clusters, by the Flux and Argo CD objects among them (ADR 61).
+"""Assign plain manifests to clusters, by the Flux and Argo CD objects among them.
 
 A directory of manifests is usually applied to one cluster. But a cluster can't have two different
 objects of the same name, so such *rivals* belong to different clusters:

@@ -76,9 +76,9 @@ def mark_targets_without_deployer(
 ) -> list[DiscoveredTarget]:
     """Set `lacks_deployer` on the paths that nothing references, and drop the referenced ones.
 
-    In a GitOps repository, such a path may not be deployed at all, so its findings don't block
-    (ADR 41). Only the base counts as evidence, so that a pull request can't relax its own
-    checks by adding a deployer.
+    In a GitOps repository, such a path may not be deployed at all, so its findings don't block.
+    Only the base counts as evidence, so that a pull request can't relax its own checks by adding a
+    deployer.
     """
     files = graph.layout.files
     unchanged = {file for file in graph.layout.gitops_objects if not files.has_changed(file)}

@@ -43,7 +43,7 @@ class RevisionInventories(Frozen):
             targets that have values files.
         cluster_peers: For each listed target, the other paths of its cluster.
         original: In a local plan of a change that edits `discovery.apps`, the inventories with the
-            base's list. Their targets are planned too (ADR 30).
+            base's list. Their targets are planned too, so that the edit can't hide a change.
     """
 
     base: LoadedInventory

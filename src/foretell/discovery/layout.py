@@ -7,7 +7,7 @@
     jobs/backup.jsonnet             program
     infra/main.tf                   Terraform root module
 
-The base and head revisions are read as one tree, so a file has the same role in both (ADR 25).
+The base and head revisions are read as one tree, so a file has the same role in both.
 Paths are relative to the repository root, which is "".
 """
 

@@ -1,4 +1,4 @@
-"""Interpret a change that edits `discovery.apps`, or the files that its entries name (ADR 70).
+"""Interpret a change that edits `discovery.apps`, or the files that its entries name.
 
 The list describes what is deployed, but deploys nothing itself. So an edit of the list changes
 objects only if it gives a path other options or environments:

@@ -4,7 +4,7 @@ Listed and guessed targets both start here, so listing a path doesn't change its
 The result has no values files, and only the environment that the path itself names.
 
 The targets of the base and the head are paired by name, so a path gets the same tool and names in
-both revisions (ADR 25).
+both revisions.
 """
 
 import posixpath

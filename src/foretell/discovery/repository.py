@@ -1,7 +1,7 @@
 """Run discovery on one checkout, or on the base and the head of a change.
 
 Discovery treats the files of both revisions as one tree, so that a target gets the same tool and
-names in each (ADR 25).
+names in each.
 
 A plan pairs the targets of base and head by their names: a deployment, an environment and a
 resource. So the names must be unique within a revision, and equal in both, or a target would show

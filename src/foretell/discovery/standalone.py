@@ -1,4 +1,4 @@
-"""Choose how to render the changed files that no regular target renders (ADR 41).
+"""Choose how to render the changed files that no regular target renders.
 
 A `SourceUse` records the paths that a deployer names. A use has a `diagnostic` if the plan couldn't
 follow the deployer, for example because it needs a plug-in. Plain kustomize or helm can still show

@@ -1,4 +1,4 @@
-"""Convert the sources that are rendered as a fallback to inventories (ADR 41).
+"""Convert the sources that are rendered as a fallback to inventories.
 
 A source is rendered *standalone* if no regular target shows a changed file. `standalone.py`
 chooses the sources.

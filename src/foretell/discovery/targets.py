@@ -7,7 +7,7 @@ A `DiscoveredTarget` is a target in one revision, with the path that renders it.
     helmfile.yaml           one for each environment that it defines
 
 The targets of the base and the head are paired by name, and one without a partner is reported as
-created or deleted. So each guess considers both revisions, and applies to both (ADR 25).
+created or deleted. So each guess considers both revisions, and applies to both.
 """
 
 from collections.abc import Sequence, Set

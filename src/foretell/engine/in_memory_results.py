@@ -4,7 +4,7 @@ The invocation for a cluster can return separate results for each *application* 
 Argo CD Application. Each of those appears in the report as a target of its own, with the cluster as
 its parent.
 
-Unmasked values are dropped here: only the policy rules may see them (ADR 16).
+Unmasked values are dropped here: only the policy rules may see them.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,4 @@
-"""Exempt the denials that a pull request only inherits from its target branch (ADR 72).
+"""Exempt the denials that a pull request only inherits from its target branch.
 
     deployed ──── main deletes a ConfigMap ──── the pull request updates an image
 

@@ -5,8 +5,8 @@ Foretell recognizes its comment by the author and by a *marker*, a hidden first 
     <!-- foretell SCOPE_ID SIGNATURE -->
 
 An ordinary comment is edited in place. A *signed* comment contains plans that people approve, and
-any edit voids it: otherwise someone could show reviewers a decoy and then restore the real text
-(ADR 37). So new plans are never edited into a comment: it's deleted and posted again.
+any edit voids it: otherwise someone could show reviewers a decoy and then restore the real text.
+So new plans are never edited into a comment: it's deleted and posted again.
 """
 
 import hashlib

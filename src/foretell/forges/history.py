@@ -2,7 +2,7 @@
 
 These results determine whether a Terraform plan is applied and whether a failed check is
 overridden. The pull request's author may be hostile, and anyone with write access can edit and
-delete comments (ADR 37). So an implementation must:
+delete comments. So an implementation must:
 
 - Return only the comments of Foretell's own account, and flag those that were edited.
 - Confirm a permission only on evidence from the forge.

@@ -1,7 +1,7 @@
 """Find out, without rendering a source, which files it reads and which objects it may define.
 
 Most commits affect one of hundreds of sources, and rendering all would take minutes. Two cheap
-tests let a plan skip the rest (ADR 23):
+tests let a plan skip the rest:
 
 - `InputFinder.run` prepares a render without helm, kustomize or a network, and records the paths
   that it reads. `overlays/prod` reads `base/deployment.yaml`, so an edit of that file affects it.

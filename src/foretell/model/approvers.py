@@ -1,4 +1,4 @@
-"""Rules for who must approve a Terraform apply in each environment (ADR 56).
+"""Rules for who must approve a Terraform apply in each environment.
 
 They come from `foretell.yaml`, and `approvals/` checks them after a merge:
 

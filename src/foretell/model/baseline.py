@@ -1,8 +1,8 @@
 """Record the *baseline*: the state that the diff of a target is relative to.
 
 Agents return the commits that they have planned. `engine/outcomes/baseline.py` uses them to warn
-about an outdated branch or deployment (ADR 49), and reports show them. The values appear in the API
-and are stored as JSON: see `server/store/codec.py` before renaming a field.
+about an outdated branch or deployment, and reports show them. The values appear in the API and are
+stored as JSON: see `server/store/codec.py` before renaming a field.
 """
 
 from dataclasses import dataclass

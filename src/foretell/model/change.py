@@ -9,7 +9,7 @@ which also depends on the deployer. For example, a manifest is removed from a Ku
 ('Service/shop/web', 'kept', ('kept',))
 
 Base decisions on `fields` and the typed attributes. Never parse `diff`, `notes` or `tags`: a line
-`image:` in a diff may be just text in a ConfigMap (ADR 21).
+`image:` in a diff may be just text in a ConfigMap.
 """
 
 import re

@@ -7,8 +7,7 @@ The agent compares two sides:
     └── proposed: Side(version 1.5.0, agent_config={chart: charts/web}, variables={replicas: 5})
 
 `engine/targets/builder.py` builds the context once from the inventory, so later edits to the
-inventory can't affect a running plan (ADR 8). It contains references to secrets, never their
-values.
+inventory can't affect a running plan. It contains references to secrets, never their values.
 
 Fields are hard to change: third-party agents read these classes through `foretell.agents`, a
 server stores them as JSON (see `server/store/codec.py` for renames), and
@@ -114,7 +113,7 @@ class TargetBranch:
         merge_base: The newest commit of the branch that the pull request contains.
         tip: The newest commit of the branch, or "" if it's unknown.
         plans_merge: Whether agents should plan the result of the merge, if they can. Otherwise, an
-            outdated pull request appears to undo the branch's newer commits (ADR 49).
+            outdated pull request appears to undo the branch's newer commits.
         change_digest: A hash of the paths and contents of the changed files, which survives a
             squash. None if GitHub didn't list all of the files.
         may_change_input: False if the pull request only changes files such as documentation.

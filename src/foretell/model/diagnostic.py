@@ -2,7 +2,7 @@
 
 Agents return diagnostics with their results, but don't decide whether a result is complete.
 `assess_completeness` does, from the consequences that `reasons.py` lists for each reason. A
-reason can only add consequences, so no part of Foretell can overrule another's diagnostic (ADR 60).
+reason can only add consequences, so no part of Foretell can overrule another's diagnostic (ADR 3).
 
 A server stores the classes here as JSON: see `server/store/codec.py` before renaming a field
 or a value.
@@ -99,7 +99,7 @@ class Diagnostic(Message):
 
 
 class AssumptionKind(StrEnum):
-    """Why a whole target, such as a chart or an overlay, is planned on a guess (ADR 41)."""
+    """Why a whole target, such as a chart or an overlay, is planned on a guess."""
 
     NO_DEPLOYER = "no-owner"
     """Discovery has found the target, but no Flux or Argo CD object that deploys it."""

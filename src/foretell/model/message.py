@@ -1,4 +1,4 @@
-"""The base class of everything that a plan tells the user, apart from verdicts (ADR 74)."""
+"""The base class of everything that a plan tells the user, apart from verdicts."""
 
 import re
 from dataclasses import dataclass, field

@@ -61,7 +61,7 @@ class PlanReason(StrEnum):
 
 
 class Refresh(StrEnum):
-    """Why the server planned a pull request without an event from GitHub (ADR 63)."""
+    """Why the server planned a pull request without an event from GitHub."""
 
     REPEAT = "repeat"
     """A record, the inventory or a policy has changed since the deployment's last plan."""
@@ -235,7 +235,7 @@ class Plan:
 
     @property
     def slack(self) -> timedelta:
-        """How long its jobs let newer ones go first. Nobody waits for a refresh (ADR 52)."""
+        """How long its jobs let newer ones go first. Nobody waits for a refresh."""
         return _REFRESH_SLACK if self.request.webhook.refresh else timedelta(0)
 
     def is_expired(self, now: datetime) -> bool:

@@ -7,7 +7,7 @@ An agent returns `Done`, `Pending` or `Unsupported`. `Done` has one result for e
     └── KindResult "manifest"    a ResourceChange for each changed object
 
 Results are stored and shown, so their secrets must be masked. Policy rules need the real values,
-which are kept separately in `Unmasked`, and only in memory (ADR 16).
+which are kept separately in `Unmasked`, and only in memory.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -85,7 +85,7 @@ class ChangeValues:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class ObjectVariant:
-    """An unmasked object that the change can deploy, but that isn't in the diff (ADR 30)."""
+    """An unmasked object that the change can deploy, but that isn't in the diff."""
 
     change: ResourceChange
     values: ChangeValues

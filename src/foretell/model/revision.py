@@ -1,4 +1,4 @@
-"""Determine which git commit to plan for a version (ADR 49).
+"""Determine which git commit to plan for a version.
 
 A version's tag is only a name, and may not exist in git. So a request can name its commit in other
 fields, which `choose_revision` reads in the same way for Helm, Argo CD and Terraform:

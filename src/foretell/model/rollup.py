@@ -1,7 +1,7 @@
 """Combine the results of each target into one status and one `has_changes`: its *rollup*.
 
 Several agents can plan a target, and each can return several results. The worst status wins.
-`has_changes` is True, False or None (unknown), and unknown must never become "no changes" (ADR 6):
+`has_changes` is True, False or None (unknown), and unknown must never become "no changes":
 
     first agent         second agent       target
     completed, False    completed, True    completed, True
@@ -200,7 +200,7 @@ def aggregate_targets(targets: Sequence[TargetState]) -> tuple[TargetRollup, ...
 def aggregate_target(target: TargetState) -> TargetRollup:
     """Combine the agents of one target."""
     # A blocked plan must not be applied. Its approval hash is removed here, and not in storage, so
-    # that an override can bring it back (ADR 32).
+    # that an override can bring it back.
     verdicts = (verdict for invocation in target.invocations for verdict in invocation.verdicts)
     if any(verdict.blocks for verdict in verdicts):
         target = remove_approvals(target)

@@ -8,7 +8,7 @@ may count them without showing them:
     subPath             1.2.0 → 1.3.0            must be shown: it mounts different data
 
 The author of a change may be hostile, so equal numbers aren't enough: the field must also be on the
-allowlist below (ADR 50). Here, a deployer's *source* is the chart or repository that it refers to.
+allowlist below. Here, a deployer's *source* is the chart or repository that it refers to.
 """
 
 import re

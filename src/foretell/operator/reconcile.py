@@ -10,8 +10,8 @@ inputs (`record.Record`). With `applyPolicy: Manual`, an edit of a target takes 
 
 A target's first apply, which has no Terraform state yet, needs no approval.
 
-The operator must never apply more than was approved, even if it's killed between two writes
-(ADR 18). `decisions.decide` checks the approval. This module keeps the facts for that check intact:
+The operator must never apply more than was approved, even if it's killed between two writes.
+`decisions.decide` checks the approval. This module keeps the facts for that check intact:
 
 - Each reconcile reads its objects from the API server. There is no cache.
 - A Job's result is saved before the next decision, and counts as saved once it's in the record.

@@ -1,4 +1,4 @@
-"""Plan a commit. Laptops, pipelines, servers and the Python API share this procedure (ADR 51).
+"""Plan a commit. Laptops, pipelines, servers and the Python API share this procedure (ADR 5).
 
 The *first round* renders both revisions of each target, and records which changed files it reads.
 Later rounds check for reverts, and render the files that none read.

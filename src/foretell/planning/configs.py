@@ -1,4 +1,4 @@
-"""Find a pull request's targets under its own config, and under the base's (ADR 30).
+"""Find a pull request's targets under its own config, and under the base's.
 
 A `DiscoveredTarget` is a target in one revision, with the path that renders it. A *config* is one
 way to derive the targets: a list of deployments, or discovery with certain settings. If only the

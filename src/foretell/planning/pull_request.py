@@ -1,4 +1,4 @@
-"""Decide what to plan for a pull request. A pipeline and a server share this (ADR 30).
+"""Decide what to plan for a pull request. A pipeline and a server share this (ADR 5).
 
 A pull request can edit the inventory, `foretell.yaml`. Its version can't be ignored, because it may
 add targets and values. But it must not weaken its own check, or send secrets elsewhere. So:

@@ -1,6 +1,6 @@
 """Check, test and evaluate policy rules with Open Policy Agent (OPA).
 
-Start reading at `opa.py`, the entry point. A rule that can't be evaluated never passes (ADR 11).
+Start reading at `opa.py`, the entry point. A rule that can't be evaluated never passes (ADR 8).
 
 - To evaluate: `input.py` builds the rules' input from a target's results, `runtime.py` runs OPA
   with limits, and `result.py` turns its output into a verdict.

@@ -90,7 +90,7 @@ def _parse_result(result: KindResult) -> KindDocument:
             f"objects: {error.message}"
         ) from error
 
-    # Variants are objects that the change can deploy, but that aren't in the diff (ADR 30).
+    # Variants are objects that the change can deploy, but that aren't in the diff.
     variants = result.unmasked.variants if result.unmasked else ()
     pairs += [(variant.change, variant.values) for variant in variants]
     if variants:

@@ -3,8 +3,8 @@
 A `Rule` is either *native*, one Rego module that reads Foretell's input, or a directory of Conftest
 policies, which `conftest_rules.py` handles. Rules are untrusted, and their input can have secrets.
 
-Invariant (ADR 11): a rule passes only if it ran and denied nothing. A native rule goes through
-these steps, and a failure in any of them makes its verdict `errored`:
+Invariant: a rule passes only if it ran and denied nothing. A native rule goes through these steps,
+and a failure in any of them makes its verdict `errored`:
 
 1. `compile` parses it without running it, and rejects `FORBIDDEN_FUNCTIONS` such as `http.send`.
 2. `_inspect_module` rejects mistakes that would make it pass silently, and reads of other packages.

@@ -1,4 +1,4 @@
-"""Run `opa eval` on untrusted rules, in a child process with limits on time and memory (ADR 11).
+"""Run `opa eval` on untrusted rules, in a child process with limits on time and memory.
 
 The child doesn't inherit our environment variables, and has no network if the system supports that.
 It gets the input, which can contain secrets, on standard input, and can't write to files.

@@ -12,7 +12,7 @@ A commit's report has these parts:
     footer          Nothing changes on dev · 70c5f16 compared with 5d77023
 
 `sections/` writes the parts. Each statement holds for each object and destination that it names,
-and each changed object is named (ADR 47). A deleted one has an alert, but no row and no diff.
+and each changed object is named (ADR 4). A deleted one has an alert, but no row and no diff.
 
 The RFCs' comment and checks, the drift issue and `foretell diff` have a table instead of sentences.
 They take the parts under "Reports with a table".

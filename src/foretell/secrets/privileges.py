@@ -5,7 +5,6 @@ Copies of a secret are normally masked everywhere. An author could abuse that to
 in *privilege* fields: images, RBAC, service accounts, security contexts and host access.
 
 Fields are recognized by their keys at any depth, so custom resources and Helm values count too.
-See docs/adr/0031-keep-security-relevant-fields-readable-when-masking-secrets.md.
 """
 
 from collections.abc import Iterator, Mapping

@@ -5,7 +5,6 @@ Foretell sends changed manifests to this server to find out whether a cluster wo
 
 The manifests are untrusted. etcd listens on a Unix socket in a private directory. kube-apiserver
 listens on the loopback address, needs a random token, and can't open TCP connections to others.
-See ADR 34.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Connect only to allowed servers: public ones, and private ones in FORETELL_PRIVATE_HOSTS.
 
 URLs in files, redirects and responses can be chosen by an attacker. They must not lead Foretell to
-its internal network, or to a cloud's metadata service (ADR 14).
+its internal network, or to a cloud's metadata service.
 
 The invariant: a connection goes to the IP address that was checked. Checking a name isn't enough,
 because its DNS server could return a public address for the check, and a private one for the

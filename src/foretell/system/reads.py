@@ -7,8 +7,7 @@ that is missing from `Reads` can therefore cause a false "No changes".
 The way to a file counts too. If `apps/web` is a symlink to `../common`, then reading
 `apps/web/values.yaml` records `apps`, `apps/web`, `common` and `common/values.yaml`.
 
-Paths are relative to the top of the checkout, which is "". See
-docs/adr/0023-render-only-what-a-commit-can-affect.md.
+Paths are relative to the top of the checkout, which is "".
 """
 
 import filecmp

@@ -1,4 +1,4 @@
-"""Collect the secrets that are resolved while one target is planned (ADR 65).
+"""Collect the secrets that are resolved while one target is planned (ADR 7).
 
 Resolving a secret reference adds its value to the collector of the running task. So the code that
 masks an error or a log line doesn't depend on anybody passing that value along:

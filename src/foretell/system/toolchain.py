@@ -2,7 +2,7 @@
 
 Downloads come from the channel conda-forge, and some API servers from the releases of
 controller-tools. `tools.json` pins each version. Where it has a checksum, neither the channel
-nor a mirror has to be trusted. See ADR 22.
+nor a mirror has to be trusted. See ADR 21.
 """
 
 import asyncio

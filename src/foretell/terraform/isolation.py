@@ -16,8 +16,7 @@ The network stays open. The confinement has two goals:
     .git, /run/docker.sock, …   hidden
 
 `confine_plan` must choose the paths before the code runs, because that code can plant links.
-`confine_apply` adds write access, and must be called only after the approval is checked.
-See docs/adr/0039-distrust-every-file-that-terraform-can-write.md.
+`confine_apply` adds write access, and must be called only after the approval is checked (ADR 16).
 """
 
 import os

@@ -1,4 +1,4 @@
-"""A second person overrides what blocks a pull request, and its author can't (ADR 53)."""
+"""A second person overrides what blocks a pull request, and its author can't."""
 
 import asyncio
 import json

@@ -12,7 +12,7 @@ from foretell.model.finding import Finding
 from tests.support.kubernetes.lookups import list_unreliable_checks
 
 _NEEDS_ALL = "don't have the namespace"
-"""No lookup key leads from a misspelled namespace to the right one. ADR 46 lists this limit."""
+"""No lookup key leads from a misspelled namespace to the right one, so that needs `--all`."""
 
 
 def make(type_: str, name: str, metadata: Any = None, **fields: Any) -> KubeObject:

@@ -205,10 +205,9 @@ def _carry_over_stacks(
 ) -> tuple[list[FoundStack], list[FoundStack]]:
     """Return the stacks to plan at the base and at the head, given one directory's listed ones.
 
-    An edit of `discovery.stacks` or `atlantis.yaml` must not destroy or rename a stack (ADR 48). A
-    stack that only the base revision has is planned for destruction, and policy rules and
-    credentials select a stack by its environment. Suppose a pull request removes `prod` from
-    `db: [dev, prod]`:
+    An edit of `discovery.stacks` or `atlantis.yaml` must not destroy or rename a stack. A stack
+    that only the base revision has is planned for destruction, and policy rules and credentials
+    select a stack by its environment. Suppose a pull request removes `prod` from `db: [dev, prod]`:
 
     - If it lists the same state as `sandbox`, that stack keeps the name `prod`.
     - If it deletes `db/prod.tfvars`, the only file specific to `prod`, the stack is destroyed.

@@ -4,7 +4,7 @@ An *agent* is a plug-in that plans one type of deployment. The engine calls `pla
 as it returns `Pending`.
 
 An agent's config comes from a trusted inventory. The `*_keys` attributes limit which keys less
-trusted parties can set: API callers, and the authors of pull requests (ADR 30).
+trusted parties can set: API callers, and the authors of pull requests.
 """
 
 from abc import ABC, abstractmethod
@@ -118,7 +118,7 @@ class Agent(ABC):
 
     @final
     async def plan_masked(self, context: DispatchContext, state: JsonObject | None) -> Outcome:
-        """Call `plan`, and mask the target's secrets in its errors and messages (ADR 65)."""
+        """Call `plan`, and mask the target's secrets in its errors and messages."""
         with mask_errors():
             outcome: object = await self.plan(context, state)
             if not isinstance(outcome, Outcome):  # a third-party agent can return anything

@@ -1,4 +1,4 @@
-"""Compute the coverage of each changed file: which targets read it, or why none does (ADR 24).
+"""Compute the coverage of each changed file: which targets read it, or why none does (ADR 4).
 
 A plan must not report "No changes" if it has overlooked a changed file. Start reading at
 `calculator.py`, which combines these modules:

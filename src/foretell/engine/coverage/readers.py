@@ -161,7 +161,7 @@ class ReaderIndex:
 
 
 def _list_definitions(inputs: PlanInputs, files: ComparedFiles) -> list[_Definition]:
-    """Return a deployment's definitions in the head and in the base. Both are planned (ADR 30)."""
+    """Return a deployment's definitions in the head and in the base. Both are planned."""
     definitions = []
     for config in (inputs, *inputs.base_configs):
         for inventory in filter(None, (config.inventory, config.base)):

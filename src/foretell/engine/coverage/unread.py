@@ -31,7 +31,7 @@ def mark_blocking_files(
     *,
     deployed_directories: Collection[str] = (),
 ) -> tuple[ChangedFile, ...]:
-    """Block on the files that may deploy objects which no mandatory rule has seen (ADR 30).
+    """Block on the files that may deploy objects which no mandatory rule has seen.
 
     Such a file has no target to evaluate a policy's selector on, so every policy applies, and every
     policy has to exempt it. A deleted file blocks only in one of the `deployed_directories`.

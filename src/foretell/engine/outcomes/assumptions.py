@@ -1,4 +1,4 @@
-"""Mark the outcome of a render that rests on an assumption (ADR 41).
+"""Mark the outcome of a render that rests on an assumption.
 
 Suppose that a pull request edits `apps/web`, and Foretell finds no deployer for it.
 `planning/fallback/` then renders it standalone. That shows the change, but proves nothing, because
@@ -71,7 +71,7 @@ def _must_keep_failure(
     response: Done | FinalStatus, assumption: Assumption, context: DispatchContext
 ) -> bool:
     """Return whether the response is a failure that the assumption doesn't exempt."""
-    # Under mandatory rules, the error of a directory without a deployer stays an error (ADR 41).
+    # A directory without a deployer may still be deployed, so mandatory rules keep its error.
     is_strict = assumption.kind in _UNREFERENCED and context.has_mandatory_rules
     if isinstance(response, Done):
         return is_strict and bool(response.failure)

@@ -4,7 +4,7 @@ A response is either `Done`, with diffs, or a `FinalStatus`, if the agent failed
 Verdicts come from the team's policy rules and from findings. Each application of a cluster gets its
 own.
 
-Local plans and the server both use this module, so they reach the same verdicts (ADR 51).
+Local plans and the server both use this module, so they reach the same verdicts.
 """
 
 from collections.abc import Sequence
@@ -76,7 +76,7 @@ def _list_applications(context: DispatchContext, done: Done) -> list[PlannedAppl
     """Return the applications that become targets, still without verdicts.
 
     An agent plans a whole cluster at once, and returns an outcome for each application in it, such
-    as an Argo CD Application or a Flux Kustomization (ADR 26).
+    as an Argo CD Application or a Flux Kustomization.
     """
     # If the inventory lists applications as resources, only those become targets.
     if context.applications or context.application:

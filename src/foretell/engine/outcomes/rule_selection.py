@@ -2,7 +2,7 @@
 
 A policy's selector matches a target's *identity*: the names and metadata of its deployment,
 environment, resource and agent. If a pull request edits those, the target has both the old and the
-new identity, so that renaming `prod` can't take it out of a policy (ADR 30).
+new identity, so that renaming `prod` can't take it out of a policy.
 """
 
 import re

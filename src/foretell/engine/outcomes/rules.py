@@ -1,10 +1,10 @@
 """Evaluate the policy rules on an agent's results, and return a verdict for each rule.
 
-Rules fail closed: if a rule or the rule engine fails, the verdict is an error, and never a pass
-(ADR 11). A mandatory rule also doesn't pass silently if a part of the change is unknown.
+Rules fail closed: if a rule or the rule engine fails, the verdict is an error, and never a pass.
+A mandatory rule also doesn't pass silently if a part of the change is unknown.
 
-Rules get the unmasked values, which are never stored (ADR 16). So they run right after the agent,
-in the same process, and their messages are masked here.
+Rules get the unmasked values, which are never stored. So they run right after the agent, in the
+same process, and their messages are masked here.
 """
 
 import asyncio
@@ -91,8 +91,8 @@ class PolicyGate(Frozen):
         """Return a masked verdict for each rule that applies to the target.
 
         If a pull request edits the target's names or metadata, its *identity*, the rules run under
-        both the old and the new one, and the worse verdict counts (ADR 30). The same goes for an
-        Argo CD Application that moves to another environment.
+        both the old and the new one, and the worse verdict counts, so that a rename can't evade a
+        policy. The same goes for an Argo CD Application that moves to another environment.
         """
         identities = list_identities(context, done.environments)
         rules_per_identity = await select_rules(self.selectors, policies, identities)

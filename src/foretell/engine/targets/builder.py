@@ -10,7 +10,7 @@ The inventory can also list an *application* within a cluster as a resource:
         metadata: {foretell/part-of: eu}
 
 `eu/web` gets no invocation of its own, because that would render the cluster again for each
-application. The invocations of `eu` return its results too (ADR 26).
+application. The invocations of `eu` return its results too.
 """
 
 from collections import defaultdict
@@ -76,7 +76,7 @@ def _expand_deployment(
         return targets
 
     # A pull request could hide a change by also editing the inventory. So add the targets as the
-    # base branch configures them, where they differ (ADR 30).
+    # base branch configures them, where they differ.
     def build_base_targets() -> Iterator[PlannedTarget]:
         for config in inputs.base_configs:
             base_inputs = replace(config, owner=inputs.owner)

@@ -1,4 +1,4 @@
-"""Keep a pull request from escaping a policy by editing names or metadata (ADR 30).
+"""Keep a pull request from escaping a policy by editing names or metadata.
 
 A policy selects a target by its *identity*: the names and metadata of its deployment, environment,
 resource and agent. An author could escape the selector `resource.metadata.tier == 'gold'` by

@@ -1,4 +1,4 @@
-"""Take a snapshot of the inventory when a version is deployed, and render from it later (ADR 62).
+"""Take a snapshot of the inventory when a version is deployed, and render from it later (ADR 18).
 
 If both sides of a plan used today's inventory, a change of `replicas` from 5 to 0 would give "No
 changes". So the record of a deployment keeps the variables and config of its time.

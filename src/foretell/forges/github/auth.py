@@ -10,7 +10,7 @@ Security rules:
   needs, even if the App has more.
 - `get_author` determines which comments are accepted as Foretell's own, including the plans that
   people approve. All workflows of a repository share one account, so the author alone doesn't
-  prove that Foretell wrote a comment. That's why plans are also signed (ADR 35).
+  prove that Foretell wrote a comment. That's why plans are also signed.
 
 Source: GitHub REST docs, "Generating an installation access token". `app_keys.py` signs the JWTs.
 """

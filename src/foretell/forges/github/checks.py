@@ -82,7 +82,7 @@ def make_check_writer(github: Github, repository: GithubRepository) -> CheckWrit
     """Return a writer for an App's check runs, or for a token's commit statuses.
 
     A workflow's token can create check runs too. But they join the commit's first check suite,
-    which branch protection reportedly ignores after an edit or a reopening (ADR 73).
+    which branch protection reportedly ignores after an edit or a reopening.
     """
     if github.app:
         return CheckRunWriter(github, repository)

@@ -42,7 +42,7 @@ class GithubComments(Frozen):
 def was_edited(comment: Any) -> bool:
     """Return whether a comment has changed after the second in which it was posted.
 
-    An edit voids the signed plans in a comment (ADR 37). Hiding the comment on GitHub (`minimized`)
+    An edit voids the signed plans in a comment. Hiding the comment on GitHub (`minimized`)
     and attaching a file on Gitea (`assets`) count as edits, because they change what reviewers see.
     """
     is_updated = comment["updated_at"] != comment["created_at"]

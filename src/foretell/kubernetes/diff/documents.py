@@ -1,8 +1,7 @@
 """Parse YAML streams into Kubernetes objects, and unpack Lists.
 
 Input that kubectl, Helm, kustomize and Argo CD read differently is refused with AmbiguousYaml.
-Otherwise, a pull request could deploy an object that the plan never showed. See
-docs/adr/0038-accept-only-yaml-that-all-tools-parse-alike.md.
+Otherwise, a pull request could deploy an object that the plan never showed.
 """
 
 import re

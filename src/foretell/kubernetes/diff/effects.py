@@ -4,7 +4,7 @@ A diff doesn't settle that. It also depends on the object's deployers. A removed
 pruning is off, and an unchanged one is deleted with its Namespace.
 
 `decide_effect` first lets the old deployers remove the object, and then lets the new ones apply it.
-Real controllers run in any order, so this is the worst case (ADR 27). For example, a PVC that moves
+Real controllers run in any order, so this is the worst case (ADR 10). For example, a PVC that moves
 to another Kustomization is RECREATED, as the old one may prune it before the new one adopts it.
 
 Rules such as `no_prune` are "" if they're off, and otherwise hold the explanation for reports.

@@ -117,7 +117,7 @@ class UnstableValues(Frozen):
                 replacements[path] = replace_random_base64(value, references)
             elif path in privilege_paths:
                 # Copies of secrets stay readable in images, roles and the like. Otherwise,
-                # an author could hide `cluster-admin` by also putting it in a Secret (ADR 31).
+                # an author could hide `cluster-admin` by also putting it in a Secret.
                 no_secrets = Secrets()
                 replacements[path] = replace_random_text(value, references, no_secrets)
             else:

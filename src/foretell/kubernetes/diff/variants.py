@@ -3,7 +3,7 @@
 Such a definition of an object is a *variant*. For example, a render defines a Pod twice, and only
 the overridden definition has `hostNetwork: true`. Or the diff shows a placeholder for that field,
 because it's random. After the merge, the variant is no longer new, so this plan is the only chance
-to deny it. See docs/adr/0030-evaluate-a-pull-request-with-the-target-branchs-settings.md.
+to deny it.
 """
 
 from collections import defaultdict

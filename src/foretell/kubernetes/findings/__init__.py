@@ -1,4 +1,4 @@
-"""Predict whether a change will deploy, and what it will break (ADR 33).
+"""Predict whether a change will deploy, and what it will break (ADR 11).
 
 A *finding* is a predicted failure or risk, such as a Service that loses its pods. There are two
 entry points:

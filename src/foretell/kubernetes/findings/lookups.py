@@ -1,4 +1,4 @@
-"""Declare which unchanged objects each check needs when an object is updated (ADR 46).
+"""Declare which unchanged objects each check needs when an object is updated.
 
 Without `--all`, a plan renders an unchanged application only if it matches a `LookupKey`: a
 namespace, a kind, or words in its files. A *lookup* is a function from an updated object to such

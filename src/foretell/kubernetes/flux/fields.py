@@ -1,6 +1,6 @@
 """List every `spec` field of Flux 2.9 and the Flux Operator 0.58, and how Foretell treats it.
 
-Silently ignoring a new field could hide a change, so an unlisted field is refused (ADR 28). In an
+Silently ignoring a new field could hide a change, so an unlisted field is refused. In an
 `AllowList`, the first string has the implemented fields, `irrelevant` ones can't change the
 deployed objects, `unsupported` ones make the result Unknown, and other keywords are nested maps.
 tests/real/kubernetes/test_flux_crds.py compares these lists with the real CRDs.

@@ -10,7 +10,7 @@ Likewise, an edit of a HelmRelease isn't applied while the Kustomization above i
 
 Applications are compared one by one, which can't reveal such effects. So this module first predicts
 what happens to the deployers' manifests, to Namespaces and to CRDs, and records the consequences in
-these fields of each deployer's `ReleaseObjects` (ADR 27), each with a reason for the report:
+these fields of each deployer's `ReleaseObjects`, each with a reason for the report:
 
     hold         the change doesn't reach the deployer at all
     delay        it arrives later, or only in part

@@ -1,4 +1,4 @@
-"""Check a listed path together with its *peers*, the other paths in the same cluster (ADR 70).
+"""Check a listed path together with its *peers*, the other paths in the same cluster.
 
 Each path stays a target of its own, with its own diff, rules and errors. But the objects of one
 cluster refer to each other:

@@ -3,9 +3,9 @@
 Several processes share the cache, so each entry is written to a staging directory and then renamed
 into place. Each use updates the entry's modification time, which `_prune_charts` checks.
 
-A downloaded archive is named after its content, as `SHA256.tgz` (ADR 42). A *pointer* is a file
-that is named after a cache key, and contains the name of an archive. Using a pointer doesn't renew
-it, so a version is downloaded again after `_CACHE_TTL`, in case it was overwritten on the server.
+A downloaded archive is named after its content, as `SHA256.tgz`. A *pointer* is a file that is
+named after a cache key, and contains the name of an archive. Using a pointer doesn't renew it, so a
+version is downloaded again after `_CACHE_TTL`, in case it was overwritten on the server.
 """
 
 import hashlib

@@ -1,4 +1,4 @@
-"""Detect a change whose full effect is missing from the input of the policy rules (ADR 30).
+"""Detect a change whose full effect is missing from the input of the policy rules.
 
 A chart can render a deployer, which deploys further objects. Unless the plan renders those too, the
 caller marks the rules' input as incomplete.

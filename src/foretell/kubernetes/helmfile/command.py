@@ -1,8 +1,7 @@
 """Start `helmfile build` so that a hostile helmfile can do no harm.
 
 The kernel confines it: it can read only a copy of the checkout, open no socket, and start only
-helm. Without Landlock, it runs only if the user has allowed it to run unconfined.
-See docs/adr/0029-sandbox-helmfile.md.
+helm. Without Landlock, it runs only if the user has allowed it to run unconfined (ADR 6).
 """
 
 import os

@@ -1,8 +1,8 @@
 """Copy a kustomization and all that it refers to, so that kustomize reads only checked files.
 
 Kustomize opens any directory and URL that a kustomization names, and has no option to prevent that.
-So it runs on copies (ADR 19). Each kustomization is copied into a numbered directory of the build,
-and each of its references is rewritten to point to a copy:
+So it runs on copies. Each kustomization is copied into a numbered directory of the build, and each
+of its references is rewritten to point to a copy:
 
     resources: [../base, service.yaml]   becomes   resources: [../k1, file-3fa9…]
 

@@ -1,7 +1,7 @@
 """Classify each field of a Flux or Argo CD object as implemented, irrelevant or unsupported.
 
 Foretell reimplements these controllers, so a field that it silently ignored could hide a change.
-Tests compare each list with the real CRD (ADR 28). An example:
+Tests compare each list with the real CRD. An example:
 
     AllowList("path prune", irrelevant="interval timeout", sourceRef=AllowList("kind name"))
 """

@@ -1,7 +1,7 @@
 """Decide which of the URLs in a repository's files may be fetched.
 
 A plan runs before anyone has reviewed the pull request, so a URL in its files could point a server
-at its internal network (ADR 14). The agent's config therefore lists the permitted URLs:
+at its internal network. The agent's config therefore lists the permitted URLs:
 
     repoAliases: [https://git.example.com/shop/deploy]  # other URLs of the planned repository
     allowedSources: [https://charts.example.com]        # everything else, with any credentials

@@ -4,7 +4,7 @@ The files come from an unreviewed pull request. `RepositoryReader` therefore ref
 links that leave the checkout, and limits how much is read.
 
 It records each path that it looks up in `reads`, as an *input*. A plan skips a render whose
-inputs are unchanged (ADR 23), so a file that is read in another way can cause a false "No changes".
+inputs are unchanged, so a file that is read in another way can cause a false "No changes".
 Call `resolve` on a directory before you list it yourself.
 """
 

@@ -1,8 +1,8 @@
 """Find the inputs of a source without rendering it.
 
 The *inputs* are the paths of the planned checkout that a render would read. A plan can skip a
-source whose inputs are unchanged (ADR 23). An extra input only costs a render, but a missing one
-hides a change. So where the exact files are unknown, this module records all *possible* inputs.
+source whose inputs are unchanged. An extra input only costs a render, but a missing one hides a
+change. So where the exact files are unknown, this module records all *possible* inputs.
 """
 
 import posixpath

@@ -1,9 +1,9 @@
 """Remove the ambiguous documents from a YAML stream, so that the others can still be compared.
 
 kubectl, Helm and kustomize disagree about some YAML, so a plan could show other objects than the
-cluster gets. Foretell refuses such *malformed* YAML with AmbiguousYaml (ADR 38). But one malformed
-ConfigMap shouldn't hide the rest of a chart. So it's replaced with a `RenderProblem`, whose
-fingerprint shows whether the pull request changes that document.
+cluster gets. Foretell refuses such *malformed* YAML with AmbiguousYaml. But one malformed ConfigMap
+shouldn't hide the rest of a chart. So it's replaced with a `RenderProblem`, whose fingerprint shows
+whether the pull request changes that document.
 """
 
 import re

@@ -1,7 +1,7 @@
 """The interface of a renderer, which turns a source into objects.
 
 A plan first calls the cheap `find_inputs`, so that it can skip `render` for most of the sources
-that a pull request doesn't touch. See "Add a renderer" in CONTRIBUTING.md.
+that a pull request doesn't touch. See "Add a renderer" in docs/contributing/recipes.md.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Read, write and watch Kubernetes objects as plain JSON.
 
-There is no API discovery and no cache (ADR 18). To use another kind, add it to `API_VERSIONS`. Its
-URL is built by appending "s" to the kind in lower case.
+There is no API discovery, and no cache that could be stale (ADR 19). To use another kind, add it
+to `API_VERSIONS`. Its URL is built by appending "s" to the kind in lower case.
 """
 
 from collections.abc import AsyncIterator, Callable

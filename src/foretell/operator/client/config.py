@@ -2,7 +2,7 @@
 
 `load_context` reads the kubeconfig files, or uses the ServiceAccount of the pod. A user can have a
 token, a client certificate, or an `exec` plug-in that returns a token. Impersonation, legacy auth
-providers and passwords are refused (ADR 18).
+providers and passwords are refused.
 
 Format: https://kubernetes.io/docs/reference/config-api/kubeconfig.v1/
 """

@@ -1,4 +1,4 @@
-"""Render the changed files that no target has rendered, on assumptions (ADR 41).
+"""Render the changed files that no target has rendered, on assumptions (ADR 12).
 
 Foretell can't follow every *deployer*, the Flux or Argo CD object that deploys a path. But bare
 helm or kustomize would often still show the change. Such a render never proves "No changes".

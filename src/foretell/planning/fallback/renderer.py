@@ -1,4 +1,4 @@
-"""Make two attempts to render the changed files that the regular targets don't show (ADR 41).
+"""Make two attempts to render the changed files that the regular targets don't show.
 
 A `SourceUse` lists the changed files that a deployer may read, and has a `diagnostic` if Foretell
 can't follow it. A file is *unrendered* if it has such a deployer, or if no target reads it.
@@ -240,7 +240,7 @@ def _improves_on_original(
     if original and (is_blocked(original) or original.has_crashed):
         return False  # an assumption must not make a failed check pass
     if assumed.has_crashed:
-        return True  # a timeout, for example, is never hidden (ADR 50)
+        return True  # a timeout, for example, is never hidden
 
     if original and lacks_only_deployers(original):
         assumption_applies = any(use.diagnostic and use.has_other_source for use in original.uses)

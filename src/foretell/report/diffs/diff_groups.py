@@ -215,7 +215,7 @@ def _rank_group(entries: Sequence[_RankedChange]) -> tuple[float, bool]:
 def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
     """Return a key that is equal for changes that may share a diff.
 
-    Only one diff per key is shown, so a key must cover each value that reviewers need (ADR 50).
+    Only one diff per key is shown, so a key must cover each value that reviewers need.
     The first matching case wins. Put changes that must never share a diff at the top, and a new
     way to merge before the final `else`, which requires equal kinds and content.
     """

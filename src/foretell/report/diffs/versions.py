@@ -4,7 +4,7 @@ Updating a chart changes the version labels of every object, which buries the re
 replaces those hunks: "39 other lines only swap 2.30.4 for 2.31.0."
 
 `NewVersions.explain` has the allow list of fields that may be hidden. Elsewhere, as in a volume's
-`subPath`, the same number could select different data (ADR 50).
+`subPath`, the same number could select different data.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""Derive JSON documents from the model's classes, and convert between the two (ADR 74).
+"""Derive JSON documents from the model's classes, and convert between the two.
 
 A document has the fields of its model, in camelCase. Its class declares only the differences:
 

@@ -6,7 +6,7 @@ A route declares the role that it needs with the type of a parameter. Without on
     async def get_status(caller: AnyViewer): ...  # the URL has no workspace
 
 The only accepted credential is `Authorization: Bearer TOKEN`, with one of Foretell's tokens
-(`tokens.py`) or a CI job's (`oidc.py`). The API never accepts the session cookie (ADR 20).
+(`tokens.py`) or a CI job's (`oidc.py`). The API never accepts the session cookie.
 
 The order of the checks keeps a caller from learning which other workspaces exist: first the token
 (401), then the workspace (404, whether it's missing or hidden), and only then the role (403).

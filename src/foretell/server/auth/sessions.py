@@ -4,7 +4,7 @@ A session is a random secret in a cookie. The database stores only the secret's 
 session's owner: an API token, or a person who has signed in at the identity provider.
 
 A session has no permissions of its own. `foretell.server.web.access` checks the owner on each
-request, so revoking a token also ends its sessions (ADR 20).
+request, so revoking a token also ends its sessions.
 
 A one-time code is stored like a session, but with `is_code` set, so it doesn't work as a cookie.
 """

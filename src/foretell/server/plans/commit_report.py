@@ -1,4 +1,4 @@
-"""Derive the webhook's comments and checks from the stored pull requests and plans (ADR 63).
+"""Derive the webhook's comments and checks from the stored pull requests and plans (ADR 18).
 
 The webhook starts one `Plan` (a job) for each deployment. Its result is a `PlanReport`, and a
 `CommitReport` lists several of those in `plans`. Plans are submitted one by one, so `web` can

@@ -1,4 +1,4 @@
-"""Keep a plan of another version away from a commit's checks (ADR 72).
+"""Keep a plan of another version away from a commit's checks.
 
 A request can name the deployed tag `v1`, and a denied pull request to report on. That is a valid
 preview of a rollback, but its "No changes" must not replace the denial.

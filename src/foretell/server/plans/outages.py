@@ -1,4 +1,4 @@
-"""Repeat the webhook's plans that an outage has spoiled, with backoff (ADR 72).
+"""Repeat the webhook's plans that an outage has spoiled, with backoff.
 
 Such a refresh is *interrupted*, and doesn't replace the previous plan. Until a later one succeeds,
 a check that has failed stays as it is, and any other is pending. The first plan of a commit has no

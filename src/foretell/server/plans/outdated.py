@@ -1,4 +1,4 @@
-"""Mark plans as outdated after a record, the inventory or a policy has changed (ADR 63).
+"""Mark plans as outdated after a record, the inventory or a policy has changed.
 
 The webhook's plans of open pull requests are then repeated. Such a plan is a *refresh*:
 

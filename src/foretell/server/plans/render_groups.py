@@ -1,4 +1,4 @@
-"""Group the agent calls that render the same manifests, so that one worker runs them (ADR 9).
+"""Group the agent calls that render the same manifests, so that one worker runs them.
 
 If 100 clusters use one chart with the same values, it needs to be rendered only once. But renders
 contain secrets, so they are cached only in a worker's memory. The clusters' invocations must

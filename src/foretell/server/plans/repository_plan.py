@@ -1,4 +1,4 @@
-"""Convert the stored plan of a whole repository into a report for each deployment (ADR 26).
+"""Convert the stored plan of a whole repository into a report for each deployment.
 
 If a server reads the deployments from a repository, it stores one plan with all their targets, plus
 a `RepositoryRecord` with their names and the changed files. Comments and pages need a

@@ -1,4 +1,4 @@
-"""On a server: fetch a pull request's repository, and plan it as a pipeline does (ADR 51).
+"""On a server: fetch a pull request's repository, and plan it as a pipeline does.
 
 A server splits `plan_commit` into jobs. The step `fan_out` calls `read_deployments`, and workers
 plan those deployments' targets: the *first round*. The step `conclude` then runs the later rounds.

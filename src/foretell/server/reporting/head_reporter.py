@@ -1,6 +1,6 @@
 """Show the webhook's plans of a commit: a comment on each of its pull requests, and one check.
 
-The report is derived from the stored state alone (ADR 63). It's read and written under a lease, so
+The report is derived from the stored state alone. It's read and written under a lease, so
 the last writer always shows the newest state.
 """
 

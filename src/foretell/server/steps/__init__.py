@@ -7,7 +7,7 @@ Only the webhook's plans start at `pull_request`, and only those with changed fi
 has outdated plans repeated, `override` saves a user's decision to override a denial, and `sweep`
 cleans up periodically.
 
-A step saves its result and enqueues the next job in one transaction (ADR 2). A job can run twice,
+A step saves its result and enqueues the next job in one transaction (ADR 17). A job can run twice,
 even concurrently, so every step is idempotent. Steps never import each other.
 
 Start reading at `submit.py`, and follow the chain.

@@ -148,7 +148,7 @@ async def _verify_version(
 
 
 def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:
-    """Stagger the jobs, so that a plan with 2,000 targets doesn't hold up smaller ones (ADR 52).
+    """Stagger the jobs, so that a plan with 2,000 targets doesn't hold up smaller ones.
 
     `slack` is how long a job lets newer jobs go first: 0 s, 10 s, 20 s and so on. It ends halfway
     to the plan's deadline at the latest, so that a large plan isn't starved.

@@ -84,7 +84,7 @@ async def _plan_and_evaluate(
         async with store.begin() as tx:
             policies = await tx.list_policies(invocation.context.workspace_id)
 
-    # Evaluate before saving: rules need the unmasked values, which are never stored (ADR 16).
+    # Evaluate before saving: rules need the unmasked values, which are never stored.
     evaluate = partial(evaluate_response, gate, policies)
     evaluation = await evaluate(invocation.context, response)
     return await exempt_preexisting_denials(

@@ -3,7 +3,7 @@
 Each page that isn't public must call `authorize`, or `authenticate` if its URL has no workspace.
 
 Permissions are never cached in a session. Each request checks the session's owner again: an API
-token must still be valid (ADR 20), and a person's groups must still have a role in the settings.
+token must still be valid, and a person's groups must still have a role in the settings.
 The groups themselves are those that the identity provider reported at sign-in.
 """
 

@@ -1,6 +1,6 @@
 """Shared by all pages: CSRF protection, security headers, error pages and static files.
 
-Pages show untrusted text from pull requests to people who can override policy denials (ADR 20).
+Pages show untrusted text from pull requests to people who can override policy denials.
 Each page is therefore a `PageRoute`, which:
 
 - rejects a POST from another site before the view runs. Forms need no CSRF token, but a GET isn't

@@ -57,8 +57,8 @@ class _LinesQuery(BaseModel):
 async def show_plan(request: Request) -> Response:
     """Show a plan's page. The query parameter `group` opens the dialog.
 
-    After a refresh with an equal result, GitHub still links to the earlier plan (ADR 63). That
-    plan's page redirects to the refresh.
+    After a refresh with an equal result, GitHub still links to the earlier plan. That plan's page
+    redirects to the refresh.
     """
     return await _render_plan(request, "plan.html", is_page=True)
 

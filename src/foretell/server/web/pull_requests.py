@@ -1,7 +1,7 @@
 """Summarize each pull request of the home page, in agreement with its comments and checks.
 
 A pull request can have plans from the webhook and from the API, for several deployments. Its row
-shows the worst result among those that decide its head commit (ADR 63).
+shows the worst result among those that decide its head commit.
 
 The stored headlines and summaries are usually enough, so the number of queries doesn't depend on
 the number of rows. The exception is a requested plan that is worse than a newer one with other

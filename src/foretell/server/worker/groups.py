@@ -1,4 +1,4 @@
-"""Run all jobs of a group on one worker, so that they share its cached renders (ADR 9).
+"""Run all jobs of a group on one worker, so that they share its cached renders.
 
 Renders contain secrets, so they are cached only in a worker's memory. Jobs that need the same
 render are therefore enqueued as a *group*. The worker that dequeues one of them, the *leader*, also
@@ -12,7 +12,7 @@ A worker can thus hold more jobs than it may run at once, and there are two limi
 
 - `fetch_jobs` limits the jobs that the worker dequeues. Waiting followers don't count, so that it
   can render for several groups at once. Nor does a follower keep out a job with a higher priority,
-  so that a large plan doesn't hold up small ones (ADR 52).
+  so that a large plan doesn't hold up small ones.
 - `take_turn` limits the jobs that run, and starts them in the order of their priority.
 """
 

@@ -1,8 +1,8 @@
 """The worker's loop: dequeue jobs and run their steps.
 
 A *job* is a row in PostgreSQL that names a *step*, such as `invoke`, and the id to run it for. The
-library pgqueuer dequeues jobs, sends heartbeats, and deletes a job when its function returns
-(ADR 9). This module ensures that no job is lost before its step has succeeded:
+library pgqueuer dequeues jobs, sends heartbeats, and deletes a job when its function returns.
+This module ensures that no job is lost before its step has succeeded:
 
     the step raises           requeued with a growing delay
     the worker stops          requeued at once, if it doesn't finish in the grace period

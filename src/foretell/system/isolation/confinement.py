@@ -9,7 +9,7 @@ creates them in new namespaces. That needs Linux 5.12 with user namespaces. For 
     writable    /cache/work               writable:/cache/work
 
 The invariant: the tool can't move a mounted path, neither by renaming it nor by renaming a parent.
-Otherwise it could put its own files in the place of a read-only directory. See ADR 39.
+Otherwise it could put its own files in the place of a read-only directory. See ADR 16.
 """
 
 import os

@@ -2,7 +2,7 @@
 
 A helmfile can run commands, read any file and open connections. Landlock is a feature of Linux with
 which a process gives up access to files, for itself and for its descendants. `confine` builds a
-command that does so in `landlock_child.py`, and then starts the tool. See ADR 29.
+command that does so in `landlock_child.py`, and then starts the tool.
 
 Unlike `confinement.py`, this denies everything that isn't listed, and needs no user namespaces.
 """

@@ -2,7 +2,7 @@
 
 Foretell reads and writes Terraform's working directory between two commands, without confinement.
 Code from a pull request could leave a link there that points to a secret, or a named pipe that
-blocks its reader. See ADR 39.
+blocks its reader.
 
 The invariant: while no such code runs, the directory has only plain files, directories, and links
 that stay inside of it. So `process.run` disables the other links after each command, and restores

@@ -12,8 +12,7 @@ Planning already runs the repository's code, so the order of the steps matters:
 4. Run `init` and `plan`, let `review.py` check the plan, and only then run `apply`. See
    `operations.py`.
 
-Step 1 is only an early refusal: the approval that step 4 checks covers the files too. ADRs 17, 32
-and 39 have the design.
+Step 1 is only an early refusal: the approval that step 4 checks covers the files too (ADR 14).
 """
 
 import os

@@ -1,7 +1,7 @@
 """Find the files, outputs and variables that a Terragrunt unit uses, without running Terragrunt.
 
 A *unit* is a directory with a `terragrunt.hcl`, and Foretell treats it as one stack. Terragrunt
-can't list a unit's reads safely, because even parsing runs the configuration's commands (ADR 36).
+can't list a unit's reads safely, because even parsing runs the configuration's commands.
 So `unit_loader.py` evaluates the files, and this module collects the results in a `Unit`:
 
     include { path = find_in_parent_folders("root.hcl") }     includes: live/root.hcl

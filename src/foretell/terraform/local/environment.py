@@ -9,7 +9,7 @@ request may also edit the agent's config. This module enforces two invariants:
   the forge's token.
 
 Without isolation, the environment has no confinement. The caller decides whether that is
-acceptable; see `TerraformAgent._require_isolation`. The design is in ADR 39.
+acceptable; see `TerraformAgent._require_isolation`.
 """
 
 import posixpath

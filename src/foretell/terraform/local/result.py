@@ -1,7 +1,7 @@
 """Turn a stack's unmasked plan into the agent's result.
 
 Invariant: the plan in a result is masked. It has an approval only if the config has a plan key.
-`foretell apply` plans again, and applies only a plan with the same approval (ADR 17 and 32).
+`foretell apply` plans again, and applies only a plan with the same approval.
 
 The config and the stack are read again here, because another CI job may have made the plan.
 """

@@ -8,7 +8,7 @@ of another one. They coordinate through the *plan directory*:
     ├── stop           created by another process to request a stop; polled once a second
     └── work/          `WorkingDirectory.root`, with the copy of the stack in `tree/`
 
-Terraform can write to `work/`, so the lock file and the stop request are outside of it (ADR 39).
+Terraform can write to `work/`, so the lock file and the stop request are outside of it.
 """
 
 import asyncio

@@ -5,7 +5,7 @@ Terragrunt `dependency`, or the config's `dependsOn`. An upstream doesn't have t
 this agent, so the repository is searched for other root modules if a target may read one.
 
 A stack is identified by the *address* of its state, which is derived from its backend's settings
-and its workspace (ADR 43). Parts of an address are UNKNOWN if they can't be evaluated.
+and its workspace. Parts of an address are UNKNOWN if they can't be evaluated.
 """
 
 import asyncio
@@ -166,7 +166,7 @@ def _list_shadowed(stacks: Mapping[str, TargetStack]) -> Iterator[str]:
     """Yield the names of the stacks that repeat an earlier one.
 
     If a change edits a target's config, the target may be planned a second time, with the base's
-    config (ADR 30). That plan is never applied, so it must not be another stack's upstream.
+    config. That plan is never applied, so it must not be another stack's upstream.
     """
     seen = set()
     for name, stack in stacks.items():

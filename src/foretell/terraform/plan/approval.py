@@ -9,9 +9,7 @@ lineage, the providers and the downloaded modules.
 
 If any entry of the scope changes, even a comment in a file, so does the approval. The exception is
 a plan without changes, which always has `EMPTY_HASH`. The names of the entries are hashed too, so
-rewording one voids existing approvals.
-
-See docs/adr/0032-bind-an-approval-to-the-whole-stack.md.
+rewording one voids existing approvals. ADR 14 has the design.
 """
 
 from collections.abc import Mapping, Sequence

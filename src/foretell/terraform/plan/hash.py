@@ -17,7 +17,7 @@ provider actions aren't covered either. `approval.py` extends the hash to the st
 Two rules protect secrets. The hash is keyed, so that nobody can use it to guess a short secret such
 as a PIN. And it needs the unmasked plan, so that a changed secret changes the hash.
 
-The serialized bytes, including the order of the fields, are the scheme `p2` (ADR 7). Any change to
+The serialized bytes, including the order of the fields, are the scheme `p2`. Any change to
 them voids existing approvals. `tests/unit/terraform/plan/test_hash.py` has test vectors.
 """
 

@@ -12,7 +12,6 @@ four steps:
 4. Add a note to each secret that changes. Otherwise, its masked old and new values would be equal.
 
 The input plan is never modified, because the plan hash and the policy rules need its real values.
-See docs/adr/0016-mask-per-target-and-let-rules-see-real-values.md.
 """
 
 import re
@@ -67,7 +66,7 @@ class MaskingRules(Frozen):
         references: The `secrets` that are hidden even from policy rules, such as those that the
             inventory's secret references resolve to. None means all of `secrets`. Never include a
             value that the author of a change can choose: they could hide `cluster-admin` from a
-            rule by making it a secret (ADR 16).
+            rule by making it a secret.
     """
 
     names: SecretNames = DEFAULT_NAMES

@@ -1,4 +1,4 @@
-"""Run a Terragrunt unit as if it were a Terraform root module (ADR 36).
+"""Run a Terragrunt unit as if it were a Terraform root module (ADR 13).
 
 `copy.py` prepares a private copy of the unit's files. It turns off mock outputs, and installs
 `wrapper.py`, which translates between Terraform's command line and Terragrunt. `graph/units.py`

@@ -1,6 +1,6 @@
 """Set up a private copy of a Terragrunt unit, so that the driver can run it like a root module.
 
-`prepare_unit` creates this in the working directory of a plan or an apply (ADR 36):
+`prepare_unit` creates this in the working directory of a plan or an apply:
 
     work/tree              a link to the copy
     work/copy/NAME/        the copy of the unit's files, named like the user's checkout
@@ -382,7 +382,7 @@ def rewrite_config(path: str, text: str, all_texts: Sequence[str], unset: Sequen
           config_path  = "../vpc"
         }
 
-    Added lines shift the line numbers in Terragrunt's errors (ADR 36).
+    Added lines shift the line numbers in Terragrunt's errors.
 
     Args:
         path: The file's path, for the error message.

@@ -4,7 +4,7 @@ These tools use two YAML libraries, and each splits a stream in its own way. If 
 other objects than Foretell, a pull request could deploy something that no policy rule has checked.
 *Plain* YAML has none of the syntax on which they disagree, such as `%YAML` or `--- {kind: Pod}`.
 
-Read manifests and values with these functions. See ADR 38.
+Read manifests and values with these functions. See ADR 6.
 """
 
 import codecs

@@ -1,8 +1,7 @@
 """Have the real controllers apply a commit, and wait until they have finished.
 
 Deployers get a commit one after another, in the order of their names. If a result depends on
-timing, Foretell shows the worse one (ADR 27), so such a scenario names its deployers in the worse
-order.
+timing, Foretell shows the worse one, so such a scenario names its deployers in the worse order.
 """
 
 import json

@@ -134,7 +134,7 @@ async def _resolve_version_tag(
     """Return a git revision, by index, for each source that is templated with the version's tag.
 
     A tag may not exist in git. The version `{"tag": "pr-456", "metadata": {"commit": "abc123"}}`
-    yields `targetRevision: pr-456`, but has to be rendered at `abc123` (ADR 49).
+    yields `targetRevision: pr-456`, but has to be rendered at `abc123`.
     """
     tag = side.version.tag
     sources = application.spec.sources

@@ -1,4 +1,4 @@
-"""Let the Kyverno CLI evaluate a change against the policies in its cluster (ADR 68).
+"""Let the Kyverno CLI evaluate a change against the policies in its cluster (ADR 11).
 
 Only the CLI decides whether an object violates a rule. This package plays the part of the cluster
 around it, and keeps track of the rules that went unevaluated, such as all of Gatekeeper's:

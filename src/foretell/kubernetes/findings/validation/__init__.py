@@ -1,4 +1,4 @@
-"""Let a real kube-apiserver validate a change (ADR 34).
+"""Let a real kube-apiserver validate a change (ADR 11).
 
 A *dry run* stores the current objects on a private, empty server, applies the proposed ones, and
 removes them all. `findings/collect.py` calls its three stages:

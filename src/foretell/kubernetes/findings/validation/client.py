@@ -1,6 +1,6 @@
 """Send objects to the private API server that validates a change, and remove them again.
 
-It differs from an ordinary Kubernetes client in two ways (ADR 34):
+It differs from an ordinary Kubernetes client in two ways:
 
 - Manifests are untrusted. They must not make the server open a connection, or reach another
   endpoint through a name such as `web/proxy`. `_write` enforces that.

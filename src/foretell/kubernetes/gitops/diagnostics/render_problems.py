@@ -208,7 +208,7 @@ def _diagnose_remaining_problems(
                     _get_blameless_reason(problem),
                     compose("{}{}", prefix, problem.message),
                     subject,
-                    # A mandatory policy rule needs all objects, even unchanged ones (ADR 45).
+                    # A mandatory policy rule needs all objects, even unchanged ones.
                     is_preexisting=is_untouched and not change.has_mandatory_rules,
                 )
 

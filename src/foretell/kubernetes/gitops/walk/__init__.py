@@ -10,7 +10,7 @@ of those are *deployers* (Kustomizations, HelmReleases, Applications) of further
 
 One loop renders the sources that *selectors* return, until they return nothing new. A source that
 is skipped then has the same spec and files on both sides, and its words show no object that the
-plan needs. See ADR 66 for the design, and ADR 23 for the limits of searching for words.
+plan needs. See ADR 9 for the design, and for the limits of searching for words.
 
 Start reading with these, in this order:
 

@@ -1,6 +1,6 @@
 """The loop of the walk. It's the only code that advances the `WalkState`.
 
-It terminates because each of its steps is bounded (ADR 66):
+It terminates because each of its steps is bounded:
 
     select          only adds a source, or upgrades it to affected
     render          happens once for each node. Below the same parent, a deployer gets a new node
@@ -141,6 +141,7 @@ async def _start_over(state: WalkState, facts: ClusterFacts) -> WalkState:
         pairs = await build_result(state, has_final_facts=False)
         values = [layer for render in pairs.renders for layer in render.values]
 
+    # Discard the selection: a source may have differed only because a fact was missing.
     roots = state.trees.map(lambda tree: tree.roots)
     trees = await start_trees(roots, facts.apply(state.contexts), state.finder)
     return WalkState(
@@ -162,7 +163,7 @@ def _make_render_key(node: Node) -> _RenderKey:
 
 
 def _group_by_render(state: WalkState) -> list[list[Node]]:
-    """Group the pending nodes that share a render: the sides of an unaffected source (ADR 55).
+    """Group the pending nodes that share a render: the sides of an unaffected source.
 
     If one side is rendered already, the group starts with that node.
     """

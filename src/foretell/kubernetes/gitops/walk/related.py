@@ -5,7 +5,7 @@ declares such needs in `kubernetes/findings/lookups.py`, often as the `surroundi
 object. They become *lookup keys*: a name, kind or namespace that another source must mention.
 
 Remote charts are slow, and a shared namespace can have dozens, so each cluster has a budget for
-them. The report counts those that exceed it. See ADR 46.
+them. The report counts those that exceed it.
 """
 
 from collections.abc import Iterable

@@ -38,7 +38,7 @@ WordFilter = Callable[[TokenIndex], bool]
 class RenderReason(StrEnum):
     """Why a source is rendered. The debug log shows this for each run of helm or kustomize.
 
-    Some reasons also change how it's rendered (ADR 55):
+    Some reasons also change how it's rendered:
 
         AFFECTED          each side has its own render, with the file of each object
         UNPAIRED          the render has the file of each object

@@ -4,7 +4,7 @@ The objects of a source are made of the words in its files and values. A directo
 `repoURL`, for example, has no Argo CD Application to follow.
 
 A false match only costs a render, while a missed one can hide a change. So the `may_` functions err
-towards True. docs/adr/0023-render-only-what-a-commit-can-affect.md lists the cases that they miss.
+towards True. They still miss a name that a template assembles from parts of words (ADR 9).
 
 `source.mentions(a, b)` requires the words of all its arguments, so "" adds no condition.
 """

@@ -1,4 +1,4 @@
-"""Download charts and OCI artifacts (ADR 42). Start with `puller.py`.
+"""Download charts and OCI artifacts (ADR 6). Start with `puller.py`.
 
 Foretell downloads charts itself, so that it controls which hosts it connects to, and where it sends
 credentials. `puller.py` resolves a version, with `index.py` for chart repositories and `oci.py` for

@@ -1,7 +1,7 @@
 """List the URLs that a checkout's manifests mention.
 
 A pull request may use this machine's credentials for the repositories that its base branch already
-names (ADR 42). Each URL in the result grants access, so incomplete URLs must be left out.
+names. Each URL in the result grants access, so incomplete URLs must be left out.
 The search is textual, so a URL in a comment grants access too.
 """
 

@@ -2,7 +2,7 @@
 
 An exact version such as `1.2.3` needs no request if its archive is on disk. A range such as `^1.2`
 or a tag such as `latest` is resolved once per local run or server plan, and remembered in memory,
-so that both revisions of a comparison get the same chart (ADR 42).
+so that both revisions of a comparison get the same chart.
 
 Throughout, `wanted` is the requested version, range, tag or digest, or "" for the latest version.
 """

@@ -7,7 +7,7 @@ commits is a *merge group*, which needs its own check:
 
 A group is represented as a `PullRequest` with `is_merge_group` set. Its plan runs code from all
 of its pull requests, so each must pass the fork filter. If one can't be identified, it may be from
-a fork, and the group isn't planned (ADR 57).
+a fork, and the group isn't planned.
 """
 
 import structlog

@@ -1,7 +1,7 @@
 """Give every head commit a GitHub check, because a missing required check blocks the merge.
 
 A commit without plans gets a *notice*: a check with a fixed text, such as "No deployment is
-affected" (ADR 57). It's saved in the pull request's state, from which the `report` step writes it.
+affected". It's saved in the pull request's state, from which the `report` step writes it.
 """
 
 from collections.abc import Sequence

@@ -45,7 +45,7 @@ class Job(Frozen):
         after: The delay before the job may start.
         group: Jobs that are enqueued together with the same non-empty group go to one worker.
         slack: How long after its start time the job lets newer jobs go first, so that a large plan
-            doesn't hold up small ones (ADR 52).
+            doesn't hold up small ones.
     """
 
     step: Step
