@@ -54,7 +54,7 @@ class FindingLine(NamedTuple):
     Attributes:
         severity: Sets the color and the order. `FAILS` is red, for failures, denials and lost
             data. `BREAKS` is yellow, for all other warnings.
-        label: The first words, such as "Will fail". docs/reference/reports.md lists them.
+        label: The first words, such as "Will fail".
         place: Follows the label: " on prod".
         text: Follows those directly, so it starts with a separator: ": ...".
         note: Follows the text in parentheses, such as the name of the check.

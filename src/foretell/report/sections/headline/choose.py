@@ -9,7 +9,7 @@ that fits is used:
     4. none of these       No changes
 
 The alerts supply forms 1 and 3, so a headline never claims or counts a problem that they don't
-list. docs/reference/reports.md lists all forms. Keep it in sync with the code.
+list.
 """
 
 from collections.abc import Sequence
