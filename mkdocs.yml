@@ -121,8 +121,13 @@ nav:
           - reference/api.md
           - reference/operator.md
           - reference/runner.md
-      - Project:
-          - CHANGELOG.md
-          - CONTRIBUTING.md
-          - architecture.md
-          - adr/README.md
+      - CHANGELOG.md
+  - Contribute:
+      - CONTRIBUTING.md
+      - architecture.md
+      - contributing/recipes.md
+      - contributing/tests.md
+      - contributing/style.md
+      - contributing/benchmarks.md
+      - contributing/releases.md
+      - adr/README.md

@@ -9,7 +9,7 @@ concurrency: lock
 
 jobs:
   lock:
-    if: vars.FORETELL_DEVELOPMENT == 'true' # see CONTRIBUTING.md
+    if: vars.FORETELL_DEVELOPMENT == 'true' # see docs/contributing/releases.md
     runs-on: ubuntu-latest
     permissions:
       contents: write

@@ -1,4 +1,4 @@
-# See CONTRIBUTING.md. Nothing is published until everything is tested and built.
+# See docs/contributing/releases.md. Nothing is published until everything is tested and built.
 name: Release
 on:
   push:

@@ -29,7 +29,7 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     """Point each relative link at its page of the site, or else at its file on the forge."""
     directory = posixpath.dirname(page.file.src_uri)
-    if directory == "adr":  # records are for contributors, and would crowd users' search results
+    if directory in ("adr", "contributing"):  # these would crowd users' search results
         page.meta["search"] = {"exclude": True}
     if boost := SEARCH_BOOSTS.get(page.file.src_uri):
         page.meta["search"] = {"boost": boost}

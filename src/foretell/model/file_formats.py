@@ -1,8 +1,8 @@
 """The registry of languages that generate Kubernetes objects, such as Jsonnet.
 
-A new language needs a `FileRenderer` and one entry in `FILE_FORMATS`. CONTRIBUTING.md has the
-recipe. The registry is plain data in this low layer, because coverage and risk ratings need the
-file names too, and can't import `kubernetes/`.
+A new language needs a `FileRenderer` and one entry in `FILE_FORMATS`. The steps are in
+docs/contributing/recipes.md. The registry is plain data in this low layer, because coverage and
+risk ratings need the file names too, and can't import `kubernetes/`.
 """
 
 import posixpath

@@ -1,4 +1,4 @@
-"""The example for "Add a renderer" in CONTRIBUTING.md.
+"""The example for "Add a renderer" in docs/contributing/recipes.md.
 
 A `.flags` file has lines such as `beta=on  # comment`, and renders to a ConfigMap. `sed` stands in
 for the language's compiler: it removes the comments.
