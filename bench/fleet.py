@@ -135,7 +135,7 @@ def run() -> Iterator[Line]:
     tools["git"] = Path(shutil.which("git") or "git")
     with tempfile.TemporaryDirectory(prefix="foretell-bench-") as directory:
         bench = Bench(Path(directory), tools)
-        for count in os.environ.get("BENCH_APPS", "60,600").split(","):
+        for count in os.environ.get("BENCH_APPS", "60").split(","):
             yield from _measure_flux(bench, int(count))
         yield from _measure_overlays(bench)
         yield _measure_bundle(bench)

@@ -11,7 +11,7 @@ import resource
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,8 +19,6 @@ from typing import Any
 import psycopg
 
 from bench import Line
-from bench.memory import SETTINGS
-from bench.scale import read_cpu_seconds
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV
 from foretell.system.settings import read_settings
@@ -68,7 +66,12 @@ def run() -> Iterator[Line]:
     with open_installation() as installation:
         repository = installation.data_directory / "shop"
         asyncio.run(make_repository(repository))
-        installation.env |= SETTINGS | {
+        installation.env |= {
+            "PYTHONMALLOC": "malloc",  # as in the image
+            "MALLOC_ARENA_MAX": "1",
+            "FORETELL_LOG_LEVEL": "error",
+            "FORETELL_PLAN_DEADLINE": "10h",
+            "FORETELL_PLAN_RETENTION": "20h",
             "FORETELL_CHART_ROOTS": str(repository),
             "FORETELL_SWEEP_INTERVAL": "15",
             "FORETELL_VALIDATE_OBJECTS": "true",
@@ -167,8 +170,8 @@ def _measure_plan(installation: Installation, regions: Sequence[str]) -> _Costs:
 
     def read_times() -> tuple[float, float, float]:
         pids = [worker.process.pid for worker in installation.servers]
-        worker_cpu = sum(read_cpu_seconds(pid, skip=postgres) for pid in pids)
-        return time.perf_counter(), worker_cpu, read_cpu_seconds(postgres)
+        worker_cpu = sum(_read_cpu_seconds(pid, skip=postgres) for pid in pids)
+        return time.perf_counter(), worker_cpu, _read_cpu_seconds(postgres)
 
     with psycopg.connect(installation.dsn(), autocommit=True) as connection:
         before = read_times()
@@ -187,3 +190,15 @@ def _measure_plan(installation: Installation, regions: Sequence[str]) -> _Costs:
 
     duration, worker_cpu, database_cpu = (new - old for old, new in zip(before, after, strict=True))
     return _Costs(duration, worker_cpu, database_cpu, connections)
+
+
+def _read_cpu_seconds(pid: int, skip: int | None = None) -> float:
+    """Return the CPU time of a process and its descendants, except for the tree of `skip`."""
+    seconds = 0.0
+    with suppress(OSError):  # it has just ended
+        ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]  # proc(5)
+        seconds += sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+        for file in Path(f"/proc/{pid}/task").glob("*/children"):
+            children = map(int, file.read_text().split())
+            seconds += sum(_read_cpu_seconds(child, skip) for child in children if child != skip)
+    return seconds
