@@ -52,6 +52,7 @@ def test_importing_the_package_imports_nothing_else() -> None:
     assert run_python(code) == "foretell\n"
 
 
+@pytest.mark.slow
 def test_a_report_has_the_outputs_of_the_command_without_secrets(monkeypatch, capsys) -> None:
     Path("shop/k8s/secret.yaml").write_text(manifest("Secret", "db", stringData={"key": CANARY}))
     report = foretell.plan("shop")
@@ -65,6 +66,7 @@ def test_a_report_has_the_outputs_of_the_command_without_secrets(monkeypatch, ca
     assert_absent(CANARY, report.to_json() + report.to_markdown())
 
 
+@pytest.mark.slow
 def test_by_default_it_compares_the_files_with_the_default_branch() -> None:
     Path("shop/k8s/web.yaml").write_text(WEB.replace("1.0.0", "2.0.0"))
     report = foretell.plan(Path("shop/k8s"))

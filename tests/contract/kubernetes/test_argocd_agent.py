@@ -23,6 +23,9 @@ from tests.support.services.argocd import (
     make_application,
 )
 
+pytestmark = pytest.mark.slow
+
+
 TOKEN = "canary-argo-4f1c"
 REPOSITORY = "https://git.example.test/shop.git"
 

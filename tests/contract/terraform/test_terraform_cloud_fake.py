@@ -100,6 +100,7 @@ def make_policy_check() -> dict[str, Any]:
     return {"id": "polchk-1", "type": "policy-checks", "attributes": attributes}
 
 
+@pytest.mark.slow
 async def test_responses_match_the_published_schema(
     harness: TerraformCloudHarness, schema: OpenApiSchema
 ) -> None:

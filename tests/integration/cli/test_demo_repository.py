@@ -14,6 +14,7 @@ from foretell.system.toolchain import read_pins
 from tests.support.git import run_git
 
 
+@pytest.mark.slow
 async def test_the_example_has_the_same_commits_everywhere(tmp_path: Path) -> None:
     first = await make_repository(tmp_path / "one")
     second = await make_repository(tmp_path / "two")

@@ -182,6 +182,7 @@ def test_without_a_head_the_working_tree_is_read(command: DiffCommand, repositor
     assert '+  k: "3"' in document["changes"][0]["diff"]
 
 
+@pytest.mark.slow
 def test_a_base_with_newer_commits_is_a_warning(command: DiffCommand, repository: Path) -> None:
     run_git(repository, "checkout", "-q", "-b", "topic", "first")
     run_git(repository, "checkout", "-q", "-b", "trunk", "-")
@@ -428,6 +429,7 @@ def test_changes_set_the_exit_code_only_on_request(
     assert command(before, write("b.yaml", after), *options)[0] == code
 
 
+@pytest.mark.slow
 def test_suppressed_changes_are_counted_but_are_not_changes(
     command: DiffCommand, write: Write
 ) -> None:
@@ -884,6 +886,7 @@ def test_equal_label_changes_of_many_objects_are_shown_once(
     assert command(*sides, "-o", "unified")[1].count("+    helm.sh/chart: web-2") == 9
 
 
+@pytest.mark.slow
 def test_a_large_diff_is_cut_but_counted_completely(command: DiffCommand, write: Write) -> None:
     text = "".join(f"line {index}\\n" for index in range(5000))
     sides = write("a.yaml", CONFIG % ""), write("b.yaml", CONFIG % text)

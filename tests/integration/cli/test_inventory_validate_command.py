@@ -20,6 +20,7 @@ deployments:
 """
 
 
+@pytest.mark.slow
 def test_an_invalid_jq_expression_is_named_with_file_line_and_field(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -15,6 +15,9 @@ from foretell.system.settings import Settings
 from foretell.system.tree import WORKTREE, find_work_tree
 from tests.support.git import commit_files, run_git, write_files
 
+pytestmark = pytest.mark.slow
+
+
 INVENTORY = """\
 jobAgents: [{name: helm, type: helm, config: {chart: charts/web}}]
 environments: [{name: production}]
@@ -208,7 +211,6 @@ async def test_the_inventory_names_the_default_branch_if_git_cannot(repository: 
     assert list_slugs(await discover_sides(repository)) == (["web"], ["api", "web"])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("options", [[], ["--local"]])
 def test_a_plan_shows_the_commits_of_the_branch_and_names_its_base(
     repository: Path, options: list[str]

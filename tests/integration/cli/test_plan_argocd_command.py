@@ -26,6 +26,9 @@ from tests.support.services.argocd import (
 )
 from tests.support.services.argocd.application_set import generate_applications
 
+pytestmark = pytest.mark.slow
+
+
 URL = "https://github.com/shop/platform.git"
 PERMISSIONS = ROOT / "docs/guides/argo-cd-rbac.csv"
 TOKEN = "canary-token-3d1c"
@@ -326,7 +329,6 @@ def propose(
     argocd.repository(URL).release(commit_file(clone, "top/children.yaml"), proposed)
 
 
-@pytest.mark.slow
 def test_children_of_a_redefined_app_of_apps_are_planned(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -342,7 +344,6 @@ def test_children_of_a_redefined_app_of_apps_are_planned(
     assert set(argocd.applications) == {"top", "teams", "a", "same"}
 
 
-@pytest.mark.slow
 def test_the_limit_for_nested_apps_of_apps_is_reported(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -34,6 +34,9 @@ from tests.support.forges.ci_jobs import (
 from tests.support.services.github import FakeGithub, Fault, serve_github
 from tests.support.services.gitlab import TOKEN, FakeGitlab
 
+pytestmark = pytest.mark.slow
+
+
 # The test runner's diff shows the versions of both sides, which are the ids of their commits.
 INVENTORY = """\
 jobAgents: [{name: agent, type: test-runner}]
@@ -122,7 +125,6 @@ async def test_the_same_plan_leaves_the_comment_and_its_approvals_alone(github) 
     assert len(github.writes("comments")) == 1
 
 
-@pytest.mark.slow
 async def test_without_changes_the_comment_is_only_updated(github, branches) -> None:
     (branches.directory / "foretell.yaml").write_text(INVENTORY.replace("fail: true", ""))
     branches.git("commit", "-am", "repair")
@@ -147,7 +149,6 @@ async def test_a_job_for_one_deployment_has_its_own_comment_and_check(github, br
     assert names == {"foretell / plan (web)", "foretell / plan (broken)"}
 
 
-@pytest.mark.slow
 async def test_a_shortened_comment_links_to_the_job(github, branches, capsys) -> None:
     resources = ", ".join(f"{{identifier: {number}{'x' * 200}}}" for number in range(400))
     (branches.directory / "foretell.yaml").write_text(
@@ -159,7 +160,6 @@ async def test_a_shortened_comment_links_to_the_job(github, branches, capsys) ->
     assert "foretell show" not in comment + capsys.readouterr().out
 
 
-@pytest.mark.slow
 async def test_the_head_is_compared_with_the_target_branch(github, branches, capsys) -> None:
     branches.git("checkout", "feature")
     branches.git("tag", "origin/main")
@@ -244,7 +244,6 @@ async def test_gitlab_gets_notes_and_commit_statuses(gitlab, branches) -> None:
     assert gitlab.status_check == "pending"
 
 
-@pytest.mark.slow
 async def test_only_the_oldest_own_note_is_updated(gitlab) -> None:
     await run_plan("-d", "web")
     body = gitlab.notes.pop(1)["body"]

@@ -25,6 +25,7 @@ def repository(work_tree: GitRepository) -> None:
     work_tree.commit(FILES)
 
 
+@pytest.mark.slow
 def test_secrets_are_masked_unless_asked_for(capsys: pytest.CaptureFixture[str]) -> None:
     Path("shop/config.yaml").unlink()
     assert run(["render", "shop", "--revision", "HEAD"]) == 0
@@ -36,6 +37,7 @@ def test_secrets_are_masked_unless_asked_for(capsys: pytest.CaptureFixture[str])
     assert CANARY in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_directory_gets_what_can_be_rendered(tmp_path: Path, capsys) -> None:
     Path("spare/config.yaml").write_text("apiVersion: v1\nkind: ConfigMap\nmetadata: {")
     arguments = ["render", "eu-1", "--output-dir", str(tmp_path / "out")]

@@ -52,6 +52,7 @@ def test_an_unwritable_data_directory_is_an_error_with_a_solution(tmp_path: Path
         read_installation_key(_make_settings(tmp_path / "file" / "below"))
 
 
+@pytest.mark.slow
 async def test_a_worker_with_a_different_key_does_not_start(tmp_path: Path, database: str) -> None:
     store = await open_store(database, size=2)
     try:

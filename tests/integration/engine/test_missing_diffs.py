@@ -41,6 +41,7 @@ def write_inventory(*flags: str) -> str:
     return json.dumps(inventory)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("output", Output)
 def test_each_local_output_has_the_diff(
     tmp_path: Path, monkeypatch, capsys, output: Output

@@ -19,6 +19,9 @@ from tests.support.argocd.small_fleet import INVENTORY, application
 from tests.support.git import GitRepository, run_git
 from tests.support.kubernetes.gitops import URL, manifest
 
+pytestmark = pytest.mark.slow
+
+
 SERVICE = manifest("Service", "cart", spec={"clusterIP": "10.0.0.1"})
 INGRESS = """\
 apiVersion: networking.k8s.io/v1
@@ -112,7 +115,6 @@ def test_deployers_are_reported_once(
     assert " ".join(capsys.readouterr().out.split()).count(advice) == 1
 
 
-@pytest.mark.slow
 def test_argo_cd_applies_client_side(capsys: pytest.CaptureFixture[str]) -> None:
     Path("shop/config.yaml").write_text(manifest("ConfigMap", "shop", data={"a": "b " * 140_000}))
     assert plan(capsys) == (3, ["shop: fails too-large ConfigMap/store/shop"])

@@ -104,6 +104,7 @@ def plan(capsys: pytest.CaptureFixture[str]) -> Any:
     return json.loads(capsys.readouterr().out)
 
 
+@pytest.mark.slow
 def test_its_files_are_discovered_planned_and_covered(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -44,6 +44,7 @@ async def send_request(directory: Path, cluster: dict[str, str]) -> None:
         assert await client.get("Job", "a", "b") is None
 
 
+@pytest.mark.slow
 async def test_the_certificate_must_match_the_server_name(tmp_path: Path, port: int) -> None:
     cluster = {"server": f"https://127.0.0.1:{port}"}
     await send_request(tmp_path, cluster | {"tls-server-name": "kubernetes.test"})
@@ -53,6 +54,7 @@ async def test_the_certificate_must_match_the_server_name(tmp_path: Path, port: 
             await send_request(tmp_path, cluster | {"tls-server-name": name})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scheme", ["http", "socks5"])
 async def test_a_private_server_is_reached_through_the_proxy(
     tmp_path: Path, port: int, scheme: str

@@ -33,6 +33,7 @@ def plan(*arguments: str) -> int:
     return run(["plan", "--local", "--base", "HEAD", "--detailed-exitcode", *arguments])
 
 
+@pytest.mark.slow
 def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> None:
     Path("README.md").write_text("The shop")
     assert plan() == 0
@@ -41,6 +42,7 @@ def test_documentation_affects_nothing(capsys: pytest.CaptureFixture[str]) -> No
     assert "Nothing changes on eu-1" in output
 
 
+@pytest.mark.slow
 def test_coverage_is_computed_for_each_file(capsys: pytest.CaptureFixture[str]) -> None:
     Path("web/service.yaml").write_text(SERVICE % "shop")
     Path("api/service.yaml").write_text(SERVICE % "gateway")
@@ -56,12 +58,14 @@ def test_coverage_is_computed_for_each_file(capsys: pytest.CaptureFixture[str]) 
     }
 
 
+@pytest.mark.slow
 def test_all_also_plans_an_unaffected_target(capsys: pytest.CaptureFixture[str]) -> None:
     assert plan("--all", "-d", "web", "-o", "json") == 0
     (target,) = json.loads(capsys.readouterr().out)["plans"][0]["targets"]
     assert (target["affected"], target["hasChanges"]) == (True, False)
 
 
+@pytest.mark.slow
 def test_an_unmodified_file_is_planned_as_it_is_committed(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -1,4 +1,4 @@
-"""A short part of the table of everyday edits. `tests/real/gate` has the rest."""
+"""A short part of the table of everyday edits. `tests/real/planning` has the rest."""
 
 import pytest
 

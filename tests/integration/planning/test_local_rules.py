@@ -62,6 +62,7 @@ def test_a_local_plan_uses_the_rules_of_both_revisions(
     structlog.reset_defaults()
 
 
+@pytest.mark.slow
 def test_the_number_of_context_lines_can_be_set(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -99,6 +100,7 @@ policies:
 """
 
 
+@pytest.mark.slow
 def test_a_local_plan_saves_the_input_of_rules_and_fails_for_a_missing_field(
     tmp_path: Path,
     cache_with_opa: Path,

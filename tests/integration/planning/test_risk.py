@@ -97,6 +97,7 @@ def test_each_changed_file_counts(assess: Assess) -> None:
     assert assess({"cluster/web.yaml": "{"}) == "blocked"
 
 
+@pytest.mark.slow
 def test_a_change_that_is_not_applied_yet_counts(assess: Assess) -> None:
     source = {"kind": "GitRepository", "name": "flux-system"}
     deployer = manifest("Kustomization", "paused", path="paused", suspend=True, sourceRef=source)
@@ -132,6 +133,7 @@ def test_a_routine_image_keeps_its_name_and_major_version(old: str, new: str, is
     assert is_image_update(old, new) is is_routine
 
 
+@pytest.mark.slow
 def test_a_diagnostic_outranks_a_known_update(assess: Assess) -> None:
     def define_twice(value: str) -> str:
         return manifest("Secret", "db", stringData={"a": value}) + manifest("Secret", "db")
@@ -142,6 +144,7 @@ def test_a_diagnostic_outranks_a_known_update(assess: Assess) -> None:
     assert assess({**edit(), "cluster/db.yaml": define_twice("new")}) == "unknown"
 
 
+@pytest.mark.slow
 def test_a_deployer_that_is_not_rendered_needs_review(assess: Assess) -> None:
     def release(version: str) -> Files:
         chart = {"spec": {"chart": "web", "version": version}}

@@ -89,6 +89,7 @@ async def test_invalid_manifests_are_an_error_of_every_rule(
     assert choose_exit_code(report.status, report.summary) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "selector",
     [
@@ -113,6 +114,7 @@ async def test_a_selector_can_check_whether_a_key_exists(harness: PolicyHarness)
     assert (await harness.run_plan(CONFIG)).targets[0].verdicts == ()
 
 
+@pytest.mark.slow
 async def test_an_invalid_selector_is_an_error_of_its_own_policy_only(
     harness: PolicyHarness,
 ) -> None:

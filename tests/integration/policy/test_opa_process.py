@@ -36,6 +36,7 @@ async def test_a_tool_that_fails_without_output_is_an_error(tmp_path: Path) -> N
     assert "killed by SIGKILL" in verdict.message
 
 
+@pytest.mark.slow
 async def test_concurrent_targets_compile_a_rule_once(tmp_path: Path, opa_tool: Path) -> None:
     # OPA can't write to files, so each call creates a directory.
     script = f'mkdir {tmp_path}/$1-$$ && exec {opa_tool} "$@"'

@@ -22,6 +22,9 @@ from tests.support.policy.harness import (
     make_policy,
 )
 
+pytestmark = pytest.mark.slow
+
+
 DENYING_RULE = PolicyRule("freeze", 'package main\ndeny contains "it is friday"')
 ADVISORY_RULE = replace(DENYING_RULE, name="advice", mandatory=False)
 FAILING_RULE = PolicyRule("errs", "package main\ndeny contains 1 + input.agent_type")

@@ -95,6 +95,7 @@ def test_check_lists_the_targets_of_policies(
     ]
 
 
+@pytest.mark.slow
 def test_check_reports_errors_with_file_and_line(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

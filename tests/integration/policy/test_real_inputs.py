@@ -79,6 +79,7 @@ async def test_eval_evaluates_a_rule_on_every_target_of_a_plan(
     assert await run_cli(*arguments[:-1], "production/none") == 1
 
 
+@pytest.mark.slow
 async def test_eval_uses_the_selectors_of_an_inventory(
     harness: PolicyHarness, server: None, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -93,6 +94,7 @@ async def test_eval_uses_the_selectors_of_an_inventory(
     assert read_output(capsys) == ["production / eu-1: denied by r: eu-1 becomes B"]
 
 
+@pytest.mark.slow
 async def test_eval_of_invalid_manifests_is_an_error(
     harness: PolicyHarness, server: None, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -139,6 +141,7 @@ async def test_targets_that_differ_only_in_punctuation_get_their_own_examples(
     assert names == {"finds.production-eu-1.yaml", "finds.production-eu-1_2.yaml"}
 
 
+@pytest.mark.slow
 async def test_the_api_returns_the_policy_input(harness: PolicyHarness, server: None) -> None:
     plan = await plan_targets(harness, **{"eu-1": True, "us-1": True})
     invocation = plan.targets[0].agents[0].invocation

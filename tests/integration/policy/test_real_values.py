@@ -28,6 +28,9 @@ from tests.support.kubernetes.manifests import config_map, deployment, secret, s
 from tests.support.terraform.plan_samples import change, document
 from tests.support.tools.downloads import make_opa
 
+pytestmark = pytest.mark.slow
+
+
 CANARY = "q8Zt1VnR4kLw9XbC2mYd"
 KEY = Key(bytes(32))
 

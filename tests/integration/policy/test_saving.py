@@ -45,6 +45,7 @@ async def test_saving_an_invalid_rule_fails_and_keeps_the_old_one(
     assert stored.json()["rules"][0]["planValidationOpa"]["rego"] == VALID_RULE
 
 
+@pytest.mark.slow
 async def test_a_saved_rule_is_evaluated(harness: PolicyHarness) -> None:
     await harness.save_inventory(["case"])
     async with PolicyApi(harness).open_client("admin") as client:
@@ -54,6 +55,7 @@ async def test_a_saved_rule_is_evaluated(harness: PolicyHarness) -> None:
     assert [verdict.status.value for verdict in report.targets[0].verdicts] == ["denied"]
 
 
+@pytest.mark.slow
 async def test_saving_warns_about_a_kind_that_only_a_plugin_could_have(
     harness: PolicyHarness, opa_tool: Path
 ) -> None:

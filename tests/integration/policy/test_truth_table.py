@@ -128,6 +128,7 @@ async def test_a_failing_rule_does_not_change_the_verdicts_of_others(
     assert _get_conclusions(report) == (1, 1, Conclusion.FAILURE)
 
 
+@pytest.mark.slow
 async def test_a_saved_rule_that_no_longer_compiles_is_an_error(harness: PolicyHarness) -> None:
     """It was saved with another version of OPA, or directly in the database."""
     broken = PolicyRule("broken", 'package main\ndeny contains "x" if {')
@@ -137,6 +138,7 @@ async def test_a_saved_rule_that_no_longer_compiles_is_an_error(harness: PolicyH
     assert _get_conclusions(report) == (1, 1, Conclusion.FAILURE)
 
 
+@pytest.mark.slow
 async def test_a_rule_can_read_fields_of_every_kind(harness: PolicyHarness) -> None:
     """The sides are parsed, not text."""
     rego = """package main
@@ -167,6 +169,7 @@ async def test_without_matching_policies_there_is_no_verdict(harness: PolicyHarn
     assert _get_conclusions(report) == (0, 0, Conclusion.SUCCESS)
 
 
+@pytest.mark.slow
 async def test_verdicts_are_stored_with_the_first_result_of_an_invocation(
     harness: PolicyHarness,
 ) -> None:

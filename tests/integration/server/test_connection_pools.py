@@ -4,6 +4,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import httpx
+import pytest
 from pydantic import SecretStr
 
 from foretell.server.setup import open_backend, serve_api
@@ -13,6 +14,7 @@ WORKER_CONNECTIONS = 3
 """The size of the pool of a worker that runs one step at a time."""
 
 
+@pytest.mark.slow
 async def test_the_api_responds_while_the_worker_uses_all_its_connections(
     new_database: str, tmp_path: Path
 ) -> None:

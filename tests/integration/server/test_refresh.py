@@ -30,6 +30,9 @@ from tests.support.server.stepped_server import (
 )
 from tests.support.services.github import Fault
 
+pytestmark = pytest.mark.slow
+
+
 SHA = Pull().sha
 PRODUCTION = ("web", "production")
 DENY_HEAD = [(SHA, PRODUCTION)]

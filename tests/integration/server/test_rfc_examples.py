@@ -66,6 +66,7 @@ async def open_terraform_pull_request(demo: ExampleServer, head: str) -> str:
     return comment
 
 
+@pytest.mark.slow
 async def test_argo_cd_checks_annotate_the_chart(demo: ExampleServer) -> None:
     example = demo.examples["argo-cd"]
     github = demo.server.github
@@ -140,6 +141,7 @@ async def test_terraform_never_plans_the_pull_request_of_a_fork(demo: ExampleSer
     assert list_uploads(demo) == []
 
 
+@pytest.mark.slow
 async def test_the_webhook_uploads_the_merge(demo: ExampleServer) -> None:
     comment = await open_terraform_pull_request(demo, demo.terraform_branches.head)
     assert list_uploads(demo) == [["later.tf", "main.tf", "policy.tf"]] * 3
@@ -147,6 +149,7 @@ async def test_the_webhook_uploads_the_merge(demo: ExampleServer) -> None:
     assert "not yet deployed" not in comment
 
 
+@pytest.mark.slow
 async def test_a_stack_with_equal_inputs_needs_no_extra_run(demo: ExampleServer) -> None:
     branches = demo.terraform_branches
     branches.git("checkout", "-B", "feature", branches.merge_base)

@@ -27,6 +27,7 @@ async def fail_with_secret(context: DispatchContext, state: JsonObject | None) -
     raise AgentUnavailable(f"no answer for {CANARY}")
 
 
+@pytest.mark.slow
 async def test_each_stage_has_its_cause_and_start(server: SteppedServer) -> None:
     polling = Pending({}, timedelta(seconds=1), "run-1 is queued")
     server.agent.script = [fail_with_secret, polling, polling, CHANGED]

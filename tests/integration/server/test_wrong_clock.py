@@ -54,6 +54,7 @@ def read_database_time(backend: Backend) -> datetime:
     return time.astimezone(UTC)
 
 
+@pytest.mark.slow
 async def test_a_sweep_does_not_fail_a_new_plan(backend: Backend) -> None:
     workspace = Workspace(WorkspaceId(new_id()), "shop", "Shop")
     deployment = Deployment(DeploymentId(new_id()), "web", "Web")
@@ -69,6 +70,7 @@ async def test_a_sweep_does_not_fail_a_new_plan(backend: Backend) -> None:
     assert swept.status is PlanStatus.COMPUTING
 
 
+@pytest.mark.slow
 async def test_tokens_expire_by_the_time_of_the_database(backend: Backend) -> None:
     now = read_database_time(backend)
     statuses = []

@@ -38,6 +38,7 @@ async def run_shell(
     return await run(["sh", "-c", script], limits=limits, cwd=cwd, supervisor=supervisor)
 
 
+@pytest.mark.slow
 async def test_a_plan_sees_only_its_own_part_of_a_private_directory(tmp_path: Path) -> None:
     for name in ("cache/own/a", "cache/other/a", "cache/tool", "key", "public"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -62,6 +63,7 @@ def work(tmp_path: Path) -> Path:
     return tmp_path / "run/work"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_approved", [False, True])
 async def test_a_home_directory_below_tmp_is_read_only_except_for_caches(
     tmp_path: Path, work: Path, monkeypatch: pytest.MonkeyPatch, is_approved: bool
@@ -92,6 +94,7 @@ async def test_a_link_is_never_mounted(tmp_path: Path, work: Path) -> None:
     assert b"copy was replaced with a link" in completed.stderr
 
 
+@pytest.mark.slow
 async def test_links_lead_out_of_the_directory_only_for_the_tool(
     tmp_path: Path, work: Path
 ) -> None:

@@ -46,6 +46,7 @@ def read_files(directory: Path) -> dict[str, str]:
     return {str(path.relative_to(directory)): path.read_text() for path in files}
 
 
+@pytest.mark.slow
 async def test_every_name_of_a_commit_resolves_to_its_full_id(
     repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
@@ -59,6 +60,7 @@ async def test_every_name_of_a_commit_resolves_to_its_full_id(
         assert await checkouts.resolve(address, name) == sha, name
 
 
+@pytest.mark.slow
 async def test_a_moved_branch_resolves_to_its_new_commit(
     repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
@@ -70,6 +72,7 @@ async def test_a_moved_branch_resolves_to_its_new_commit(
     assert read_files(await checkouts.check_out(address, moved)) == {"a": "2"}
 
 
+@pytest.mark.slow
 async def test_a_commit_of_a_fork_is_on_no_branch(
     repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
@@ -87,6 +90,7 @@ async def test_a_commit_of_a_fork_is_on_no_branch(
     assert on_branch == [True, True, True, False]
 
 
+@pytest.mark.slow
 async def test_the_error_for_an_unknown_revision_names_it_and_the_repository(
     repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
@@ -128,6 +132,7 @@ async def test_a_checkout_is_read_only(repository: GitRepository, checkouts: Che
         assert path.stat().st_mode & 0o222 == 0
 
 
+@pytest.mark.slow
 async def test_parallel_checkouts_of_one_commit_share_the_work(
     repository: GitRepository, checkouts: Checkouts, address: UrlOrPath, tmp_path: Path
 ) -> None:
@@ -222,6 +227,7 @@ def test_a_link_with_a_very_long_path_is_not_skipped(tmp_path: Path) -> None:
         safe_join(root, "file")
 
 
+@pytest.mark.slow
 async def test_a_tree_that_contains_itself_many_times_is_refused(
     repository: GitRepository, checkouts: Checkouts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -239,6 +245,7 @@ async def test_a_tree_that_contains_itself_many_times_is_refused(
         await checkouts.check_out(repository.directory, bomb)
 
 
+@pytest.mark.slow
 async def test_deeply_nested_directories_are_refused(
     repository: GitRepository, checkouts: Checkouts
 ) -> None:
@@ -257,6 +264,7 @@ async def test_a_file_without_content_is_named(
         await checkouts.check_out(repository.directory, sha)
 
 
+@pytest.mark.slow
 async def test_a_large_fetch_is_stopped_and_deleted(
     repository: GitRepository, checkouts: Checkouts, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -269,6 +277,7 @@ async def test_a_large_fetch_is_stopped_and_deleted(
     assert await checkouts.resolve(remote, small) == small
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "size"),
     [("shallow.lock", 0), ("objects/pack/tmp_pack_a", 0), ("objects/pack/a.pack", 5 * 1024**3)],
@@ -431,6 +440,7 @@ def test_an_annotated_tag_counts_as_the_commit_it_points_at() -> None:
     assert next(name for name in list_candidate_refs("v1") if name in refs) == "refs/tags/v1"
 
 
+@pytest.mark.slow
 async def test_only_stale_directories_are_pruned(
     repository: GitRepository, checkouts: Checkouts, address: UrlOrPath
 ) -> None:
@@ -458,6 +468,7 @@ async def test_a_checkout_prunes_old_directories(
     assert [directory.exists() for directory in (tree, snapshot, newer)] == [False, False, True]
 
 
+@pytest.mark.slow
 async def test_directories_in_use_are_not_pruned_to_make_room(
     repository: GitRepository, checkouts: Checkouts
 ) -> None:
@@ -473,6 +484,7 @@ async def test_directories_in_use_are_not_pruned_to_make_room(
     assert [directory.exists() for directory in directories] == [True, True, False, False]
 
 
+@pytest.mark.slow
 async def test_a_full_cache_deletes_its_oldest_unused_entries_or_refuses_more(
     repository: GitRepository, tmp_path: Path
 ) -> None:

@@ -134,6 +134,7 @@ async def test_an_http_client_connects_to_the_address_that_was_checked(
     assert f"Host: {rebinding_host}:{server.port}".encode() in server.requests[0]
 
 
+@pytest.mark.slow
 async def test_the_error_of_a_download_omits_the_query(server: FakeServer) -> None:
     server.response = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n"
     url = parse_url(f"http://127.0.0.1:{server.port}/crds.yaml?sig=canary")
@@ -141,6 +142,7 @@ async def test_the_error_of_a_download_omits_the_query(server: FakeServer) -> No
         await Downloader(Network(("127.0.0.1",)), max_bytes=100).read(url)
 
 
+@pytest.mark.slow
 async def test_a_tool_reaches_only_allowed_servers(server: FakeServer, tmp_path: Path) -> None:
     """The allowed server redirects git to the metadata service."""
     server.response = (
@@ -185,6 +187,7 @@ async def test_ssh_connects_to_the_address_that_was_checked(
         await checkouts.resolve(url, "main")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has Landlock")
 async def test_a_tool_cannot_ignore_the_proxy(server: FakeServer) -> None:
     """Go programs don't use a proxy for 127.0.0.1."""

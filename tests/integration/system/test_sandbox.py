@@ -30,6 +30,9 @@ from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directo
 from foretell.text.yaml import LoadedDocument, load_documents
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
+
 MIB = 1024**2
 LIMITS = Limits(
     timeout=timedelta(seconds=TIMEOUT), memory_bytes=128 * MIB, output_bytes=MIB, network=False
@@ -180,7 +183,6 @@ async def test_a_step_that_needs_too_much_memory_is_named(functions: FunctionSan
     assert await functions.run(eval, "1 + 1") == 2
 
 
-@pytest.mark.slow
 async def test_a_child_that_retains_too_much_memory_is_replaced(functions: FunctionSandbox) -> None:
     first = await functions.run(os.getpid)
     assert await functions.run(os.getpid) == first

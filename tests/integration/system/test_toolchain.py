@@ -230,6 +230,7 @@ async def test_a_package_without_the_tool_is_an_error(mirror: Mirror, package: b
     assert mirror.list_cached_files() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scheme", "reason"), [("http://", "127.0.0.1:1: no response"), ("", "expected a name or")]
 )

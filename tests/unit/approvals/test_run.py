@@ -258,6 +258,7 @@ async def test_two_pull_requests_can_have_the_same_merge_commit(project: Project
     assert (await project.apply())[1] == ["Applied", "Applied"]
 
 
+@pytest.mark.slow
 async def test_an_unplanned_pull_request_survives_a_canceled_and_a_failed_job(
     project: Project,
 ) -> None:
@@ -272,6 +273,7 @@ async def test_an_unplanned_pull_request_survives_a_canceled_and_a_failed_job(
     assert await project.apply() == {2: ["Needs approval"], 3: ["Applied"]}
 
 
+@pytest.mark.slow
 async def test_each_apply_that_is_cut_off_needs_a_new_approval(project: Project) -> None:
     thread = await project.merge("db")
     for _ in range(2):
@@ -284,6 +286,7 @@ async def test_each_apply_that_is_cut_off_needs_a_new_approval(project: Project)
     assert await project.apply() == {1: ["Applied"]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", [StackState.APPLIED, StackState.UP_TO_DATE, StackState.FAILED])
 async def test_deleting_the_report_revives_no_approval(project: Project, state: StackState) -> None:
     thread = await project.merge("db")
@@ -296,6 +299,7 @@ async def test_deleting_the_report_revives_no_approval(project: Project, state: 
         thread.confirm("lee")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", [StackState.APPLIED, StackState.UP_TO_DATE])
 async def test_an_earlier_report_revives_no_approval(project: Project, state: StackState) -> None:
     thread = await project.merge("db")
@@ -306,6 +310,7 @@ async def test_an_earlier_report_revives_no_approval(project: Project, state: St
     assert await project.apply() == {1: ["Needs approval"]}
 
 
+@pytest.mark.slow
 async def test_hiding_a_newer_pull_request_revives_no_approval(project: Project) -> None:
     older, newer = await project.merge("db"), await project.merge("db")
     await project.merge("dns")
@@ -315,6 +320,7 @@ async def test_hiding_a_newer_pull_request_revives_no_approval(project: Project)
     assert await project.apply() == {1: ["Needs approval"]}
 
 
+@pytest.mark.slow
 async def test_a_newer_pull_request_inherits_a_state_that_may_be_incomplete(
     project: Project,
 ) -> None:
@@ -379,6 +385,7 @@ async def test_independent_stacks_run_at_once_up_to_the_limit(project: Project) 
     assert (len(counts), max(counts)) == (4, 2)
 
 
+@pytest.mark.slow
 async def test_one_reaction_approves_all_environments_in_their_order(project: Project) -> None:
     thread = await project.merge("a-dev", "b-test", "c-staging", "d-prod", is_planned=False)
     assert await project.apply() == await project.apply() == {1: ["Needs approval"] * 4}
@@ -391,6 +398,7 @@ async def test_one_reaction_approves_all_environments_in_their_order(project: Pr
     assert all(f"| {code} |" in thread.find("Foretell Apply").body for code in codes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("merge", "is_rerun", "expected"),
     [
@@ -413,6 +421,7 @@ async def test_which_merge_job_resumes_a_failed_apply(
     assert await project.apply() == {1: [expected]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("number", "commenter", "text", "expected"),
     [
@@ -445,6 +454,7 @@ async def test_a_later_report_keeps_the_error_and_links_to_the_failed_job(projec
     assert FAILED.detail in thread.find("[the job](https://ci.example.com/1)").body
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("person", ["kim", "author"])
 @pytest.mark.parametrize("comment", ["Foretell Apply", "the plan", "reacts"])
 async def test_a_thumbs_down_cancels_the_failed_stack_and_those_after_it(
@@ -465,6 +475,7 @@ async def test_a_thumbs_down_cancels_the_failed_stack_and_those_after_it(
     assert await project.apply() == {1: ["Needs approval"] * 2}
 
 
+@pytest.mark.slow
 async def test_a_reader_cannot_cancel(project: Project) -> None:
     thread = await project.merge("db")
     await project.apply(FAILED)
@@ -472,6 +483,7 @@ async def test_a_reader_cannot_cancel(project: Project) -> None:
     assert await project.apply() == {1: ["Applied"]}
 
 
+@pytest.mark.slow
 async def test_moving_the_report_does_not_escape_a_cancellation(project: Project) -> None:
     thread = await project.merge("db")
     await project.apply(FAILED)
@@ -484,6 +496,7 @@ async def test_moving_the_report_does_not_escape_a_cancellation(project: Project
     assert await project.apply() == {1: ["Needs approval"]}
 
 
+@pytest.mark.slow
 async def test_a_later_pull_request_takes_over_a_failed_stack(project: Project) -> None:
     await project.merge("db")
     await project.apply(FAILED)
@@ -492,6 +505,7 @@ async def test_a_later_pull_request_takes_over_a_failed_stack(project: Project) 
     assert await project.apply() == {1: ["Skipped"], 2: ["Applied"]}
 
 
+@pytest.mark.slow
 async def test_people_cannot_approve_their_own_commits(project: Project) -> None:
     thread = await project.merge("db")
     project.pull_commits = [PullRequestCommit("head", (project.commits[0],), "kim", "kim", NOW)]
@@ -507,6 +521,7 @@ async def test_people_cannot_approve_their_own_commits(project: Project) -> None
 TWO_OF_SRE = ApproverRule("prod", users=("kim",), teams=("acme/sre",), count=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "approvers",
     [{0: TWO_OF_SRE}, {1: TWO_OF_SRE}, {0: TWO_OF_SRE, 1: ApproverRule("prod", ("kim", "eve"))}],
@@ -551,6 +566,7 @@ async def test_a_misspelled_environment_stops_the_apply(project: Project) -> Non
         await project.apply()
 
 
+@pytest.mark.slow
 async def test_canceling_a_failed_fix_does_not_release_production(project: Project) -> None:
     await project.merge("staging", "prod")
     await project.apply(FAILED)

@@ -64,6 +64,7 @@ def test_a_misspelled_command_gets_a_suggestion(capsys: pytest.CaptureFixture[st
     assert "Did you mean 'inventory'?" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_the_help_imports_no_command() -> None:
     modules = list_imported_modules("--help")
     assert not [

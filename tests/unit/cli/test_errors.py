@@ -70,6 +70,7 @@ def test_init_outside_a_repository_says_what_to_do(
     assert "`git init`" in error
 
 
+@pytest.mark.slow
 def test_a_newcomers_mistakes_get_a_next_step(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -47,6 +47,7 @@ def test_a_log_gets_plain_lines_while_nothing_ends(monkeypatch: pytest.MonkeyPat
     assert "tofu" not in describe_activity()
 
 
+@pytest.mark.slow
 def test_a_terminal_gets_one_line_that_is_erased(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("CI", "GITHUB_ACTIONS", "TF_BUILD"):
         monkeypatch.delenv(name, raising=False)

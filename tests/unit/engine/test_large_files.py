@@ -31,6 +31,7 @@ def test_the_logic_of_a_template(tmp_path: Path, mebibytes: int) -> None:
     assert changes_template_logic("main.jsonnet", files)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mebibytes", [1, 5])
 @pytest.mark.parametrize("name", ["pod.json", "pod.yaml"])
 def test_a_manifest(tmp_path: Path, name: str, mebibytes: int) -> None:
@@ -39,6 +40,7 @@ def test_a_manifest(tmp_path: Path, name: str, mebibytes: int) -> None:
     assert classify_file(name, files) is InputType.MANIFEST
 
 
+@pytest.mark.slow
 def test_a_large_data_file_is_not_a_manifest(tmp_path: Path) -> None:
     files = append_after_padding(
         tmp_path, "search.json", '["set the apiVersion field"]', mebibytes=5

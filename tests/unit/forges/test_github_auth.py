@@ -100,6 +100,7 @@ async def test_a_wrong_clock_is_corrected(minutes: int) -> None:
         assert await auth.get_token(REPO) == first
 
 
+@pytest.mark.slow
 async def test_a_key_can_be_replaced_without_a_restart() -> None:
     fake = make_fake_github()
     keys = [app_key()]

@@ -26,6 +26,7 @@ async def test_the_current_pull_request_is_read() -> None:
     assert from_fork.labels == ("plan",)
 
 
+@pytest.mark.slow
 async def test_all_changed_files_are_returned_or_none() -> None:
     fake = make_fake_github()
     async with open_client(fake) as github:

@@ -125,6 +125,7 @@ def test_a_mention_of_the_repository_is_not_a_reference(config: dict[str, object
     assert not refers_to(config, SHOP)
 
 
+@pytest.mark.slow
 def test_deeply_nested_config_is_supported() -> None:
     config: dict[str, object] = {"repoURL": "https://github.com/acme/shop"}
     for _ in range(100_000):

@@ -62,6 +62,7 @@ async def test_invalid_credentials_are_an_error_at_the_start(
     assert "canary" not in str(caught.value)
 
 
+@pytest.mark.slow
 async def test_the_settings_can_name_an_enterprise_server() -> None:
     fake = make_fake_github()
     fake.prefix = "/api/v3"

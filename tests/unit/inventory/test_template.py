@@ -225,6 +225,7 @@ async def test_endless_templates_are_stopped_and_others_still_work(
     assert await templates.render("{{ release.name }}", VARIABLES) == "web"
 
 
+@pytest.mark.slow
 async def test_parallel_renders_use_their_own_variables() -> None:
     async with Templates(size=2) as templates:
         renders = [templates.render("{{ n }}-{{ n }}", {"n": n}) for n in range(50)]

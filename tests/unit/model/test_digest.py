@@ -49,6 +49,7 @@ def tag_with_types(value: object) -> object:
             raise AssertionError(value)
 
 
+@pytest.mark.slow
 @given(st.lists(VALUES, max_size=4), st.lists(VALUES, max_size=4))
 def test_digests_are_equal_exactly_if_the_parts_are(
     first: list[object], second: list[object]
@@ -69,6 +70,7 @@ def test_moving_a_boundary_changes_the_digest(text: str, first: int, second: int
     assert (digest("v1", *split_text(first)) == digest("v1", *split_text(second))) is is_equal
 
 
+@pytest.mark.slow
 @given(st.dictionaries(TEXTS, VALUES, max_size=6), st.randoms(use_true_random=False))
 def test_the_order_of_a_mapping_does_not_matter(value: dict[str, object], random: Random) -> None:
     items = list(value.items())

@@ -133,6 +133,7 @@ def test_an_annotation_that_opens_an_ingress_is_not_metadata() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_version_that_is_no_longer_served_outranks_many_schema_changes() -> None:
     schema = "".join(f"      field{number}: {{0}}\n" for number in range(1_100))
     text = f"spec:\n  versions:\n  - name: v1\n    schema:\n{schema}    served: {{0}}\n"

@@ -59,6 +59,7 @@ def test_two_overrides_of_one_person_count_once(names: list[str]) -> None:
     )
 
 
+@pytest.mark.slow
 @given(st.integers(0, 10_000), NAMES)
 def test_an_overridden_denial_stays_visible(seed: int, names: list[str]) -> None:
     targets = RandomValues(seed).targets()

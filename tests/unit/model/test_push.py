@@ -71,6 +71,7 @@ def test_a_new_commit_alone_changes_no_target(status: Status) -> None:
     assert compare_commits((plan_commit(SECOND), plan_commit(FIRST))) == PushChanges(FIRST, same=1)
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(st.integers(0, 2**32))
 def test_a_plan_does_not_differ_from_itself(seed: int) -> None:

@@ -147,6 +147,7 @@ def test_a_target_has_the_reason_of_its_worst_agent(seed: int) -> None:
         )
 
 
+@pytest.mark.slow
 @given(seeds, st.randoms())
 def test_the_order_of_targets_does_not_matter(seed: int, random: Random) -> None:
     targets = RandomValues(seed).targets()

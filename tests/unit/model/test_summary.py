@@ -369,6 +369,7 @@ def select_target_ids(selector: str, targets: Sequence[TargetState]) -> set[str]
     }
 
 
+@pytest.mark.slow
 @given(seeds)
 def test_the_suggested_selector_omits_only_targets_that_are_proven_unchanged(
     seed: int,
@@ -394,6 +395,7 @@ def test_a_selector_that_is_too_long_is_not_suggested() -> None:
     compile_selector(selector)
 
 
+@pytest.mark.slow
 def test_a_selector_can_list_a_thousand_targets() -> None:
     prefix = "arn:aws:eks:eu-central-1:123456789012:cluster/shop"
     targets = [make_target(f"{prefix}-{n:04}", n > 0) for n in range(1001)]

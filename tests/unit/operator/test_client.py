@@ -126,6 +126,7 @@ async def test_the_first_kubeconfig_wins_and_its_paths_are_relative(tmp_path):
     )
 
 
+@pytest.mark.slow
 async def test_a_client_certificate_is_sent(tmp_path):
     command = (
         "openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -keyout key -out certificate "

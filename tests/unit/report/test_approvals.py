@@ -36,6 +36,7 @@ def test_no_output_has_the_approval_of_a_blocked_target(verdict: Verdict, is_sho
         assert (APPROVAL in output) is is_shown
 
 
+@pytest.mark.slow
 def test_approvals_end_the_comment_and_other_hashes_are_cut_short() -> None:
     fake = f"p2:{'b' * 64}"
     comment = format_comment(make_approved_report(500, message=f"{fake} {fake}: {fake.upper()}"))

@@ -42,6 +42,7 @@ def test_a_document_survives_a_round_trip(seed: int) -> None:
     assert encode_report(round_trip(copy)) == encode_report(copy)
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(seeds)
 def test_a_round_trip_keeps_counts_and_flags(seed: int) -> None:
@@ -163,6 +164,7 @@ def map_objects(value: Any, transform: Callable[[dict[str, Any]], dict[str, Any]
     return [map_objects(item, transform) for item in value] if isinstance(value, list) else value
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(seeds)
 def test_a_newer_command_line_reads_the_plan_of_an_older_server(seed: int) -> None:
@@ -179,6 +181,7 @@ def test_a_newer_command_line_reads_the_plan_of_an_older_server(seed: int) -> No
     assert (parsed.summary is None) == (report.summary is None)
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(seeds)
 def test_an_older_command_line_reads_the_plan_of_a_newer_server(seed: int) -> None:

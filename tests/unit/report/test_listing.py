@@ -30,6 +30,7 @@ def expand_all(listing: Listing, sections: list[Section]) -> Iterator[str]:
             yield section
 
 
+@pytest.mark.slow
 @given(TEXTS, TEXTS, st.integers(0, 3), st.sampled_from([0, 170]))
 def test_expanding_all_gaps_shows_each_line_once_with_its_number(
     old: str, new: str, context: int, padding: int

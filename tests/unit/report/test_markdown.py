@@ -89,6 +89,7 @@ def test_a_cut_table_still_has_correct_rows(seed: int, limit: int) -> None:
         )
 
 
+@pytest.mark.slow
 @settings(max_examples=50)
 @given(seeds, limits)
 def test_only_proven_unchanged_targets_are_shown_as_no_changes(seed: int, limit: int) -> None:
@@ -100,6 +101,7 @@ def test_only_proven_unchanged_targets_are_shown_as_no_changes(seed: int, limit:
     assert unchanged_rows <= unchanged
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 50, 2000])
 def test_a_large_table_leaves_room_for_the_summary(count: int) -> None:
     report = make_report(count)
@@ -124,6 +126,7 @@ def test_a_large_table_and_diffs_leave_room_for_denials() -> None:
     assert len(text) <= COMMENT_LIMIT
 
 
+@pytest.mark.slow
 def test_many_violations_leave_room_to_count_the_other_alerts() -> None:
     report = make_report(300)
     removed = ResourceChange("Namespace", "payments", Action.DELETE, diff="-a\n")
@@ -171,6 +174,7 @@ def test_a_comment_names_rules_that_deny_without_reason_or_fail() -> None:
     assert "the rule `broken` can't be evaluated: too slow" in text
 
 
+@pytest.mark.slow
 @given(hostile_texts)
 @example("\\|")
 @example("a\\|`<img src=x>`")

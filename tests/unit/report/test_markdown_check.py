@@ -93,6 +93,7 @@ def test_a_fair_share_is_the_largest_that_fits(sizes: list[int], budget: int) ->
         assert sum(min(size, share + 1) for size in sizes) > budget
 
 
+@pytest.mark.slow
 def test_each_kind_of_a_cut_section_is_shown_or_counted() -> None:
     results = [make_result(f"kind{index}", update_image("web", "1.2.0")) for index in range(4)]
     report = Scenario([make_target("prod", "eu", make_invocation(*results))]).report()

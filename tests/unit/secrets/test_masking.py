@@ -101,6 +101,7 @@ def test_overlapping_secrets_have_one_mask() -> None:
     assert Secrets(values=["abcd-fgh", "-fghijkl"]).mask_text("x abcd-fghijkl y") == "x *** y"
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.text(min_size=6, max_size=12), min_size=1, max_size=40),
     st.lists(st.text(max_size=8), min_size=1, max_size=4),
@@ -568,6 +569,7 @@ def test_the_data_of_a_secret_manifest_is_masked() -> None:
     assert masked == {**manifest, "data": {"any": "(sensitive value)"}}
 
 
+@pytest.mark.slow
 def test_masks_secrets_beyond_the_limit_of_the_prefilter() -> None:
     secrets = Secrets(values=[f"{number}-canary" for number in range(11_000)])
     assert secrets.mask_text("a 10999-canary b") == "a *** b"

@@ -134,6 +134,7 @@ def make_mark(value: Any, path: Path) -> Any:
     return {path[0]: make_mark(value[path[0]], path[1:])}
 
 
+@pytest.mark.slow
 @fuzz_settings
 @given(st.sampled_from(PLANS), st.data(), random_secrets())
 def test_a_secret_that_is_marked_once_is_in_no_output(plan: Any, data: Any, token: str) -> None:
@@ -166,6 +167,7 @@ def test_a_secret_that_is_marked_once_is_in_no_output(plan: Any, data: Any, toke
     assert json.dumps(token)[1:-1] not in output
 
 
+@pytest.mark.slow
 @fuzz_settings
 @given(st.data(), random_secrets())
 def test_a_value_of_a_secret_is_in_no_other_object(data: Any, token: str) -> None:
@@ -191,6 +193,7 @@ DOCUMENTS = st.sampled_from(
 )
 
 
+@pytest.mark.slow
 @fuzz_settings
 @given(
     OBJECT_NAMES,

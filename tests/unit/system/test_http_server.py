@@ -23,6 +23,7 @@ async def count_bytes(request: Request) -> int:
     return len(await request.body())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "prefix", [b"", HEADER + b"X: ", BODY, CHUNKS, HEADER + b"\r\n" + HEADER + b"X: "]
 )
@@ -51,6 +52,7 @@ def test_connections_send_small_responses_without_delay() -> None:
         assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
 
 
+@pytest.mark.slow
 async def test_an_incomplete_second_request_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "READ_TIMEOUT_SECONDS", 0.3)
     async with server.serve_app(app, "127.0.0.1", 0) as address:

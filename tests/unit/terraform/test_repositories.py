@@ -113,6 +113,7 @@ def repository(tmp_path: Path) -> Path:
     return directory
 
 
+@pytest.mark.slow
 async def test_the_head_counts_only_for_its_own_repository(
     tmp_path: Path, repository: Path
 ) -> None:
@@ -143,6 +144,7 @@ async def test_all_targets_of_a_plan_use_the_same_commit_of_a_branch(
     ).commit == newer
 
 
+@pytest.mark.slow
 async def test_a_revision_in_the_config_takes_precedence(tmp_path: Path, repository: Path) -> None:
     older, newer = commit_files(repository), commit_files(repository)
     side = make_side({}, checkout=Checkout(str(repository), older))

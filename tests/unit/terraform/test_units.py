@@ -274,6 +274,7 @@ MANY_FILES = {f"many/{number}.hcl": "" for number in range(MAX_CONFIGS + 50)}
 ANY_OF_MANY = '"../../../many/${get_env("E")}.hcl"'
 
 
+@pytest.mark.slow
 def test_a_unit_that_may_read_too_many_files_depends_on_everything(read: Read) -> None:
     stack = read(f"locals {{\n  a = read_terragrunt_config({ANY_OF_MANY})\n}}\n", MANY_FILES)
 
@@ -281,6 +282,7 @@ def test_a_unit_that_may_read_too_many_files_depends_on_everything(read: Read) -
     assert not get_unit(stack).problem
 
 
+@pytest.mark.slow
 def test_any_input_may_be_secret_if_a_unit_may_read_too_many_files(read: Read) -> None:
     stack = read(f"inputs = {{\n  a = read_terragrunt_config({ANY_OF_MANY})\n}}\n", MANY_FILES)
 
@@ -350,6 +352,7 @@ def test_mocks_in_an_upstreams_json_include_are_an_error(read: Read, tmp_path: P
         prepare_unit(stack, work, work, tools)
 
 
+@pytest.mark.slow
 def test_a_stack_file_has_the_files_that_its_generated_units_find(read: Read) -> None:
     unit = 'unit "NAME" {\n  source = "${get_repo_root()}/units/a"\n  path = "NAME"\n}\n'
     units = (unit.replace("NAME", f"a{number}") for number in range(MAX_CONFIGS + 1))

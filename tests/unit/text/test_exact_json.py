@@ -66,6 +66,7 @@ def test_only_objects_and_lists_are_embedded_json() -> None:
     assert parse_json_container("") is None
 
 
+@pytest.mark.slow
 @given(st.recursive(st.none() | st.booleans() | st.integers() | st.text(), st.lists))
 def test_written_json_is_read_back_equal(value: object) -> None:
     assert is_same_value(loads(dumps(value)), loads(dump_canonical(value)))

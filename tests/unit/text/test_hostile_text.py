@@ -75,6 +75,7 @@ def test_processes_any_text_in_linear_time(function: str) -> None:
         assert grows_linearly(process, make_text), f"it's quadratic for {make_text(3)!r}"
 
 
+@pytest.mark.slow
 def test_quadratic_work_is_noticed() -> None:
     assert not grows_linearly(re.compile(r"a++b").search, "a".__mul__)
 

@@ -43,6 +43,7 @@ def normalize_numbers(item: Any) -> Any:
     return [normalize_numbers(part) for part in item] if isinstance(item, list) else item
 
 
+@pytest.mark.slow
 @fuzz_settings
 @given(VALUES)
 def test_written_value_is_read_back(item: Any) -> None:

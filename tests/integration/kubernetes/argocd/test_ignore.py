@@ -43,6 +43,7 @@ async def test_changes_to_the_application_without_a_rule_show(harness: ArgoCdHar
     assert "-  syncPolicy:" in change.diff
 
 
+@pytest.mark.slow
 async def test_a_jq_expression_that_fails_on_the_application_is_a_warning(
     harness: ArgoCdHarness,
 ) -> None:

@@ -59,6 +59,7 @@ async def test_no_chart_output_contains_a_temporary_name(
     assert await _has_changes(name, tracking, multi_source=multi_source) is False
 
 
+@pytest.mark.slow
 async def test_names_around_every_limit_render_without_a_change() -> None:
     """A temporary name keeps 39 characters of the name. The chart cuts at `MAX_LENGTHS`."""
     around = {limit + offset for limit in (39, *MAX_LENGTHS) for offset in (-1, 0, 1)}

@@ -71,6 +71,7 @@ async def test_an_untrusted_certificate_is_a_permanent_error(server: str) -> Non
             await argocd.get_application("web")
 
 
+@pytest.mark.slow
 async def test_a_port_without_tls_is_a_permanent_error() -> None:
     async with FakeArgoCD({"token": ADMIN}).serve() as address:
         secure = address.replace("http://", "https://")

@@ -36,6 +36,7 @@ def fill_path(path: str, workspace: str) -> str:
 OPERATIONS = list(list_operations())
 
 
+@pytest.mark.slow
 async def test_only_health_checks_work_without_a_token(idle_api: ApiHarness) -> None:
     credentials = ({}, {"Authorization": "Bearer ft_x_y"}, {"Authorization": "Basic eDp5"})
     async with idle_api.client("") as client:
@@ -52,6 +53,7 @@ async def test_only_health_checks_work_without_a_token(idle_api: ApiHarness) -> 
                     assert response.headers["Content-Type"] == "application/problem+json"
 
 
+@pytest.mark.slow
 async def test_other_workspaces_look_like_missing_ones(idle_api: ApiHarness) -> None:
     foreign_id = idle_api.workspaces["shop"].id
     async with idle_api.client("rival") as client:
@@ -84,6 +86,7 @@ async def test_ids_of_other_workspaces_are_not_found(idle_api: ApiHarness) -> No
     assert untouched.name == "Web"
 
 
+@pytest.mark.slow
 async def test_each_role_includes_the_lower_ones(idle_api: ApiHarness) -> None:
     plan = await idle_api.submit(**NO_WAIT)
     read, submit, save = [], [], []

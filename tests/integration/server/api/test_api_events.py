@@ -29,6 +29,9 @@ from tests.support.server.api_harness import (
 )
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
+
 WEB = DeploymentRef("shop", "web")
 
 

@@ -260,6 +260,7 @@ async def test_a_misspelled_agent_type_is_refused(idle_api: ApiHarness) -> None:
         assert "'hled' is installed; did you mean 'held'?" in refused.json()["errors"][0]["message"]
 
 
+@pytest.mark.slow
 async def test_plans_compare_with_the_recorded_version(api: ApiHarness) -> None:
     path = f"{SHOP}/deployments/web/targets"
     body = {"tag": "v1", "variables": {"a": 1}, "contentHash": "sha:0"}

@@ -35,6 +35,9 @@ from tests.support.server.api_harness import (
 )
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
+
 RFC_BODY = """{
     "tag": "pr-456-3f9c1d2",
     "config": {},
@@ -309,7 +312,6 @@ async def test_a_reached_limit_has_retry_after(store: Store, database: str) -> N
     assert int(response.headers["Retry-After"]) > 0
 
 
-@pytest.mark.slow
 async def test_waiting_ends_with_the_plan(idle_api: ApiHarness) -> None:
     idle_api.agent.unpaused.clear()
     async with idle_api.client() as client, run_worker(idle_api):

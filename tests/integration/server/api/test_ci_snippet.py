@@ -33,6 +33,7 @@ def load_workflow() -> dict[str, Any]:
     return document.value
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not (shutil.which("curl") and shutil.which("jq")), reason="needs curl and jq")
 async def test_the_documented_workflow_plans_without_a_stored_secret(idle_api: ApiHarness) -> None:
     github = FastAPI()

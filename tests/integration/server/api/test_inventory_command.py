@@ -24,6 +24,7 @@ async def file(
         yield str(tmp_path / "foretell.yaml")
 
 
+@pytest.mark.slow
 async def test_a_missing_workspace_is_created_only_with_the_option(
     file: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -35,6 +36,7 @@ async def test_a_missing_workspace_is_created_only_with_the_option(
     assert "no changes" in capsys.readouterr().out.splitlines()
 
 
+@pytest.mark.slow
 async def test_warnings_of_the_server_are_printed_once(
     file: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -52,6 +54,7 @@ policies: [{name: guard, rules: [{planValidationOpa: {name: r, rego: DEAD}}]}]
     ]
 
 
+@pytest.mark.slow
 async def test_creating_a_workspace_needs_an_instance_admin(
     file: str,
     idle_api: ApiHarness,
@@ -63,6 +66,7 @@ async def test_creating_a_workspace_needs_an_instance_admin(
     assert "add environments" not in capsys.readouterr().out
 
 
+@pytest.mark.slow
 async def test_a_missing_server_names_the_option(
     file: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -24,6 +24,7 @@ async def test_a_pipeline_can_plan_with_its_oidc_token(oidc_api: ApiHarness) -> 
     assert (response.status_code, read.status_code, saved.status_code) == (202, 200, 403)
 
 
+@pytest.mark.slow
 async def test_a_pipeline_has_no_role_in_other_workspaces(oidc_api: ApiHarness) -> None:
     enable_oidc(oidc_api, GRANT.model_copy(update={"role": Role.ADMIN}))
     rival = oidc_api.workspaces["rival"]

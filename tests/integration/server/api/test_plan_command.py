@@ -11,6 +11,7 @@ from tests.support.server.api_harness import ApiHarness, serve_locally
 DEPLOYMENT_OPTIONS = ["-w", "shop", "-d", "web"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait", ["--wait", "--no-wait"])
 async def test_the_command_that_shows_the_plan_again_is_printed_to_stderr(
     wait: str, api: ApiHarness, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -21,6 +21,7 @@ def run(*arguments: str) -> str:
     return result.stdout
 
 
+@pytest.mark.slow
 def test_tokens_can_be_created_listed_and_revoked() -> None:
     text = run("create", "ci", "--role", "admin", "--expires-in", "7d").strip()
     assert text.startswith("ft_")
@@ -35,6 +36,7 @@ def test_tokens_can_be_created_listed_and_revoked() -> None:
         run("revoke", id)
 
 
+@pytest.mark.slow
 def test_a_token_without_expiry_does_not_look_revoked() -> None:
     run("create", "ci", "--role", "admin")
     assert "never" in run("list")
@@ -56,6 +58,7 @@ def test_an_invalid_token_id_names_the_command_that_lists_them() -> None:
         run("revoke", "nope")
 
 
+@pytest.mark.slow
 def test_a_token_can_have_an_expiry() -> None:
     run("create", "ci", "--role=admin", "--expires-in=30m")
 

@@ -118,6 +118,7 @@ async def test_unsigned_and_large_bodies_are_not_read(webhook: WebhookHarness) -
     assert (unsigned.status_code, large.status_code) == (401, 413)
 
 
+@pytest.mark.slow
 async def test_a_body_without_a_length_is_limited_too(webhook: WebhookHarness) -> None:
     sent = 0
 
@@ -261,6 +262,7 @@ async def test_old_deliveries_are_ignored(webhook: WebhookHarness) -> None:
         assert (await webhook.deliver(event, name)).status_code == 204
 
 
+@pytest.mark.slow
 async def test_a_closed_pull_request_is_deleted_after_thirty_days(webhook: WebhookHarness) -> None:
     webhook.pull.update(state="closed")
     await webhook.process(webhook.pull.event("closed"))

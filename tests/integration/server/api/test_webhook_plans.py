@@ -27,6 +27,9 @@ from tests.support.server.webhook_harness import (
 )
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
+
 SECOND = timedelta(seconds=1)
 FRONT = "c0000000-0000-4000-8000-000000000001"
 

@@ -23,6 +23,8 @@ from tests.support.forges.reporter_harness import (
 from tests.support.paths import ROOT
 from tests.support.services.github import Fault
 
+pytestmark = pytest.mark.slow
+
 
 async def test_the_check_of_a_removed_target_is_skipped(harness: ReporterHarness) -> None:
     await harness.report_completed(

@@ -17,6 +17,8 @@ from tests.support.services.github import Fault, Limits
 from tests.support.services.github.rate_limits import RateLimitCounter
 from tests.support.store_contract.harness import StoreHarness
 
+pytestmark = pytest.mark.slow
+
 
 async def test_the_comment_is_created_at_the_start_and_updated_with_the_result(
     harness: ReporterHarness,
@@ -270,7 +272,6 @@ async def test_the_result_is_written_after_rate_limits_have_ended(harness: Repor
     assert harness.fake.clock.now() - started_at >= timedelta(seconds=2 + 1 + 3 * 60)
 
 
-@pytest.mark.slow
 async def test_many_pull_requests_at_once_all_get_their_comment(harness: ReporterHarness) -> None:
     harness.fake.rate_limits = RateLimitCounter(Limits(writes_per_minute=15))
     plans = []

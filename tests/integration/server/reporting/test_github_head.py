@@ -38,6 +38,9 @@ from tests.support.forges.github_events import MERGE_BASE, Pull
 from tests.support.forges.reporter_harness import DENIED
 from tests.support.services.github import FakeGithub, Fault
 
+pytestmark = pytest.mark.slow
+
+
 REPOSITORY = "acme/shop"
 LABELS = {"github/owner": "acme", "github/repo": "shop"}
 UNKNOWN = Done((make_result(has_changes=None),))
@@ -214,7 +217,6 @@ async def test_planning_one_deployment_of_a_draft_passes_no_check(head: HeadHarn
     assert (len(head.comments), head.list_checks()) == (1, {"foretell / plan": "action_required"})
 
 
-@pytest.mark.slow
 async def test_a_rerun_plans_all_deployments_again(head: HeadHarness) -> None:
     head.outcomes = {"api": BROKEN, "web": BROKEN}
     await head.process(head.pull.event("opened"))

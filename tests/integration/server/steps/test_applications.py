@@ -115,6 +115,7 @@ async def test_an_application_without_a_result_is_an_error_of_the_agent(
     assert list_rows((await harness.run_plan())[1]) == {"r00": "Error"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("application", "calls"), [(WEB, 1), (BROKEN, 2)], ids=["copied", "errored"]
 )

@@ -53,6 +53,7 @@ def install_leaking_agent(harness: EngineHarness) -> EngineHarness:
     return harness
 
 
+@pytest.mark.slow
 async def test_a_secret_in_an_agents_error_is_never_stored(
     harness: EngineHarness, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -73,6 +74,7 @@ async def test_a_secret_in_an_agents_error_is_never_stored(
     assert CANARY not in "".join([*outputs, *capfd.readouterr()])
 
 
+@pytest.mark.slow
 async def test_the_worker_logs_no_secret(
     harness: EngineHarness, capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -372,6 +372,7 @@ async def test_a_plan_has_no_targets_of_other_deployments(harness: EngineHarness
     assert len(report.targets) == 1
 
 
+@pytest.mark.slow
 async def test_a_large_request_is_not_copied_to_many_targets(harness: EngineHarness) -> None:
     harness.resources = make_resources(100)
     await harness.save_inventory()

@@ -23,6 +23,9 @@ from tests.support.engine.harness import (
     with_agents,
 )
 
+pytestmark = pytest.mark.slow
+
+
 CANARY = "canary-7f3a"
 
 

@@ -61,6 +61,7 @@ async def test_a_plan_without_github_logs_no_missing_credentials(harness: Engine
     assert [line["event"] for line in lines] == ["plan.finished"]
 
 
+@pytest.mark.slow
 async def test_many_settled_targets_are_one_update_and_the_result_has_no_delay(
     harness: EngineHarness,
 ) -> None:

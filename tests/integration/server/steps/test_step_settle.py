@@ -21,6 +21,8 @@ from tests.support.engine.fakes import FakeAgents, RecordingReporter
 from tests.support.engine.harness import EngineHarness, make_resources
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_plan_with_an_unsettled_invocation_is_not_complete(harness: EngineHarness) -> None:
     harness.resources = make_resources(2)

@@ -198,6 +198,7 @@ async def test_a_newer_plan_supersedes_an_older_one_of_the_same_pull_request(
         assert (await harness.get_plan(submitted.id)).status is PlanStatus.COMPUTING
 
 
+@pytest.mark.slow
 async def test_a_finished_plan_that_is_superseded_expires_sooner(harness: EngineHarness) -> None:
     await harness.save_inventory()
     old, _ = await harness.run_plan(REQUEST)

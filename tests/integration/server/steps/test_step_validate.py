@@ -21,6 +21,9 @@ from tests.support.engine.fakes import FakeAgents, ScriptedValidator
 from tests.support.engine.harness import EngineHarness, make_policy, make_resources
 from tests.support.tools.downloads import make_opa
 
+pytestmark = pytest.mark.slow
+
+
 DENIED = Verdict(
     "gate", "no", VerdictStatus.DENIED, denials=(Denial("not on Fridays", {"day": "Fri"}),)
 )

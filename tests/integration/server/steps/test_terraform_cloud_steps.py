@@ -23,6 +23,8 @@ from tests.support.terraform.cloud_harness import (
     open_terraform_cloud,
 )
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def cloud(tmp_path: Path) -> AsyncIterator[TerraformCloudHarness]:

@@ -49,12 +49,14 @@ def test_the_schema_has_the_required_columns(new_database: str) -> None:
     assert _list_columns(new_database) >= REQUIRED_COLUMNS
 
 
+@pytest.mark.slow
 def test_migrating_twice_changes_nothing(new_database: str) -> None:
     before = _list_columns(new_database)
     migrate(new_database)
     assert _list_columns(new_database) == before
 
 
+@pytest.mark.slow
 async def test_simultaneous_migrations_are_applied_once(
     empty_database: str, new_database: str
 ) -> None:
@@ -62,6 +64,7 @@ async def test_simultaneous_migrations_are_applied_once(
     assert _list_columns(empty_database) >= REQUIRED_COLUMNS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("revision", ["0001", "0011_standard_terms"])
 def test_a_database_from_before_the_first_migration_is_left_untouched(
     empty_database: str, revision: str
@@ -76,6 +79,7 @@ def test_a_database_from_before_the_first_migration_is_left_untouched(
     assert execute(empty_database, "TABLE alembic_version") == [(revision,)]
 
 
+@pytest.mark.slow
 def test_a_failed_migration_changes_nothing(empty_database: str) -> None:
     with psycopg.connect(empty_database, autocommit=True) as connection:
         connection.execute("CREATE TABLE token (id INTEGER)")
@@ -98,6 +102,7 @@ def test_a_missing_server_is_unavailable() -> None:
         migrate(f"postgresql://nobody@/none?host=/nowhere-{uuid4()}")
 
 
+@pytest.mark.slow
 def test_the_command_reports_whether_it_migrated(empty_database: str, monkeypatch, capsys) -> None:
     monkeypatch.setenv("FORETELL_DATABASE_URL", empty_database)
 

@@ -165,6 +165,7 @@ async def test_an_exception_in_a_transaction_reaches_the_caller(harness: StoreHa
             raise KeyError("mine")
 
 
+@pytest.mark.slow
 async def test_a_server_that_never_responds_is_unavailable() -> None:
     with pytest.raises(Unavailable, match="the database does not respond"):
         await open_store(
@@ -211,6 +212,7 @@ async def test_a_connection_is_replaced_after_a_large_document(database: str) ->
     assert pids[0] == pids[1] != pids[2]
 
 
+@pytest.mark.slow
 async def test_a_connection_is_replaced_after_many_jobs(database: str) -> None:
     store = await open_store(database, size=1)
     try:
@@ -277,6 +279,7 @@ async def test_a_store_survives_a_server_restart() -> None:
             await anext(notifications)
 
 
+@pytest.mark.slow
 async def test_a_store_closes_connections_that_it_is_checking(new_database: str) -> None:
     count_connections = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()"
     for iterations in range(20):

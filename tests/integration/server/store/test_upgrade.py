@@ -57,6 +57,7 @@ async def test_a_database_of_the_first_schema_keeps_its_plans_records_and_overri
         assert "no-deletes" in (await server.client.get("/v1/workspaces/shop/overrides")).text
 
 
+@pytest.mark.slow
 def test_old_workers_can_use_a_newer_schema(new_database: str) -> None:
     """During a rolling update, old pods keep running after the first new pod has migrated."""
     execute(new_database, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
@@ -72,6 +73,7 @@ def test_old_workers_can_use_a_newer_schema(new_database: str) -> None:
             assert not (is_required and table in old_tables), f"{table}.{column} needs a default"
 
 
+@pytest.mark.slow
 async def test_a_server_is_not_ready_with_another_schema(new_database: str, tmp_path: Path) -> None:
     reasons = {
         "ALTER TABLE deployment_plan DROP push": "deployment_plan.push",
@@ -97,6 +99,7 @@ def test_the_readiness_check_knows_the_newest_schema(database: str) -> None:
     assert json.loads(file.read_text()) == schema, "run this test with FORETELL_WRITE_GOLDEN=1"
 
 
+@pytest.mark.slow
 def test_a_migration_never_changes() -> None:
     texts = {file.name: file.read_text() for file in (MIGRATIONS / "versions").glob("0*")}
     texts["0012_schema: the queue"] = make_install_sql()  # a new PgQueuer needs a migration too

@@ -19,6 +19,9 @@ from tests.support.server.api_harness import CANARY
 from tests.support.server.fleet import Fleet, make_results
 from tests.support.server.pages import find_target, read_page
 
+pytestmark = pytest.mark.slow
+
+
 MARKUP = "<img src=x>"
 MANIFESTS = f"""\
 apiVersion: v1

@@ -22,8 +22,9 @@ from tests.support.engine.faulty_store import FaultyStore
 from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path
 from tests.support.server.pages import NEXT_PUSH, find_target, read_page
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 async def test_the_three_views_and_their_filters(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     expected = {
@@ -96,7 +97,6 @@ async def test_a_result_without_a_diff_is_never_shown_as_unchanged(
     assert "no changes" not in (text + await read_page(client, "/w/shop")).lower()
 
 
-@pytest.mark.slow
 async def test_review_marks_belong_to_a_person_and_survive_a_push_of_other_groups(
     fleet: Fleet,
 ) -> None:

@@ -11,6 +11,9 @@ from tests.support.server.fleet import SAME_ORIGIN
 from tests.support.server.pages import find_target
 from tests.support.server.stepped_server import REPOSITORY, SteppedServer, open_stepped_server
 
+pytestmark = pytest.mark.slow
+
+
 SHA = Pull().sha
 
 

@@ -15,6 +15,8 @@ from tests.support.engine.fakes import RecordingReporter
 from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path, make_results
 from tests.support.server.pages import NEXT_PUSH, find_target, read_page
 
+pytestmark = pytest.mark.slow
+
 
 async def retry(fleet: Fleet, path: str, group: str = "") -> Plan:
     """Fix all errors, request a retry, and complete it."""
@@ -28,7 +30,6 @@ async def retry(fleet: Fleet, path: str, group: str = "") -> Plan:
     return plan
 
 
-@pytest.mark.slow
 async def test_a_retry_plans_the_errored_targets_and_reports_all_targets(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan(github=PULL_REQUEST)
     first = await retry(fleet, path, await find_target(client, path, "af-south-01"))
@@ -116,7 +117,6 @@ async def test_a_double_click_creates_one_retry_that_the_webhook_manages(fleet: 
     assert first.id == second.id == managed.id
 
 
-@pytest.mark.slow
 async def test_a_plan_without_a_pull_request_can_be_retried_repeatedly(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     for minutes in range(3):

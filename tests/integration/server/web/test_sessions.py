@@ -3,6 +3,7 @@
 import re
 from datetime import timedelta
 
+import pytest
 from structlog.testing import capture_logs
 
 from foretell.frozen import replace
@@ -19,6 +20,7 @@ async def add_token(fleet: Fleet, name: str, valid_for: timedelta = timedelta(da
     return token.id
 
 
+@pytest.mark.slow
 async def test_every_page_of_a_workspace_needs_a_session_for_it(fleet: Fleet) -> None:
     names = {"workspace": "shop", "deployment": "storefront", "plan": (await fleet.submit()).id}
     rival, anonymous = await fleet.sign_in("rival"), fleet.api.client("")

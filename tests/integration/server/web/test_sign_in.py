@@ -130,6 +130,7 @@ def login(fleet: Fleet) -> FakeLogin:
     return login
 
 
+@pytest.mark.slow
 async def test_groups_give_roles_until_the_session_or_the_grant_ends(login: FakeLogin) -> None:
     sre, staff = await login.sign_in(), await login.sign_in(groups="staff")
     assert "rival" not in (await sre.get("/")).text
@@ -189,6 +190,7 @@ async def test_the_user_info_of_the_same_account_adds_missing_claims(login: Fake
     assert "another account" in await login.read_refusal(groups=None, sub="2")
 
 
+@pytest.mark.slow
 async def test_an_outage_stops_only_new_sign_ins_and_nothing_leaks(login: FakeLogin) -> None:
     with capture_logs() as log:
         signed_in, browser = await login.sign_in(), login.open_browser()
@@ -209,6 +211,7 @@ async def test_an_outage_stops_only_new_sign_ins_and_nothing_leaks(login: FakeLo
         assert secret not in everything
 
 
+@pytest.mark.slow
 async def test_a_hostile_name_is_text_and_a_new_name_is_no_second_person(login: FakeLogin) -> None:
     path = await login.fleet.plan()
     for sub, name in (("1", "<b>kim\n\u202e\0" + "x" * 999), ("1", "renamed"), ("2", "lee")):

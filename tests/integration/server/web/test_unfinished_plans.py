@@ -25,6 +25,8 @@ from tests.support.report.golden_plans import UNCHANGED, Scenario, make_target
 from tests.support.server.fleet import PULL_REQUEST, Fleet, get_page_path
 from tests.support.server.pages import read_page
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_finished_target_shows_its_diff_and_verdict_at_once(fleet: Fleet) -> None:
     plan = await fleet.submit(github=PULL_REQUEST)

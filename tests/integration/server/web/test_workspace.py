@@ -54,6 +54,7 @@ async def test_a_long_version_keeps_its_end(fleet: Fleet) -> None:
     assert "release-2027-01-01-s…-production-build-2 (1)" in staging
 
 
+@pytest.mark.slow
 async def test_a_cell_names_only_three_versions(fleet: Fleet) -> None:
     for number, name in enumerate(CLUSTERS):
         await fleet.record("storefront", f"v{number}", f'resource.name == "{name}"')
@@ -78,6 +79,7 @@ async def test_a_live_baseline_needs_no_record(fleet: Fleet, attribute: str, val
     assert "Not recorded" not in await read_page(await fleet.sign_in(), "/w/shop/web")
 
 
+@pytest.mark.slow
 async def test_a_bad_selector_affects_only_its_row(fleet: Fleet) -> None:
     await add_deployment(fleet, "broken", "resource.name > 1")
 
@@ -87,6 +89,7 @@ async def test_a_bad_selector_affects_only_its_row(fleet: Fleet) -> None:
     assert matrix["Web"] == ["Not recorded 2 targets", "Not recorded 10 targets"]
 
 
+@pytest.mark.slow
 async def test_a_cell_links_to_pages_of_exactly_its_targets(fleet: Fleet) -> None:
     await fleet.put_clusters(
         {f"stage-{number}": "" for number in range(10, 25)} | {"no-staging": ""}

@@ -16,6 +16,7 @@ from tests.support.server.live_server import run_server
 from tests.support.waiting import TIMEOUT
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("group_size", [1, 100])
 async def test_later_jobs_overtake_those_with_slack(database: str, group_size: int) -> None:
     large = []

@@ -32,6 +32,9 @@ from foretell.server.worker.groups import GroupQueueManager
 from foretell.server.worker.queue import Handler, Queue, QueueOptions
 from tests.support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.slow
+
+
 FAST_OPTIONS = QueueOptions(
     retry_after=timedelta(milliseconds=50),
     grace_period=timedelta(milliseconds=200),
@@ -234,7 +237,6 @@ class TestReruns:
             await wait_until_empty(dsn)
         assert handler.ids == ["p", "p"]
 
-    @pytest.mark.slow
     async def test_a_failed_step_is_retried(self, dsn: str) -> None:
         async def fail_three_times(_: str) -> None:
             if len(handler.ids) <= 3:
@@ -275,7 +277,6 @@ class TestReruns:
 
 
 class TestRecovery:
-    @pytest.mark.slow
     async def test_the_jobs_of_a_killed_worker_are_taken_over(self, dsn: str) -> None:
         await add_jobs(dsn, Job(Step.INVOKE, "i"))
         child = await asyncio.create_subprocess_exec(  # noqa: TID251
@@ -359,7 +360,6 @@ class TestRecovery:
             await handler.wait_for_calls(2)
         assert handler.ids == ["before", "after"]
 
-    @pytest.mark.slow
     async def test_work_survives_a_killed_and_restarted_server(self) -> None:
         with tempfile.TemporaryDirectory(prefix="fq-") as directory:
             server = EmbeddedPostgres(Path(directory))

@@ -55,6 +55,7 @@ async def plan_with_crashes(harness: TerraformCloudHarness, id: str, rng: random
     raise AssertionError("still pending after 200 calls")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 3])
 async def test_random_errors_lead_to_one_run_with_one_result(tmp_path: Path, seed: int) -> None:
     rng = random.Random(seed)

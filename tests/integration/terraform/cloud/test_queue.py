@@ -80,6 +80,7 @@ async def test_a_plan_of_many_targets_does_not_fill_the_queue(
     assert not harness.has_listed_runs
 
 
+@pytest.mark.slow
 async def test_a_waiting_target_says_so_and_uploads_nothing(harness: TerraformCloudHarness) -> None:
     await fill_queue(harness)
     pending = await poll_once(harness, "i-late", None, 1)
@@ -88,6 +89,7 @@ async def test_a_waiting_target_says_so_and_uploads_nothing(harness: TerraformCl
     assert len(harness.fake.state.configuration_versions) == MAX_PENDING + 1
 
 
+@pytest.mark.slow
 async def test_a_queue_full_of_other_runs_does_not_block_a_plan(
     harness: TerraformCloudHarness,
 ) -> None:
@@ -106,6 +108,7 @@ async def test_a_queue_full_of_other_runs_does_not_block_a_plan(
     assert waiting == [False] * GUARANTEED_QUEUE_SLOTS + [True] * 2
 
 
+@pytest.mark.slow
 async def test_waiting_targets_time_out_with_the_queue_deadline(
     harness: TerraformCloudHarness,
 ) -> None:
@@ -128,6 +131,7 @@ async def test_a_queued_run_shows_its_position(harness: TerraformCloudHarness) -
     assert pending.message.endswith("is pending, number 2 in the queue")
 
 
+@pytest.mark.slow
 async def test_without_a_known_capacity_runs_are_not_limited(
     harness: TerraformCloudHarness,
 ) -> None:

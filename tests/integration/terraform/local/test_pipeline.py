@@ -82,6 +82,7 @@ async def test_a_job_that_comments_does_not_expose_its_secrets(
     assert not (jobs.directory / "bin/calls").exists()
 
 
+@pytest.mark.slow
 async def test_the_second_job_reads_only_the_plan_of_its_own_files(jobs: Jobs) -> None:
     with pytest.raises(AgentRejected, match="saved no plan"):
         await jobs.load()

@@ -171,6 +171,7 @@ async def test_the_drift_of_an_unaffected_stack_is_not_handed_over(change: Chang
     assert not change.effects["app"].changed
 
 
+@pytest.mark.slow
 async def test_a_plan_that_misses_a_change_is_unknown(change: Change) -> None:
     change.plans["network"] = {"owner": CHANGED}
     change.configs["dns"] = {"dependsOn": ["../network"]}
@@ -204,6 +205,7 @@ async def test_cycles_and_unknown_directories_are_errors(change: Change) -> None
     assert "the directory live/dev/x has no stack." in summary["dns"]
 
 
+@pytest.mark.slow
 async def test_the_reader_of_a_changed_stack_that_is_no_target_is_unknown(change: Change) -> None:
     change.targets = ["app", "dns"]
     change.configs["dns"] = {"dependsOn": ["../network"]}
@@ -215,6 +217,7 @@ async def test_the_reader_of_a_changed_stack_that_is_no_target_is_unknown(change
     assert await change.plan() == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "reader",
     [

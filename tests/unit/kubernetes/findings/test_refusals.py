@@ -83,6 +83,7 @@ def test_crd_stops_serving_a_version_in_use() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_large_objects() -> None:
     small, medium, large = (
         make("v1/ConfigMap", "maps", data={"a": "map " * count}) for count in (1, 70_000, 270_000)
@@ -91,6 +92,7 @@ def test_large_objects() -> None:
     assert summarize(find([medium], [large])) == ["fails too-large"]
 
 
+@pytest.mark.slow
 def test_release_that_helm_cannot_store() -> None:
     noise = random.Random(1)
     objects = [

@@ -165,6 +165,7 @@ def list_locations(node: Any) -> list[tuple[Any, Any]]:
     return result
 
 
+@pytest.mark.slow
 @given(st.sampled_from(PLANS), st.integers(min_value=0), JSON_VALUES)
 def test_shows_or_refuses_a_plan_with_any_value_anywhere(original, index, value) -> None:
     document = json.loads(json.dumps(original))
