@@ -218,6 +218,9 @@ class Side:
         }
 
 
+TERRAFORM_AGENTS = ("terraform", "terraform-cloud", "tfe")
+
+
 @dataclass(frozen=True, slots=True)
 class AgentRef:
     """The identity of a job agent, as reports show it."""
@@ -228,7 +231,7 @@ class AgentRef:
 
     @property
     def is_terraform(self) -> bool:
-        return self.type.startswith("terra")
+        return self.type in TERRAFORM_AGENTS
 
 
 @dataclass(frozen=True, slots=True)

@@ -206,3 +206,8 @@ def test_a_context_uses_the_side_that_exists() -> None:
     assert make_context(None, old).side is old
     with pytest.raises(InvalidRequest):
         _ = make_context(None, None).side
+
+
+@pytest.mark.parametrize(("agent_type", "expected"), [("tfe", True), ("terrarium", False)])
+def test_a_terraform_agent_is_known_by_its_whole_type(agent_type: str, expected: bool) -> None:
+    assert AgentRef(AgentId("a"), "agent", agent_type).is_terraform is expected

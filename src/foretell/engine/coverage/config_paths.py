@@ -20,7 +20,7 @@ from fnmatch import fnmatchcase
 from foretell.engine.coverage.inputs import ComparedFiles
 from foretell.inventory.repository import READS_LABEL
 from foretell.model.config_merge import merge_config
-from foretell.model.context import Side
+from foretell.model.context import TERRAFORM_AGENTS, Side
 from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.model.plan import JsonObject
 from foretell.text.nested import find_strings, get_field, map_strings
@@ -29,7 +29,6 @@ from foretell.text.paths import list_parents
 _ROOT = ""
 _WILDCARD = "*"
 _THIS_REPOSITORY_URL = "."
-_TERRAFORM_AGENTS = ("terraform", "terraform-cloud", "tfe")
 _PATH_KEYS = ("chart", "path", "valuesFiles", "helm.valuesFiles", "repository.path")
 _EXPRESSION = re.compile(r"\{\{([^{}]*)\}\}")
 _APPLICATION_PATH = re.compile(r"""\bpath: *["']?([^\s"',}]+)""")
@@ -108,7 +107,7 @@ def _find_paths(
     agent_type: str, config: JsonObject, metadata: JsonObject, files: ComparedFiles
 ) -> ConfigPaths:
     repository = config.get("repository")
-    if agent_type in _TERRAFORM_AGENTS and isinstance(repository, Mapping):
+    if agent_type in TERRAFORM_AGENTS and isinstance(repository, Mapping):
         paths = _find_terraform_paths(config, repository, files)
     else:
         paths = _find_generic_paths(config)
