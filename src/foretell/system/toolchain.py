@@ -188,8 +188,13 @@ class Toolchain:
         if directory and (installed := search_path(os.path.join(directory, tool.name))):
             return installed
 
-        is_downloaded = tool.alternatives and os.path.exists(self._locate_pinned(tool, variant)[1])
-        for name in (tool.name,) if is_downloaded else (tool.name, *tool.alternatives):
+        names = [tool.name]
+        if tool.alternatives:
+            _, download = self._locate_pinned(tool, variant)
+            if not os.path.exists(download):  # `Path.exists` raises if the cache is unreadable
+                names += tool.alternatives
+
+        for name in names:
             if installed := search_path(name):
                 return await self._follow_shim(installed)
         return await self.find_pinned(tool, variant)

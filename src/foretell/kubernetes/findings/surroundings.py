@@ -36,7 +36,7 @@ class LookupKey(NamedTuple):
         names: Words that must all occur in the source's files or settings.
         namespace: A namespace that the source may deploy into.
         kind: A kind of which the source may define an object.
-        policy_groups: API groups, of which an admission policy of the source may read one.
+        policy_groups: If set, the source needs an admission policy for one of these API groups.
     """
 
     names: tuple[str, ...] = ()
