@@ -1,6 +1,7 @@
 """Fixtures that find or start the real tools."""
 
 import faulthandler
+import functools
 import os
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
@@ -14,7 +15,9 @@ from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 
 from foretell.kubernetes.helm import client as helm_client
+from foretell.system import api_server
 from foretell.system.http import HttpClient, HttpOptions
+from foretell.system.memory_cache import MemoryCache
 from foretell.system.network import UNRESTRICTED
 from foretell.system.settings import make_settings
 from foretell.terraform import cli as terraform_cli
@@ -24,6 +27,7 @@ from tests.support.everyday.plans import Shop, make_shop
 from tests.support.forges.gitea_server import Gitea, start_gitea
 from tests.support.kubernetes.api_server import Kubernetes, start_kubernetes
 from tests.support.kubernetes.gitops import CANARY, Planner
+from tests.support.kubernetes.shared_api_server import open_shared_api_server
 from tests.support.operator.cluster import Cluster, start_cluster
 from tests.support.operator.scenario import KillableClient
 from tests.support.paths import ROOT
@@ -287,9 +291,14 @@ def api_server_tools(find_real_tool: FindTool, tmp_path_factory: pytest.TempPath
 
 @pytest.fixture
 def with_validation(api_server_tools: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let plans validate their changes with the real API server."""
+    """Let plans validate their changes with the real API server, which a file's tests share.
+
+    The plans of one test also share the results of equal dry runs and Kyverno batches.
+    """
     monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
     monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
+    monkeypatch.setattr(api_server, "_serve", _share("validation", open_shared_api_server).serve)
+    monkeypatch.setattr(api_server, "MemoryCache", functools.cache(MemoryCache))
 
 
 @pytest.fixture(scope="module")

@@ -36,11 +36,9 @@ TURNED_OFF = {"foretell.yaml": 'checks: {policy-not-evaluated: "off"}'}
 
 @pytest.fixture(autouse=True)
 def runs(
-    real_tool: Callable[[str], Path], api_server_tools: Path, monkeypatch: pytest.MonkeyPatch
+    real_tool: Callable[[str], Path], with_validation: None, monkeypatch: pytest.MonkeyPatch
 ) -> list[object]:
     """Turn on validation, and return a list that gets an entry for each run of the Kyverno CLI."""
-    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
     monkeypatch.setenv("PATH", str(real_tool("kyverno").parent), prepend=os.pathsep)
     commands: list[object] = []
 
