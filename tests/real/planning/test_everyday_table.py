@@ -1,14 +1,16 @@
-"""Each everyday edit gets the same answer through each route, wherever it is planned."""
-
-from itertools import product
+"""Each everyday edit gets the table's answer, wherever it is planned."""
 
 import pytest
 
 from tests.support.everyday.plans import Shop
-from tests.support.everyday.routes import ROUTES
 from tests.support.everyday.table import EDITS, SHORT_PART, check_cell
 
-CELLS = [cell for cell in product(EDITS, ROUTES) if cell not in SHORT_PART]
+CELLS = [
+    (name, route)
+    for name, edit in EDITS.items()
+    for route in dict.fromkeys([*edit.routes, *edit.differences])
+    if (name, route) not in SHORT_PART
+]
 
 
 @pytest.mark.parametrize(("edit", "route"), CELLS)

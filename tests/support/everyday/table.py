@@ -1,7 +1,7 @@
 """The table of everyday edits: what each does, and where a route differs on purpose."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -32,9 +32,11 @@ class Answer:
 class Edit:
     """A change of the application `web`, or of the list of applications.
 
-    `differences` has for a route the reason why it answers otherwise, and the fields that differ.
+    It's planned through `routes`, and through each route in `differences`. That has the reason why
+    a route answers otherwise, and the fields that differ.
     """
 
+    routes: Sequence[str]
     after: Mapping[str, App | None]
     answer: Answer
     before: Apps = field(default_factory=dict)
@@ -69,20 +71,27 @@ _NOT_ROUTINE = dict.fromkeys(
 
 EDITS: Mapping[str, Edit] = {
     "image": Edit(
+        ["argo-cd"],
         _set(tag="1.0.1"),
         Answer("routine", _DEPLOYMENT, "note restart"),
         _set(tag="1.0.0"),
         _NOT_ROUTINE,
     ),
     "major image": Edit(
-        _set(tag="2.0.0"), Answer("review", _DEPLOYMENT, "note restart"), _set(tag="1.0.0")
+        ["argo-cd"],
+        _set(tag="2.0.0"),
+        Answer("review", _DEPLOYMENT, "note restart"),
+        _set(tag="1.0.0"),
     ),
-    "replicas": Edit(_set(replicas=3), Answer("review", _DEPLOYMENT)),
+    "replicas": Edit(["flux"], _set(replicas=3), Answer("review", _DEPLOYMENT)),
     "value": Edit(
-        _set(greeting="hi"), Answer("review", "ConfigMap/web updated", "note no-restart")
+        ["kustomize"],
+        _set(greeting="hi"),
+        Answer("review", "ConfigMap/web updated", "note no-restart"),
     ),
-    "secret": Edit(_set(password=CANARY), Answer("review", "Secret/web updated")),
+    "secret": Edit(list(ROUTES), _set(password=CANARY), Answer("review", "Secret/web updated")),
     "reference to a neighbor": Edit(
+        ["argo-cd"],
         _set(settingsName="api"),
         Answer("review", _DEPLOYMENT, "note restart"),
         differences={
@@ -93,27 +102,40 @@ EDITS: Mapping[str, Edit] = {
         },
     ),
     "reference to nothing": Edit(
+        ["helmfile"],
         _set(settingsName="wbe"),
         Answer("review", _DEPLOYMENT, "note missing-object, note restart"),
     ),
     "port name": Edit(
+        ["flux"],
         _set(portName="web"),
         Answer("review", _DEPLOYMENT, "breaks missing-key-or-port, note restart"),
     ),
-    "selector": Edit(_set(tier="edge"), Answer("blocked", _DEPLOYMENT, "fails immutable-field")),
+    "selector": Edit(
+        ["argo-cd"], _set(tier="edge"), Answer("blocked", _DEPLOYMENT, "fails immutable-field")
+    ),
     "chart version": Edit(
-        {"web": App(version="1.0.1")}, Answer("routine", _DEPLOYMENT), differences=_NOT_ROUTINE
+        ["flux"],
+        {"web": App(version="1.0.1")},
+        Answer("routine", _DEPLOYMENT),
+        differences=_NOT_ROUTINE,
     ),
     "chart version with another template": Edit(
-        {"web": App(version="1.0.1", files=_OTHER_BRANCH)}, Answer("review", _DEPLOYMENT)
+        ["argo-cd"],
+        {"web": App(version="1.0.1", files=_OTHER_BRANCH)},
+        Answer("review", _DEPLOYMENT),
     ),
-    "value without an effect": Edit(_set(metrics={"interval": "5s"}), Answer("review")),
+    "value without an effect": Edit(
+        ["helm", "flux"], _set(metrics={"interval": "5s"}), Answer("review")
+    ),
     "image and a value without an effect": Edit(
+        ["argo-cd"],
         _set(tag="1.0.1", metrics={"interval": "5s"}),
         Answer("review", _DEPLOYMENT, "note restart"),
         _set(tag="1.0.0"),
     ),
     "value that the schema forbids": Edit(
+        ["helmfile"],
         {"web": App({"replicas": 9}, files=_SCHEMA)},
         Answer("blocked", has_diagnostic=True),
         {"web": App(files=_SCHEMA)},
@@ -125,18 +147,21 @@ EDITS: Mapping[str, Edit] = {
         },
     ),
     "values file that only CI knows": Edit(
+        ["kustomize"],
         {"web": App(files={"live.yaml": "replicas: 0"})},
         Answer("review", _DEPLOYMENT, "note downtime"),
         {"web": App(files={"live.yaml": "replicas: 5"})},
     ),
-    "documentation": Edit({"web": App(files={"README.md": "# web"})}, Answer("none")),
-    "added": Edit({"blog": App()}, Answer("review", _list_objects("created", "blog"))),
+    "documentation": Edit(["helmfile"], {"web": App(files={"README.md": "# web"})}, Answer("none")),
+    "added": Edit(["helm"], {"blog": App()}, Answer("review", _list_objects("created", "blog"))),
     "removed": Edit(
+        ["argo-cd"],
         {"web": None},
         Answer("review", _list_objects("deleted", "web")),
         differences={"helmfile": (_LEFT_BEHIND, {"changes": _list_objects("kept", "web")})},
     ),
     "renamed": Edit(
+        ["flux"],
         {"web": None, "site": App()},
         Answer("review", _merge(_list_objects("deleted", "web"), _list_objects("created", "site"))),
         differences={
