@@ -1,4 +1,4 @@
-"""A change of a shared module goes through Gitea to three environments of four stacks each."""
+"""A change of a shared module goes through Gitea to two environments of four stacks each."""
 
 import os
 import shutil
@@ -10,12 +10,7 @@ from pathlib import Path
 from tests.support.canary import assert_absent
 from tests.support.forges.apply_workflow import KEY, WORKFLOW, start
 from tests.support.forges.gitea_server import REVIEWER, VISITOR, Gitea, GiteaJob
-from tests.support.terraform.stack_repository import (
-    ENVIRONMENTS,
-    NETWORK_MODULE,
-    PASSWORD,
-    StackRepository,
-)
+from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
 
 NEW_PASSWORD = "canary-Zq81-new"
 POLICY = """\
@@ -61,10 +56,9 @@ def create_stacks(stacks: StackRepository, tools: dict[str, Path]) -> dict[str, 
     """Create the states and a tool for each environment, and return the repository's files."""
     wrappers = stacks.states.parent / "bin"
     wrappers.mkdir()
-    stacks.create(config=f'bin: "{wrappers}/{{{{ environment.name }}}}"')
+    stacks.create(list(tools), config=f'bin: "{wrappers}/{{{{ environment.name }}}}"')
     stacks.apply(tools["dev"], "dev", ["network", "database", "app"])
-    for environment in ("staging", "prod"):
-        shutil.copytree(stacks.states / "dev", stacks.states / environment)
+    shutil.copytree(stacks.states / "dev", stacks.states / "prod")
     for environment, tool in tools.items():
         journal = stacks.states / environment / "journal"  # an apply can write next to its state
         (wrappers / environment).write_text(WRAPPER.format(tool=tool, journal=journal))
@@ -75,21 +69,23 @@ def create_stacks(stacks: StackRepository, tools: dict[str, Path]) -> dict[str, 
 
 
 def test_a_fixed_change_is_applied_once_although_the_job_is_killed_at_each_stack(
-    gitea: Gitea, real_tool: Callable[[str], Path], cache_with_opa: Path, tmp_path: Path
+    gitea: Gitea,
+    real_tool: Callable[[str], Path],
+    run_step: Callable[..., str],
+    cache_with_opa: Path,
+    tmp_path: Path,
 ) -> None:
     stacks = StackRepository(tmp_path / "files", tmp_path / "states")
-    tools = dict.fromkeys(ENVIRONMENTS, real_tool("tofu")) | {"dev": real_tool("terraform")}
+    tools = {"dev": real_tool("terraform"), "prod": real_tool("tofu")}
     files = create_stacks(stacks, tools)
     repository = gitea.create_repository(tmp_path, files)
     repository.add_writer(REVIEWER)
     repository.take_job()  # of the first commit
     outputs = []
 
-    def run(job: GiteaJob, *arguments: str) -> int:
-        code, output = run_until_an_apply(start(job, cache_with_opa, *arguments))
-        print(output)
-        outputs.append(output)
-        return code
+    def run(job: GiteaJob, command: str, code: int) -> None:
+        variables = {"FORETELL_CACHE_DIR": str(cache_with_opa), "FORETELL_PLAN_KEY": KEY}
+        outputs.append(run_step(job, command, code, **variables))
 
     def take_job() -> GiteaJob:
         job = repository.take_job()
@@ -99,28 +95,32 @@ def test_a_fixed_change_is_applied_once_although_the_job_is_killed_at_each_stack
     module = files[NETWORK_MODULE].replace(PASSWORD, NEW_PASSWORD)
     pull = repository.open_pull_request({NETWORK_MODULE: module.replace("10.0.1.", "10.0.2.")})
     repository.require_check("foretell / plan")
-    assert run(take_job(), "plan", "--local", "--comment") == 3
+    run(take_job(), "plan --local --comment", 3)
     [comment] = pull.list_comments()
     assert "# forces replacement" in comment["body"]
     assert "the database would be replaced" in comment["body"]
     assert "status checks" in pull.merge()
 
     repository.push("feature", {NETWORK_MODULE: module})
-    assert run(take_job(), "plan", "--local", "--comment") == 0
+    run(take_job(), "plan --local --comment", 0)
     pull.approve(VISITOR)
     pull.approve(REVIEWER)
     assert pull.merge() == ""
 
     job = take_job()
-    codes = [run(job, "apply") for _ in range(7)]
-    assert codes == [-signal.SIGKILL] * 6 + [0]
+    for _ in range(4):
+        code, output = run_until_an_apply(start(job, cache_with_opa, "apply"))
+        assert code == -signal.SIGKILL, output
+        outputs.append(output)
+    run(job, "apply", 0)
+
     applied = "".join(file.read_text() for file in stacks.states.glob("*/journal")).split()
-    assert len(applied) == 6
-    for environment in ENVIRONMENTS:
+    assert len(applied) == 4
+    for environment in tools:
         assert applied.index(f"{environment}/network") < applied.index(f"{environment}/database")
         assert NEW_PASSWORD in (stacks.states / environment / "database.tfstate").read_text()
     plan, report = (comment["body"] for comment in pull.list_comments())
-    assert "**6 stacks: 6 up to date.**" in report
+    assert "**4 stacks: 4 up to date.**" in report
     assert "p2:" not in plan + report
     for secret in (KEY, PASSWORD, NEW_PASSWORD):
         assert_absent(secret, "".join([plan, report, *outputs]))

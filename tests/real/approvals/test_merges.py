@@ -31,7 +31,7 @@ from tests.support.forges.ci_jobs import (
 from tests.support.server.installation import FORETELL
 from tests.support.services.github import FakeGithub, Fault, serve_github
 from tests.support.services.gitlab import FakeGitlab
-from tests.support.terraform.http_backend import StateServer, serve_state
+from tests.support.terraform.http_backend import serve_state
 from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
 from tests.support.terraform.terragrunt_repository import create_units, list_units
 
@@ -677,7 +677,11 @@ ENCRYPTION = """\
 variable "phrase" {}
 terraform {
   encryption {
-    key_provider "pbkdf2" "main" { passphrase = var.phrase }
+    key_provider "pbkdf2" "main" {
+      passphrase    = var.phrase
+      iterations    = 200000 # the minimum, because each command derives the key
+      hash_function = "sha256"
+    }
     method "aes_gcm" "main" { keys = key_provider.pbkdf2.main }
     method "unencrypted" "old" {}
     state {
@@ -776,11 +780,10 @@ def test_a_review_survives_a_push_only_with_the_same_plan(shop: Shop, github: Gi
 
 
 def test_a_plan_that_is_cut_needs_its_own_approval(shop: Shop, github: GithubShop) -> None:
-    use_only_dns(shop, DISCOVERY, "")
+    use_only_dns(shop, ONLY_DNS, "")
     github.push()
-    shop.append(
-        DNS, 'resource "terraform_data" "zone" { input = [for a in range(99) : range(99)] }\n'
-    )
+    lines = '[for number in range(1000) : format("%080d", number)]'
+    shop.append(DNS, f'resource "terraform_data" "zone" {{ input = {lines} }}\n')
     github.open(1)
     assert "A review doesn't approve" in github.read(1)[0]
     github.merge(1)
@@ -882,31 +885,20 @@ def test_a_stack_without_an_environment_goes_by_its_own_name(
     assert "- **db**: " in request
 
 
-@pytest.fixture
-def remote_state(shop: Shop, github: GithubShop) -> Iterator[StateServer]:
-    """Merge a reviewed change of a stack that gets its backend's address from `backendConfig`."""
+def test_a_state_that_the_configured_backend_rejects_is_kept(
+    shop: Shop, github: GithubShop
+) -> None:
     with serve_state() as server:
         setting = f'backendConfig: {{address: "{server.url}"}}'
         use_only_dns(shop, DISCOVERY.replace("workspace: blue", setting), "")
         shop.stacks.write(DNS, 'terraform {\n  backend "http" {}\n}\n')
         github.push()
-
         shop.append(DNS, OLD_FIREWALL)
         github.open(1)
         github.merge(1)
-        yield server
+        server.is_read_only = True
 
-
-def test_an_apply_uses_the_backend_config(shop: Shop, remote_state: StateServer) -> None:
-    shop.run("apply")
-
-    assert b'"old"' in remote_state.state
-
-
-def test_a_state_that_the_backend_rejects_is_kept(shop: Shop, remote_state: StateServer) -> None:
-    remote_state.is_read_only = True
-
-    assert "errored.tfstate" in shop.run("apply", 1)
+        assert "errored.tfstate" in shop.run("apply", 1)
 
     kept = Path(DNS).with_name("errored.tfstate")
     assert '"old"' in kept.read_text()

@@ -3,6 +3,7 @@
 import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -18,7 +19,6 @@ from tests.support.forges.gitea_server import (
     GiteaJob,
     GiteaRepository,
 )
-from tests.support.server.installation import FORETELL
 
 WORKFLOW = """\
 on: {pull_request: {}, push: {branches: [main]}, issue_comment: {types: [created]}}
@@ -49,23 +49,13 @@ resource "terraform_data" "b" {
 @dataclass(frozen=True)
 class Pipeline:
     repository: GiteaRepository
-    variables: dict[str, str]
+    run: Callable[[GiteaJob, str, int], str]
 
     def run_next_job(self, command: str, code: int) -> GiteaJob:
         job = self.repository.take_job()
         job.check_out("0")
         self.run(job, command, code)
         return job
-
-    def run(self, job: GiteaJob, command: str, code: int) -> None:
-        process = subprocess.run(
-            [FORETELL, *command.split()],
-            cwd=job.checkout,
-            env=job.variables | self.variables | {"GITHUB_TOKEN": job.context["token"]},
-            capture_output=True,
-            text=True,
-        )
-        assert process.returncode == code, process.stdout + process.stderr
 
 
 def create_state(tofu: Path, directory: Path) -> Path:
@@ -76,7 +66,7 @@ def create_state(tofu: Path, directory: Path) -> Path:
 
 
 def test_a_rollback_survives_every_later_job(
-    gitea: Gitea, real_tool: Callable[[str], Path], tmp_path: Path
+    gitea: Gitea, real_tool: Callable[[str], Path], run_step: Callable[..., str], tmp_path: Path
 ) -> None:
     state = create_state(real_tool("tofu"), tmp_path / "state")
     backup = state.read_text()
@@ -91,7 +81,7 @@ def test_a_rollback_survives_every_later_job(
     repository.add_writer(VISITOR)
     repository.take_job()  # of the first commit
     variables = {"FORETELL_PLAN_KEY": "k" * 32, "FORETELL_TERRAFORM": str(real_tool("tofu"))}
-    pipeline = Pipeline(repository, variables)
+    pipeline = Pipeline(repository, partial(run_step, **variables))
 
     # One review isn't enough.
     pull = repository.open_pull_request({"db/main.tf": NEW})

@@ -40,7 +40,7 @@ CANARY = "canary-8d1f-secret"
 KEY = "k" * 32
 SECRET = "S3cr3t-Value-42"
 OPENTOFU_ONLY = pytest.mark.parametrize("harness", ["tofu"], indirect=True)
-"""For tests of Foretell's own logic, which the other tool would only repeat."""
+"""For tests of Foretell's own logic, and for changes that test_tfplan.py plans with Terraform."""
 
 
 @pytest.fixture(params=["tofu", "terraform"])
@@ -75,6 +75,7 @@ class TestContract(AgentContract):
 # Compare the agent's results with Terraform's own, on real configurations.
 
 
+@OPENTOFU_ONLY
 async def test_a_move_alone_is_a_change(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
     moved = "moved {\n  from = terraform_data.a\n  to   = terraform_data.b\n}\n"
@@ -86,6 +87,7 @@ async def test_a_move_alone_is_a_change(harness: TerraformHarness) -> None:
     assert "0 to add, 0 to change, 0 to destroy, 1 to move" in str(get_result(outcome).diff)
 
 
+@OPENTOFU_ONLY
 async def test_a_forgotten_object_differs_from_a_deleted_one(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
     block = "removed {\n  from = terraform_data.a\n  lifecycle {\n    destroy = false\n  }\n}\n"
@@ -97,6 +99,7 @@ async def test_a_forgotten_object_differs_from_a_deleted_one(harness: TerraformH
     assert "0 to destroy" in str(get_result(outcome).diff)
 
 
+@OPENTOFU_ONLY
 async def test_an_import_alone_is_a_change(harness: TerraformHarness) -> None:
     block = 'import {\n  to = terraform_data.a\n  id = "x"\n}\n'
     outcome = await harness.plan(resource_block() + block)
@@ -106,6 +109,7 @@ async def test_an_import_alone_is_a_change(harness: TerraformHarness) -> None:
     assert any("import" in tag for tag in tags)
 
 
+@OPENTOFU_ONLY
 async def test_an_output_alone_is_a_change(harness: TerraformHarness) -> None:
     harness.apply('output "o" {\n  value = 1\n}\n')
     outcome = await harness.plan('output "o" {\n  value = 2\n}\n')
@@ -176,6 +180,7 @@ async def test_a_broken_configuration_does_not_reuse_an_older_plan(
     assert str(harness.directory) not in error.message
 
 
+@OPENTOFU_ONLY
 async def test_a_replacement_shows_its_order(harness: TerraformHarness) -> None:
     body = "triggers_replace = %d\n  lifecycle {\n    create_before_destroy = %s\n  }"
     harness.apply(
@@ -215,6 +220,7 @@ check "c" {
     assert "n is not two" in str(get_result(outcome).diff)
 
 
+@OPENTOFU_ONLY
 async def test_no_changes_agrees_with_the_tool(harness: TerraformHarness) -> None:
     harness.apply(resource_block(body='input = "x"'))
     outcome = await harness.plan(resource_block(body='input = "x"'))
@@ -259,6 +265,7 @@ async def test_a_new_workspace_is_planned_but_not_created(harness: TerraformHarn
     assert not (harness.directory / "state").exists()
 
 
+@OPENTOFU_ONLY
 async def test_each_workspace_has_its_own_state(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
     directory = harness.directory / "applied"
@@ -378,6 +385,7 @@ async def test_a_missing_provider_is_an_error_that_names_it(harness: TerraformHa
     assert "registry.invalid" in error.message
 
 
+@OPENTOFU_ONLY
 async def test_a_removed_target_shows_what_would_be_destroyed(harness: TerraformHarness) -> None:
     harness.apply(resource_block())
     harness.write(resource_block())

@@ -134,6 +134,7 @@ def test_the_hash_on_the_pull_request_approves_exactly_its_plan(foretell: Forete
     assert "small" in STATE.read_text()
 
 
+@OPENTOFU_ONLY
 def test_another_secret_is_refused_until_the_new_hash_is_approved(foretell: Foretell) -> None:
     Path("infra/new.tfvars").write_text(f'password = "{SECRET}-rotated"')
     command = "apply infra --var-file new.tfvars --expect-plan"
@@ -178,6 +179,7 @@ def test_the_tool_does_not_get_the_key(foretell: Foretell) -> None:
     assert KEY.decode() not in environment
 
 
+@OPENTOFU_ONLY
 def test_closing_the_terminal_keeps_the_state(foretell: Foretell) -> None:
     os.mkfifo("started")
     wait = 'provisioner local-exec { command = "echo > ../started; exec sleep 600" }'

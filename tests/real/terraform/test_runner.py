@@ -68,6 +68,7 @@ def test_only_the_approved_plan_is_applied(pod: FakePod) -> None:
     assert repeated.plan == PlanSummary(EMPTY_HASH, 0, 0, 0)
 
 
+@OPENTOFU_ONLY
 def test_without_changes_a_run_ends_after_the_plan(pod: FakePod) -> None:
     planned = pod.run("plan")
     assert list_steps(planned) == "init validate plan"
@@ -136,6 +137,7 @@ def test_an_output_alone_needs_approval(pod: FakePod) -> None:
     assert "size" in json.loads(pod.state.read_text())["outputs"]
 
 
+@OPENTOFU_ONLY
 def test_a_changed_output_is_not_drift(pod: FakePod) -> None:
     pod.write_module(resource("a"))
     pod.run("apply")
@@ -246,6 +248,7 @@ def test_without_a_valid_key_nothing_is_planned_or_applied(pod: FakePod) -> None
     assert not pod.state.exists()
 
 
+@OPENTOFU_ONLY
 def test_the_hash_covers_what_changes_and_nothing_else(pod: FakePod) -> None:
     def hash_input(members: str) -> str:
         pod.write_module(resource("a", f"input = {{ kept = var.size, {members} }}"))

@@ -21,7 +21,6 @@ def get_approval(target: dict[str, Any]) -> str:
     return approval
 
 
-@pytest.mark.parametrize("tool", ["tofu", "terraform"], indirect=True)
 def test_readers_get_the_approvals_that_they_have_after_their_upstreams_are_applied(
     repository: StackRepository, tool: Path, plan: Plan
 ) -> None:

@@ -441,46 +441,64 @@ def test_the_error_of_a_dependency_is_shown(units: Units, backend: str, cause: s
     assert "Not covered" not in output
 
 
-@pytest.mark.parametrize("name", ["RELEASE", "TF_VAR_note"])
-def test_a_file_that_may_set_a_variable_is_not_covered(
-    units: Units, monkeypatch, name: str
-) -> None:
-    config = INCLUDE + 'inputs = { note = get_env("RELEASE", ""), b = get_env("API_TOKEN", "") }\n'
-    units.add_unit("app", config)
+_READS_RELEASE = (
+    INCLUDE + 'inputs = { note = get_env("RELEASE", ""), b = get_env("API_TOKEN", "") }\n'
+)
+
+
+def pass_variable(units: Units, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    """Commit the unit `app`, which gets this variable and a token from the job."""
+    units.add_unit("app", _READS_RELEASE)
     stacks = f"{{env: [{name}, API_TOKEN], paths: {{live/dev/app*: [dev]}}}}"
     units.write("foretell.yaml", f"discovery: {{stacks: {stacks}}}")
     units.commit()
     monkeypatch.setenv(name, "v2")
     monkeypatch.setenv("API_TOKEN", "canary-token")
 
-    def plan_edit(path: str, text: str) -> str:
-        units.write(path, text)
-        units.commit()
-        return units.run_foretell("plan", "--local", "--base", "HEAD~", "-o", "markdown")[0]
 
+def plan_edits(units: Units, files: dict[str, str]) -> str:
+    for path, text in files.items():
+        units.write(path, text)
+    units.commit()
+    return units.run_foretell("plan", "--local", "--base", "HEAD~", "-o", "markdown")[0]
+
+
+def test_a_file_that_may_set_a_variable_is_not_covered(units: Units, monkeypatch) -> None:
+    pass_variable(units, monkeypatch, "RELEASE")
     workflow = ".github/workflows/plan.yml"
-    for path, text in (
-        ("README.md", name),
-        (workflow, "name: Plan"),
-        ("app.py", ""),
-        ("web/docs/a.json", ""),
-    ):
-        assert "Foretell: No changes\n" in plan_edit(path, text)
+    unrelated = {
+        "README.md": "RELEASE",
+        workflow: "name: Plan",
+        "app.py": "",
+        "web/docs/a.json": "",
+    }
+    assert "Foretell: No changes\n" in plan_edits(units, unrelated)
+
     for path, text in (
         ("releases.yml", "app: v1"),
         (".version", "1"),
-        (workflow, f"env: {{{name}: v2}}"),
+        (workflow, "env: {RELEASE: v2}"),
     ):
-        comment = plan_edit(path, text).replace("\\", "")
+        comment = plan_edits(units, {path: text}).replace("\\", "")
         assert "No changes" not in comment
-        assert f"where your job gets {name}." in comment
+        assert "where your job gets RELEASE." in comment
         assert "# reads" in comment
 
-    plan_edit("live/dev/app/terragrunt.hcl", f"# reads ../../../releases.yml\n{config}")
-    comment = plan_edit("releases.yml", "app: v2")
+    units.add_unit("app", f"# reads ../../../releases.yml\n{_READS_RELEASE}")
+    units.commit()
+    comment = plan_edits(units, {"releases.yml": "app: v2"})
     assert '"v2"' in comment
     assert "Not covered" not in comment
 
-    units.add_unit("app2", config)
+    units.add_unit("app2", _READS_RELEASE)
     units.commit()
-    assert re.search(r"uses it: \S*app2", plan_edit("releases.yml", "app: v3"))
+    assert re.search(r"uses it: \S*app2", plan_edits(units, {"releases.yml": "app: v3"}))
+
+
+def test_a_file_that_may_set_an_input_variable_is_not_covered(units: Units, monkeypatch) -> None:
+    pass_variable(units, monkeypatch, "TF_VAR_note")
+
+    comment = plan_edits(units, {".github/workflows/plan.yml": "env: {TF_VAR_note: v2}"})
+
+    assert "No changes" not in comment
+    assert "where your job gets TF_VAR_note." in comment.replace("\\", "")

@@ -115,7 +115,17 @@ CASES = {
 }
 
 
-@pytest.mark.parametrize("case", CASES)
+# test_agent.py plans the same changes with OpenTofu.
+@pytest.mark.parametrize(
+    ("tool", "case"),
+    [
+        *(("terraform", case) for case in CASES),
+        ("tofu", "unmarked copy"),
+        ("tofu", "sensitivity"),
+        ("tofu", "failed"),
+    ],
+    indirect=["tool"],
+)
 def test_a_real_plan_has_the_right_verdict_and_shows_no_secret(
     run_plan, tool: str, case: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -144,7 +154,18 @@ def test_a_targeted_plan_is_incomplete_for_every_tool(run_plan) -> None:
     assert (verdict.category, verdict.has_changes) == (PlanCategory.INCOMPLETE, None)
 
 
-@pytest.mark.parametrize("option", ["-refresh=true", "-refresh-only", "-refresh=false", "-destroy"])
+# Terraform reports whether a plan is complete. For OpenTofu, Foretell has to infer it.
+@pytest.mark.parametrize(
+    ("tool", "option"),
+    [
+        ("tofu", "-refresh=true"),
+        ("tofu", "-refresh-only"),
+        ("tofu", "-refresh=false"),
+        ("tofu", "-destroy"),
+        ("terraform", "-refresh-only"),
+    ],
+    indirect=["tool"],
+)
 def test_a_complete_plan_is_not_incomplete(run_plan, option: str) -> None:
     configuration = (
         resource_block()
@@ -165,6 +186,7 @@ def test_the_same_change_has_the_same_hash(run_plan) -> None:
     assert compare(first, second) == ()
 
 
+@pytest.mark.parametrize("tool", ["tofu"], indirect=True)
 def test_a_changing_value_is_named_by_its_path(run_plan) -> None:
     run_plan(CONFIGURATION, "first", apply=True)
     volatile = 'resource "terraform_data" "a" {\n  input = "%s"\n}\n'
@@ -173,13 +195,6 @@ def test_a_changing_value_is_named_by_its_path(run_plan) -> None:
     assert [(d.address, d.paths) for d in compare(first, second)] == [
         ("terraform_data.a", ("input",))
     ]
-
-
-def test_no_changes_agrees_with_the_tool(run_plan) -> None:
-    run_plan(CONFIGURATION, "first", apply=True)
-    code, second = run_plan(CONFIGURATION, "second")
-    assert code == 0
-    assert classify_plan(second).category is PlanCategory.NO_CHANGES
 
 
 def test_an_invalid_plan_file_has_the_error_of_the_tool(tmp_path: Path, tool: str) -> None:
