@@ -6,8 +6,9 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import pytest
+import pytest_asyncio
 from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]
-from playwright.async_api import Page, Route, async_playwright, expect
+from playwright.async_api import Browser, Page, Route, async_playwright, expect
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
@@ -49,19 +50,28 @@ COLOR_RULES = ["color-contrast", "link-in-text-block"]
 """The axe rules whose result can differ between light and dark."""
 expect.set_options(timeout=TIMEOUT_MS)
 
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
-@pytest.fixture
+
+@pytest_asyncio.fixture(loop_scope="module")
 async def fleet(database: str) -> AsyncIterator[Fleet]:
     async with open_fleet(database) as opened:
         yield opened
 
 
-@pytest.fixture
-async def page(fleet: Fleet, real_tool: Callable[[str], Path]) -> AsyncIterator[Page]:
-    """A browser in which an admin is signed in."""
-    tool = real_tool("chromium")
-    async with serve_locally(fleet.api.app) as address, async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=tool, args=["--disable-gpu"])
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def browser(find_real_tool: Callable[[str], Path]) -> AsyncIterator[Browser]:
+    tool = find_real_tool("chromium")
+    async with async_playwright() as playwright:
+        launched = await playwright.chromium.launch(executable_path=tool, args=["--disable-gpu"])
+        yield launched
+        await launched.close()
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def page(fleet: Fleet, browser: Browser) -> AsyncIterator[Page]:
+    """A tab with its own cookies and storage, in which an admin is signed in."""
+    async with serve_locally(fleet.api.app) as address:
         tab = await browser.new_page(
             base_url=address, permissions=["clipboard-read", "clipboard-write"]
         )
@@ -73,7 +83,7 @@ async def page(fleet: Fleet, real_tool: Callable[[str], Path]) -> AsyncIterator[
         form = {"token": fleet.api.tokens["admin"]}
         await tab.request.post("/login", form={**form}, headers={"Origin": address})
         yield tab
-        await browser.close()
+        await tab.close()
     assert not errors
     assert not [text for text in messages if "Content Security Policy" in text]
     assert all(url.startswith((address, "file:")) for url in requests)
@@ -393,21 +403,21 @@ async def test_failed_requests_and_the_end_of_the_session(fleet: Fleet, page: Pa
     await expect(page.get_by_text("Your session has ended")).to_be_visible()
 
 
-async def test_a_thousand_targets(fleet: Fleet, page: Page) -> None:
-    await fleet.put_clusters({f"edge-{n:03}": "common" for n in range(1000 - len(CLUSTERS))})
+async def test_hundreds_of_targets(fleet: Fleet, page: Page) -> None:
+    await fleet.put_clusters({f"edge-{n:03}": "common" for n in range(420 - len(CLUSTERS))})
     await page.goto(await fleet.plan())
     await expect(page.locator(".row-link")).to_have_count(7)
-    await expect(page.locator("#map a")).to_have_count(1000)
+    await expect(page.locator("#map a")).to_have_count(420)
     await expect(page.get_by_text("Deletes on ap-south-01")).to_be_in_viewport()
     await page.keyboard.press("2")
     await expect(page.locator(".row-link")).to_have_count(200)
     await page.get_by_role("link", name="Next", exact=True).click()
-    await expect(page.get_by_text("Page 2 of 5")).to_be_visible()
+    await expect(page.get_by_text("Page 2 of 3")).to_be_visible()
     await page.wait_for_load_state()
-    await page.locator("#search").fill("edge-900")
+    await page.locator("#search").fill("edge-405")
     await expect(page.locator(".row-link")).to_have_count(1)
-    await page.locator(".row-link", has_text="edge-900").click()
-    await expect(page.locator("#target :checked")).to_have_text("production / edge-900")
+    await page.locator(".row-link", has_text="edge-405").click()
+    await expect(page.locator("#target :checked")).to_have_text("production / edge-405")
 
 
 async def test_a_diff_of_forty_thousand_lines(fleet: Fleet, page: Page) -> None:

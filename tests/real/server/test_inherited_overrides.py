@@ -73,6 +73,7 @@ async def test_an_override_lasts_until_a_file_changes(
     assert await is_blocked(shop, await shop.enqueue(overridden))
 
 
+@pytest.mark.parametrize("shop", ["repository"], indirect=True)
 async def test_a_merge_group_inherits_only_for_the_same_diff(
     shop: HostedRepository, overridden: Pull
 ) -> None:

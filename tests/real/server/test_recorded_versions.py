@@ -1,6 +1,7 @@
 """A server compares with the record of a deployment, and shows when it has none."""
 
 from collections.abc import AsyncIterator
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +33,7 @@ ALL_TARGETS = 'environment.name == "production"'
 async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[HostedRepository]:
     tools = {"helm": real_tool("helm4"), "opa": real_tool("opa")}
     async with host_repository(
-        database, tmp_path, CHART, secret_roots=(tmp_path,), **tools
+        database, tmp_path, CHART, quiet_period=timedelta(0), secret_roots=(tmp_path,), **tools
     ) as shop:
         yield shop
 
@@ -283,6 +284,7 @@ async def test_the_page_of_an_outdated_plan_says_so(shop: HostedRepository) -> N
 async def test_a_denial_ends_when_production_catches_up(shop: HostedRepository) -> None:
     await apply_color(shop, "green")
     await record(shop)
+    await shop.wait_for_jobs()
     hours = "web/templates/hours.yaml"
     shop.commit_to_main({"web/templates/menu.yaml": None, hours: make_config_map("hours")})
     pull = await shop.open({hours: make_config_map("hours", "blue")})

@@ -15,6 +15,7 @@ import yaml
 from foretell.model.plan import JsonObject
 from tests.support.canary import assert_absent
 from tests.support.forges.ci_jobs import Branches
+from tests.support.forges.github_events import Pull
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, manifest
 from tests.support.server.database import execute
@@ -65,6 +66,12 @@ async def configure(shop: HostedRepository, **config: object) -> None:
     await shop.wait_for_jobs()
 
 
+def open_without_webhook(shop: HostedRepository, edits: Files) -> Pull:
+    pull = shop.propose(edits)
+    shop.server.github.add_pull(REPOSITORY, pull.number, pull.sha)
+    return pull
+
+
 @pytest.mark.parametrize(
     ("agent", "config", "edits"),
     [
@@ -101,7 +108,7 @@ async def test_a_config_that_fails_at_the_merge_base_hides_no_deletion(
     shop: HostedRepository,
 ) -> None:
     await configure(shop, values={"number": "{{ version.metadata.pr }}"})
-    pull = await shop.open(DELETION)
+    pull = open_without_webhook(shop, DELETION)
 
     plan = await shop.request_plan(pull, tag="pr-1", metadata={"pr": "1"})
 
@@ -150,21 +157,16 @@ async def test_a_target_without_an_agent_does_not_pass_a_rule(shop: HostedReposi
     assert await shop.conclude(README) == "skipped"
 
 
-@pytest.mark.parametrize(
-    ("condition", "conclusion"),
-    [
-        ('change.action == "delete"', "neutral"),
-        ('change.action == "modify"', "failure"),
-        ('change.impact == "configuration"', "failure"),
-        ('change.fields[_].path == "data.password"', "failure"),
-        ('change.after_unknown[_] == "data.password"', "failure"),
-        ("change.before != change.after", "failure"),
-        ("not change.before[0] in input.manifest.proposed", "failure"),
-    ],
-)
-async def test_rules_get_a_hidden_secret_as_modified(
-    shop: HostedRepository, condition: str, conclusion: str, monkeypatch
-) -> None:
+async def test_rules_get_a_hidden_secret_as_modified(shop: HostedRepository, monkeypatch) -> None:
+    status_by_condition = {
+        'change.action == "delete"': "passed",
+        'change.action == "modify"': "denied",
+        'change.impact == "configuration"': "denied",
+        'change.fields[_].path == "data.password"': "denied",
+        'change.after_unknown[_] == "data.password"': "denied",
+        "change.before != change.after": "denied",
+        "not change.before[0] in input.manifest.proposed": "denied",
+    }
     monkeypatch.setenv("ARGOCD_TOKEN", "token")
     url = "https://git.example.com/shop.git"
     argocd = FakeArgoCD({"token": ADMIN})
@@ -175,16 +177,28 @@ async def test_rules_get_a_hidden_secret_as_modified(
     source = {"repoURL": url, "path": "app", "targetRevision": "v1.0.0"}
     await argocd.deploy(make_application("web", source))
 
-    body = f'some change in input.manifest.changes; change.kind == "Secret"; {condition}'
-    rule = {"name": "secrets", "rego": f'package guard\ndeny contains "no" if {{ {body} }}'}
-    policy = {"name": "guard", "rules": [{"planValidationOpa": rule}]}
+    rules, expected = [], {}
+    for number, (condition, status) in enumerate(status_by_condition.items()):
+        name = f"rule{number}"
+        body = f'some change in input.manifest.changes; change.kind == "Secret"; {condition}'
+        rego = f'package {name}\ndeny contains "no" if {{ {body} }}'
+        rules.append({"planValidationOpa": {"name": name, "rego": rego}})
+        expected[name] = status
+    policy = {"name": "guard", "rules": rules}
     async with argocd.serve() as address:
         template = make_application("web", source | {"targetRevision": "{{ version.tag }}"})
         config = {"serverUrl": address, "apiKey": {"env": "ARGOCD_TOKEN"}, "template": template}
         await shop.apply_agent("argo-cd", config, policies=[policy])
         plans = [await shop.server.plan(WEB, {"tag": tag}) for tag in ("v1.0.0", "v2.0.0")]
 
-    assert [plan["conclusion"] for plan in plans] == [conclusion, conclusion]
+        await shop.apply_agent("argo-cd", config, policies=[NO_DELETES])
+        for tag in ("v1.0.0", "v2.0.0"):
+            assert (await shop.server.plan(WEB, {"tag": tag}))["conclusion"] == "neutral"
+
+    for plan in plans:
+        verdicts = plan["targets"][0]["agents"][0]["validations"]
+        assert {verdict["rule"]: verdict["status"] for verdict in verdicts} == expected
+        assert plan["conclusion"] == "failure"
     assert [plan["targets"][0]["hasChanges"] for plan in plans] == [None, True]
     assert_absent(CANARY, str(plans))
 
@@ -224,7 +238,7 @@ async def test_another_version_keeps_the_denial(shop: HostedRepository) -> None:
 async def test_other_requests_write_the_check(
     shop: HostedRepository, tag: str, tmp_path: Path
 ) -> None:
-    pull = await shop.open(RECOLORING)
+    pull = open_without_webhook(shop, RECOLORING)
     shop.branches.git("tag", "head", pull.sha)
     merge = shop.commit_to_branch("test-merge", RECOLORING | README)
     shop.branches.git("tag", "merge", merge)
@@ -254,7 +268,7 @@ async def test_argo_cd_reports_another_version_without_a_check(
     argocd = FakeArgoCD({"token": ADMIN})
     argocd.repository(url).release("v1.0.0", {"app": Directory([])})
     shop.branches.git("tag", "v1.0.0", "main")
-    pull = await shop.open(DELETION, draft=True)
+    pull = open_without_webhook(shop, DELETION)
 
     async with argocd.serve() as address:
         source = {"repoURL": url, "path": "app", "targetRevision": revision}
@@ -274,26 +288,28 @@ async def run_command(shop: HostedRepository, *arguments: str) -> subprocess.Com
     )
 
 
-async def record(shop: HostedRepository, *arguments: str) -> str:
-    """Run `foretell record`, and return its warnings."""
-    return (await run_command(shop, "record", *arguments)).stderr
+async def record(shop: HostedRepository, tag: str) -> str:
+    """Record a version through the API, and return the warnings."""
+    response = await shop.server.client.put(f"{WEB}/current", json={"tag": tag})
+    return "\n".join(response.raise_for_status().json().get("warnings", ()))
 
 
 async def test_all_names_of_a_commit_keep_its_snapshot_and_say_so(shop: HostedRepository) -> None:
     shop.branches.git("tag", "stable", "v1")
-    assert not await record(shop, "--tag", "v1")
-    assert not await record(shop, "--tag", "v1")
+    assert not await record(shop, "v1")
+    assert not await record(shop, "v1")
     await configure(shop, namespace="moved")
 
-    for tag in ("v1", shop.branches.git("rev-parse", "v1"), "stable"):
-        assert "--new-snapshot" in await record(shop, "--tag", tag)
+    assert "--new-snapshot" in (await run_command(shop, "record", "--tag", "v1")).stderr
+    for tag in (shop.branches.git("rev-parse", "v1"), "stable"):
+        assert "--new-snapshot" in await record(shop, tag)
     response = await shop.server.client.put(
         f"{WEB}/targets/production/eu/current", json={"tag": "v1"}
     )
     assert "production/eu" in response.json()["warnings"][0]
     assert (await shop.server.plan(WEB, {"tag": "v1"}))["summary"]["changed"] == 1
 
-    assert not await record(shop, "--tag", "v1", "--new-snapshot")
+    assert not (await run_command(shop, "record", "--tag", "v1", "--new-snapshot")).stderr
     assert (await shop.server.plan(WEB, {"tag": "v1"}))["summary"]["changed"] == 0
 
 
@@ -301,11 +317,11 @@ async def test_recording_compares_names_while_git_is_down(
     shop: HostedRepository, monkeypatch
 ) -> None:
     monkeypatch.setenv("SHOP_URL", shop.url.replace("://", f"://git:{CANARY}@"))
-    await record(shop, "--tag", "v1")
+    await record(shop, "v1")
     await configure(shop, repoURL={"env": "SHOP_URL"})
     shop.git_host.is_down = True
 
-    warnings = await record(shop, "--tag", "v1")
+    warnings = await record(shop, "v1")
 
     assert "compared by name only" in warnings
     assert "its snapshot was kept" in warnings
@@ -393,7 +409,7 @@ async def test_checks_recover_from_a_git_outage(
         shop.commit_to_main({"foretell.yaml": "discovery: {apps: {paths: {charts/web: [prod]}}}"})
         await shop.apply({"repository": {"url": shop.url}}, policies=[NO_DELETES])
     else:
-        await record(shop, "--tag", "v1")
+        await record(shop, "v1")
     unrelated = await shop.open(README)
     await shop.wait_for_check(unrelated.sha)
     good, denied = await shop.open(RECOLORING), await shop.open(DELETION)
@@ -462,10 +478,10 @@ async def test_a_selector_without_a_match_lifts_no_denial(shop: HostedRepository
 
 
 async def test_recording_a_moved_tag_outdates_plans(shop: HostedRepository) -> None:
-    await record(shop, "--tag", "v1")
+    await record(shop, "v1")
     plan = await shop.server.plan(WEB, {"tag": "v1"})
 
     shop.branches.git("tag", "--force", "v1", shop.commit_to_main(RECOLORING))
-    await record(shop, "--tag", "v1")
+    await record(shop, "v1")
 
     assert (await shop.server.wait_for_plan(f"{WEB}/plan/{plan['id']}"))["outdated"]

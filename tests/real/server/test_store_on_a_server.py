@@ -2,7 +2,6 @@
 
 from collections.abc import AsyncIterator, Iterator
 from datetime import timedelta
-from itertools import count
 from urllib.parse import urlsplit
 
 import psycopg
@@ -11,42 +10,39 @@ import pytest
 from foretell.server.store.migrate import migrate
 from foretell.server.store.postgres import Store, open_store
 from foretell.server.store.queue import Step
+from tests.support.server.database import EMPTY_TABLES
 from tests.support.store_contract import QueueReader, StoreContract
 
-TEMPLATE = "foretell_server_template"
+DATABASE = "foretell_store"
 SELECT_QUEUED_JOBS = """
 SELECT entrypoint, convert_from(payload, 'UTF8'),
     date_trunc('minute', GREATEST(execute_after - now(), '0 s') + '30 s')
 FROM pgqueuer WHERE status = 'queued'
 """
-_numbers = count(1)
-
-
-def replace_database(dsn: str, database: str) -> str:
-    return urlsplit(dsn)._replace(path=f"/{database}").geturl()
-
-
-def execute(dsn: str, statement: str) -> None:
-    with psycopg.connect(dsn, autocommit=True) as connection:
-        connection.execute(statement.encode())
 
 
 @pytest.fixture(scope="module")
-def migrated_server(server_postgres: str) -> Iterator[str]:
-    """Return the server's DSN, and create a template with all migrations."""
-    execute(server_postgres, f"CREATE DATABASE {TEMPLATE}")
-    migrate(replace_database(server_postgres, TEMPLATE))
-    yield server_postgres
-    execute(server_postgres, f"DROP DATABASE {TEMPLATE} WITH (FORCE)")
+def migrated_database(server_postgres: str) -> str:
+    with psycopg.connect(server_postgres, autocommit=True) as connection:
+        connection.execute(f"CREATE DATABASE {DATABASE}".encode())
+    dsn = urlsplit(server_postgres)._replace(path=f"/{DATABASE}").geturl()
+    migrate(dsn)
+    return dsn
+
+
+@pytest.fixture(scope="module")
+def cleanup_connection(migrated_database: str) -> Iterator[psycopg.Connection]:
+    with psycopg.connect(migrated_database, autocommit=True) as connection:
+        yield connection
 
 
 class TestPostgresStoreOnAServer(StoreContract):
     @pytest.fixture
-    def server_database(self, migrated_server: str) -> Iterator[str]:
-        name = f"foretell_server_test_{next(_numbers)}"
-        execute(migrated_server, f"CREATE DATABASE {name} TEMPLATE {TEMPLATE}")
-        yield replace_database(migrated_server, name)
-        execute(migrated_server, f"DROP DATABASE {name} WITH (FORCE)")
+    def server_database(
+        self, migrated_database: str, cleanup_connection: psycopg.Connection
+    ) -> Iterator[str]:
+        yield migrated_database
+        cleanup_connection.execute(EMPTY_TABLES.encode())
 
     @pytest.fixture
     async def store(self, server_database: str) -> AsyncIterator[Store]:

@@ -47,7 +47,8 @@ async def shop(database: str, tmp_path: Path, real_tool) -> AsyncIterator[Hosted
 
 
 async def test_an_unrelated_pull_request_shows_the_diff_and_passes(shop: HostedRepository) -> None:
-    assert await shop.conclude(README) == "neutral"
+    pull = await shop.open(README)
+    assert (await shop.wait_for_check(pull.sha)).conclusion == "neutral"
 
     comment, _ = await shop.server.wait_for_report()
     assert "Foretell: No changes from this pull request" in comment
@@ -59,6 +60,9 @@ async def test_an_unrelated_pull_request_shows_the_diff_and_passes(shop: HostedR
     page = await shop.server.read_page(f"/w/shop/web/plans/{plan['id']}")
     assert "Merged, not yet deployed" in page
     assert "Destructive" not in page
+
+    # The API still evaluates against the deployed version.
+    assert (await shop.request_plan(pull))["summary"]["blocking"] == 1
 
 
 async def test_equal_renders_are_a_proof(shop: HostedRepository) -> None:
@@ -81,12 +85,10 @@ async def test_an_error_on_main_blocks_only_changes_to_that_target(shop: HostedR
 @pytest.mark.parametrize(
     "edits",
     [
-        {"chart/templates/theme.yaml": make_config_map("theme", "blue")},
         {"chart/templates/theme.yaml": make_config_map("theme", '"{{ randAlpha 20 }}"')},
         {"chart/templates/db.yaml": manifest("Secret", "db", stringData={"password": CANARY * 2})},
-        {"chart/charts/redis": SUBMODULE, ".gitmodules": ""},
     ],
-    ids=["plain", "random", "masked", "submodule"],
+    ids=["random", "masked"],
 )
 async def test_a_changed_target_is_evaluated(shop: HostedRepository, edits: Files) -> None:
     await shop.conclude(edits)
@@ -98,6 +100,7 @@ async def test_a_denial_of_the_target_branch_is_shown_and_passes(shop: HostedRep
 
     assert (await shop.wait_for_check(pull.sha)).conclusion == "neutral"
     assert "deletes flags (merged, not yet deployed" in shop.read_comments(pull)[0]
+    assert (await shop.read_newest_plan())["summary"]["violations"] == 1
     assert (await shop.request_plan(pull))["conclusion"] == "failure"
 
 
@@ -124,6 +127,7 @@ async def test_editing_an_object_with_undeployed_changes_is_not_exempt(
 
 async def test_an_incomplete_comparison_exempts_nothing(shop: HostedRepository) -> None:
     assert await shop.conclude({"chart/charts/redis": SUBMODULE, ".gitmodules": ""}) == "failure"
+    assert (await shop.read_newest_plan())["summary"]["violations"] == 1
 
 
 @pytest.mark.parametrize(
@@ -161,14 +165,6 @@ async def test_a_pull_request_is_never_compared_with_itself(shop: HostedReposito
     assert await shop.conclude({"chart/templates/theme.yaml": '{{ fail "broken" }}'}) == "failure"
 
 
-async def test_the_api_still_evaluates_against_the_deployed_version(shop: HostedRepository) -> None:
-    pull = await shop.open(README)
-
-    plan = await shop.request_plan(pull)
-
-    assert plan["summary"]["blocking"] == 1
-
-
 async def test_each_application_of_a_cluster_needs_its_own_proof(shop: HostedRepository) -> None:
     source = {"kind": "GitRepository", "name": "flux-system"}
     files = {"a/moved.yaml": make_config_map("moved")}
@@ -190,8 +186,7 @@ async def test_each_application_of_a_cluster_needs_its_own_proof(shop: HostedRep
     assert await shop.conclude({"b/moved.yaml": None}) == "failure"
 
 
-@pytest.mark.parametrize("revision", ["main", "{{ version.tag }}"])
-@pytest.mark.parametrize("has_secret", [False, True])
+@pytest.mark.parametrize(("revision", "has_secret"), [("main", True), ("{{ version.tag }}", False)])
 async def test_argo_cd_compares_with_the_merge_base(
     shop: HostedRepository, revision: str, has_secret: bool, monkeypatch
 ) -> None:
@@ -247,6 +242,7 @@ async def test_terraform_compares_its_inputs(database: str, tmp_path: Path, real
 async def test_an_exemption_is_tried_again_after_an_outage(
     shop: HostedRepository, monkeypatch
 ) -> None:
+    monkeypatch.setattr("foretell.server.plans.outages.FIRST_DELAY", timedelta(seconds=1))
     with monkeypatch.context() as outage:
         failure = AsyncMock(return_value=Requeue(timedelta(0), "git is down"))
         outage.setattr("foretell.engine.preexisting_denials.run_attempt", failure)

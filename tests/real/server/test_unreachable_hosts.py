@@ -1,6 +1,7 @@
 """An outage of a chart host doesn't keep a server's check pending."""
 
 from collections.abc import AsyncIterator
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -73,18 +74,27 @@ async def test_an_outage_blocks_only_changes_to_that_release(shop: HostedReposit
     assert "deletes theme" in (await shop.wait_for_check(deletion.sha)).output["summary"]
 
 
-@pytest.mark.parametrize("has_own_inventory", [False, True])
 async def test_an_unreachable_repository_fails_after_a_few_attempts(
-    shop: HostedRepository, has_own_inventory: bool
+    shop: HostedRepository, monkeypatch
 ) -> None:
-    url = f"{CHART_HOST}/shop.git"
-    if has_own_inventory:
-        await shop.apply({"repository": {"url": url}})
-    else:
-        await shop.apply_agent("manifests", {"path": "app", "repoURL": url})
+    monkeypatch.setattr("foretell.engine.attempts._MAX_RETRY_DELAY", timedelta(0))
+    await shop.apply_agent("manifests", {"path": "app", "repoURL": f"{CHART_HOST}/shop.git"})
 
     pull = await shop.open({"README.md": "Shop"})
 
     check = await shop.wait_for_check(pull.sha)
     assert check.conclusion == "failure"
     assert "tried 5 times" in check.output["summary"]
+
+
+async def test_an_unreachable_inventory_fails_after_the_last_attempt(
+    shop: HostedRepository, monkeypatch
+) -> None:
+    monkeypatch.setattr("foretell.engine.agent.errors.MAX_SERVER_ATTEMPTS", 2)
+    await shop.apply({"repository": {"url": f"{CHART_HOST}/shop.git"}})
+
+    pull = await shop.open({"README.md": "Shop"})
+
+    check = await shop.wait_for_check(pull.sha)
+    assert check.conclusion == "failure"
+    assert "tried 2 times" in check.output["summary"]
