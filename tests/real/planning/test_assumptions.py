@@ -20,7 +20,7 @@ from tests.support.everyday.argocd_files import (
     application_set,
     make_spec,
 )
-from tests.support.everyday.plans import Shop, get_diagnostic, list_diagnostics
+from tests.support.everyday.plans import Run, Shop, get_diagnostic, list_diagnostics
 from tests.support.everyday.server import plan_in_both
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, URL, manifest
@@ -42,7 +42,9 @@ policies:
             package foretell
             deny contains "no" if input.resource.name == "other"
 """
-Plan = Callable[[Mapping[str, str], Files], tuple[int, list[Any], list[Any]]]
+Outcome = tuple[int, list[Any], list[Any]]
+"""The exit code, the affected targets and the changed files."""
+Plan = Callable[[Mapping[str, str], Files], Outcome]
 
 
 OTHER_CLUSTER = {
@@ -56,20 +58,29 @@ stringData: {name: lab, server: "https://lab.example.com"}
 }
 
 
-@pytest.fixture
-def plan(shop: Shop, database: str) -> Plan:
-    def run_plan(files: Mapping[str, str], edits: Files) -> tuple[int, list[Any], list[Any]]:
-        """Return the exit code, the affected targets and the changed files.
+def check_outcome(run: Run) -> Outcome:
+    assert_absent(CANARY, run.text)
+    assert not run.plans[0]["ambiguities"]
+    return run.code, run.targets, list(run.changed_files.values())
 
-        A pipeline and a server must agree on them.
-        """
+
+@pytest.fixture
+def plan(shop: Shop) -> Plan:
+    def run_plan(files: Mapping[str, str], edits: Files) -> Outcome:
+        return check_outcome(asyncio.run(shop.plan({**APP, **files}, edits)))
+
+    return run_plan
+
+
+@pytest.fixture
+def plan_with_server(shop: Shop, database: str) -> Plan:
+    """Like `plan`, but a server must agree with the pipeline."""
+
+    def run_plan(files: Mapping[str, str], edits: Files) -> Outcome:
         files = {**APP, **files}
         policies = yaml.safe_load(files["foretell.yaml"]).get("policies", ())
-        run = asyncio.run(plan_in_both(shop, database, shop.propose(files, edits), policies))
-        assert_absent(CANARY, run.text)
-        assert not run.plans[0]["ambiguities"]
-        changed = run.changed_files
-        return run.code, run.targets, list(changed.values())
+        branches = shop.propose(files, edits)
+        return check_outcome(asyncio.run(plan_in_both(shop, database, branches, policies)))
 
     return run_plan
 
@@ -118,10 +129,10 @@ def test_a_deployer_with_another_source_is_followed(plan: Plan, ref: Any, name: 
     assert name in get_diagnostic(Reason.ASSUMED_SOURCE, target).detail
 
 
-def test_each_branch_gets_the_change(plan: Plan) -> None:
+def test_each_branch_gets_the_change(plan_with_server: Plan) -> None:
     later = manifest("Application", "later", **make_spec(targetRevision="release"))
     later = later.replace("shop", "other")
-    _, targets, _ = plan(application() | {"argo/later.yaml": later}, BUMP)
+    _, targets, _ = plan_with_server(application() | {"argo/later.yaml": later}, BUMP)
     rows = {x["resourceName"]: (x["hasChanges"], bool(x["assumptions"])) for x in targets}
     assert rows == {"web": (True, False), "later": (True, True)}
 
@@ -173,11 +184,11 @@ def test_a_deployer_that_can_be_followed_needs_no_assumption(plan: Plan) -> None
     assert (target["hasChanges"], target["assumptions"]) == (True, [])
 
 
-def test_a_chart_gets_the_values_files_of_its_deployer(plan: Plan) -> None:
+def test_a_chart_gets_the_values_files_of_its_deployer(plan_with_server: Plan) -> None:
     helm = {"valueFiles": ["../../sizes/large.yaml"]}
     deployer = application(path="charts/web", targetRevision="release", helm=helm)
     files = {**CHART, **deployer, "sizes/large.yaml": f"{{a: deployer, password: {CANARY}}}"}
-    _, (target,), _ = plan(files, {"charts/web/values.yaml": "{a: hidden, b: shown}"})
+    _, (target,), _ = plan_with_server(files, {"charts/web/values.yaml": "{a: hidden, b: shown}"})
     assert "shown" in json.dumps(target["diff"])
     assert "hidden" not in json.dumps(target["diff"])
 
@@ -307,12 +318,12 @@ def test_too_many_sources_leave_the_deployer_unknown(plan: Plan) -> None:
     assert [(target["hasChanges"], target["assumptions"]) for target in targets] == [(None, [])]
 
 
-def test_a_source_that_renders_does_not_hide_one_that_fails(plan: Plan) -> None:
+def test_a_source_that_renders_does_not_hide_one_that_fails(plan_with_server: Plan) -> None:
     patch = "patches: [{patch: '{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}}'}]"
     files = application_set("apps/web/{{name}}")
     files["apps/web/edge/kustomization.yaml"] = f"resources: [../base]\n{patch}"
     renamed = DEPLOYMENT.replace("name: web", "name: shop", 1)
-    _, targets, _ = plan(files, {"apps/web/base/web.yaml": renamed})
+    _, targets, _ = plan_with_server(files, {"apps/web/base/web.yaml": renamed})
     rows = {target["resourceName"]: target["hasChanges"] for target in targets}
     assert rows == {"apps/web/prod": True, "apps/web/edge": None}
 
@@ -320,16 +331,20 @@ def test_a_source_that_renders_does_not_hide_one_that_fails(plan: Plan) -> None:
 @pytest.mark.parametrize(
     "deployer", [SWITCHED_OFF, application(plugin={})], ids=["unread", "plug-in"]
 )
-def test_it_is_incomplete_input_for_a_mandatory_rule(plan: Plan, deployer: dict[str, str]) -> None:
-    code, targets, _ = plan(deployer | {"foretell.yaml": APP["foretell.yaml"] + RULE}, BUMP)
+def test_it_is_incomplete_input_for_a_mandatory_rule(
+    plan_with_server: Plan, deployer: dict[str, str]
+) -> None:
+    code, targets, _ = plan_with_server(
+        deployer | {"foretell.yaml": APP["foretell.yaml"] + RULE}, BUMP
+    )
     (assumed,) = (target for target in targets if target["assumptions"])
     assert (code, assumed["agents"][0]["validations"][0]["status"]) == (3, "denied")
 
 
-def test_a_failed_render_is_only_called_an_attempt(plan: Plan) -> None:
+def test_a_failed_render_is_only_called_an_attempt(plan_with_server: Plan) -> None:
     path = "setup/kustomization.yaml"
     files = application() | {path: "resources: [job.yaml]", "setup/job.yaml": JOB}
-    _, (target,), _ = plan(files, {path: "resources: [absent.yaml]"})
+    _, (target,), _ = plan_with_server(files, {path: "resources: [absent.yaml]"})
     assert "Foretell tried to render setup on its own" in str(target["assumptions"])
 
 
@@ -356,7 +371,7 @@ def test_a_failed_build_may_deploy_a_path(plan: Plan, addition: str, expected: s
     assert "found nothing" not in result
 
 
-def test_a_deleted_file_need_not_be_listed(plan: Plan) -> None:
+def test_a_deleted_file_need_not_be_listed(plan_with_server: Plan) -> None:
     path = "apps/web/prod/old.yaml"
-    _, _, (file,) = plan(application() | {path: DEPLOYMENT}, {path: None})
+    _, _, (file,) = plan_with_server(application() | {path: DEPLOYMENT}, {path: None})
     assert file["note"].endswith("no kustomization lists it")

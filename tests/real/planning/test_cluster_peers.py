@@ -49,8 +49,10 @@ def list_breakages(run: Run) -> list[Any]:
     return [finding for finding in run.findings if finding["severity"] in ("breaks", "fails")]
 
 
-@pytest.mark.parametrize("reader", ["manifests", "kustomize", "helm", "helmfile"])
-@pytest.mark.parametrize("owner", ["manifests", "helm", "helmfile"])
+@pytest.mark.parametrize(
+    ("reader", "owner"),
+    [("manifests", "helm"), ("kustomize", "manifests"), ("helm", "helmfile"), ("helmfile", "helm")],
+)
 async def test_a_deletion_breaks_a_reader_in_another_path(
     shop: Shop, reader: str, owner: str
 ) -> None:

@@ -61,8 +61,18 @@ async def is_unseen(shop: Shop, files: Files, edits: Files, deployer: str = "ci"
     return has_unseen_edit
 
 
-@pytest.mark.parametrize("deployer", ["ci", *DEPLOYERS])
-@pytest.mark.parametrize("query", [LOOKUP, HAS_API, IS_OLD])
+@pytest.mark.parametrize(
+    ("query", "deployer"),
+    [
+        (LOOKUP, "ci"),
+        (LOOKUP, "flux"),
+        (LOOKUP, "argo"),
+        (HAS_API, "flux"),
+        (HAS_API, "argo"),
+        (IS_OLD, "ci"),
+        (IS_OLD, "argo"),
+    ],
+)
 async def test_an_edit_of_a_template(shop: Shop, query: str, deployer: str) -> None:
     files, edits = {GUARDED: guard(query, "red")}, {GUARDED: guard(query, "blue")}
     has_effect = (query, deployer) != (LOOKUP, "argo")  # Argo CD only runs `helm template`

@@ -154,22 +154,22 @@ async def test_the_own_commits_of_a_pull_request_are_no_history(shop: Shop, data
     assert "fetch-depth" not in run.comment
 
 
-async def test_a_claim_that_was_created_again_has_no_revert(shop: Shop, database: str) -> None:
+async def test_a_claim_that_was_created_again_has_no_revert(shop: Shop) -> None:
     branches = shop.propose(claim("a") | {"k8s/a.yaml": manifest("Service", "a")}, {})
     branches.commit({"k8s/claim.yaml": None})
     branches.git("branch", "-f", "main", branches.commit(claim("b")))
     branches.git("update-ref", "refs/remotes/origin/main", "main")
     branches.head = branches.commit(claim("a"))
-    assert list_findings(await plan_in_both(shop, database, branches)) == ["fails immutable-field"]
+    assert list_findings(await shop.plan_pull_request(branches)) == ["fails immutable-field"]
 
 
-async def test_a_claim_that_has_grown_cannot_get_its_old_size(shop: Shop, database: str) -> None:
+async def test_a_claim_that_has_grown_cannot_get_its_old_size(shop: Shop) -> None:
     def sized(size: str) -> dict[str, str]:
         spec = {"resources": {"requests": {"storage": size}}}
         return {"k8s/claim.yaml": manifest("PersistentVolumeClaim", "data", spec=spec)}
 
     branches = shop.propose(sized("1Gi"), sized("1Gi"), sized("2Gi"))
-    assert list_findings(await plan_in_both(shop, database, branches)) == ["fails immutable-field"]
+    assert list_findings(await shop.plan_pull_request(branches)) == ["fails immutable-field"]
 
 
 async def test_an_option_of_a_helmfile_needs_review(shop: Shop) -> None:

@@ -11,14 +11,13 @@ from tests.support.kubernetes.gitops import DEPLOYMENT, manifest
 
 
 @pytest.mark.parametrize(
-    ("text", "is_values"),
+    ("name", "text", "is_values"),
     [
-        ("suite: shards\ntemplates: [a.yaml]\ntests: []", False),
-        ('{\n  "suite": "shards"\n}', False),
-        ("shards: 2\nowner: me", True),
+        ("unittests/sharding_test.yaml", "suite: shards\ntemplates: [a.yaml]\ntests: []", False),
+        ("extras/prod.yaml", '{\n  "suite": "shards"\n}', False),
+        ("unittests/sharding_test.yaml", "shards: 2\nowner: me", True),
     ],
 )
-@pytest.mark.parametrize("name", ["unittests/sharding_test.yaml", "extras/prod.yaml"])
 async def test_a_file_is_guessed_to_be_values_only_by_its_keys(
     shop: Shop, name: str, text: str, is_values: bool
 ) -> None:

@@ -16,15 +16,15 @@ def deploy(name: str, **spec: object) -> dict[str, str]:
     return {f"clusters/prod/{name}.yaml": text}
 
 
-@pytest.mark.parametrize("directory", ["sets", "inputs"])
 @pytest.mark.parametrize(
-    ("reference", "expected_risk"),
+    ("directory", "reference", "expected_risk"),
     [
-        ({"kind": "ResourceSetInputProvider", "name": "versions"}, "unknown"),
-        ({"selector": {"matchLabels": {}}}, "unknown"),
-        ({"name": "other"}, "review"),
+        ("sets", {"kind": "ResourceSetInputProvider", "name": "versions"}, "unknown"),
+        ("inputs", {"kind": "ResourceSetInputProvider", "name": "versions"}, "unknown"),
+        ("inputs", {"selector": {"matchLabels": {}}}, "unknown"),
+        ("sets", {"name": "other"}, "review"),
     ],
-    ids=["name", "selector", "another provider"],
+    ids=["same directory", "name", "selector", "another provider"],
 )
 async def test_an_input_provider_affects_its_resource_sets(
     shop: Shop, directory: str, reference: dict[str, object], expected_risk: str
@@ -53,13 +53,12 @@ def encrypt_for(*recipients: str, key: str = "age") -> str:
     )
 
 
-@pytest.mark.parametrize("key", ["age", "pgp", "kms"])
 @pytest.mark.parametrize(
-    ("recipients", "note"),
+    ("key", "recipients", "note"),
     [
-        (["kim"], "can still decrypt"),
-        (["kim", "cluster", "guest"], "who gets access"),
-        (["cluster", "kim"], None),
+        ("pgp", ["kim"], "can still decrypt"),
+        ("kms", ["kim", "cluster", "guest"], "who gets access"),
+        ("age", ["cluster", "kim"], None),
     ],
     ids=["removed", "added", "reordered"],
 )

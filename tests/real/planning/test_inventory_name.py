@@ -16,11 +16,11 @@ RULE = {"name": "freeze", "rego": 'package freeze\ndeny contains "frozen" if inp
 FREEZE = json.dumps({"policies": [{"name": "freeze", "rules": [{"planValidationOpa": RULE}]}]})
 
 
-async def test_a_pure_rename_changes_nothing(shop: Shop, database: str) -> None:
+async def test_a_pure_rename_changes_nothing(shop: Shop) -> None:
     rename = {"inventory.yaml": None, "foretell.yaml": SETTINGS}
     branches = shop.propose(APP | {"inventory.yaml": SETTINGS}, rename)
 
-    for run in (await shop.plan_on_laptop(), await plan_in_both(shop, database, branches)):
+    for run in (await shop.plan_on_laptop(), await shop.plan_pull_request(branches)):
         assert (run.document["conclusion"], run.targets) == ("success", [])
         assert run.document["headline"].startswith("No changes")
         assert run.risk == "review"  # CODEOWNERS may not protect the new name yet

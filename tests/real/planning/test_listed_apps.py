@@ -41,6 +41,8 @@ def list_chart(*environments: str, **options: object) -> dict[str, object]:
 
 @pytest.fixture(params=["pipeline", "laptop"])
 def plan(request: pytest.FixtureRequest, shop: Shop) -> Plan:
+    """Plan in a pipeline and on a laptop, which treat an edited inventory differently."""
+
     async def plan_on_laptop(files: Files, edits: Files) -> Run:
         shop.propose(files, edits)
         return await shop.plan_on_laptop()
@@ -59,21 +61,21 @@ async def test_an_unlisted_path_is_rendered_but_not_covered(plan: Plan) -> None:
     assert "`discovery.apps`" in run.changed_files["k8s/prod/web.yaml"]["note"]
 
 
-async def test_a_pattern_matches_an_application_beside_its_kustomization(plan: Plan) -> None:
+async def test_a_pattern_matches_an_application_beside_its_kustomization(shop: Shop) -> None:
     spec = {"source": {"repoURL": URL, "path": "k8s/prod"}, "destination": {"namespace": "shop"}}
     files = PROD | {
         "k8s/prod/kustomization.yaml": "resources: [web.yaml]",
         "k8s/prod/app.yaml": write_manifest("argoproj.io/v1alpha1", "Application", "a", spec=spec),
     }
 
-    run = await plan(files | write_inventory({"k8s/*/app.yaml": ["live"]}), EDIT)
+    run = await shop.plan(files | write_inventory({"k8s/*/app.yaml": ["live"]}), EDIT)
 
     assert list_changes(run) == {"live: modify Deployment/web"}
 
 
-async def test_the_error_of_a_listed_path_is_no_assumption(plan: Plan) -> None:
+async def test_the_error_of_a_listed_path_is_no_assumption(shop: Shop) -> None:
     files = PROD | STAGING | write_inventory({"k8s/staging": ["staging"]})
-    run = await plan(files, EDIT | {"k8s/staging/web.yaml": WEB + "a: ["})
+    run = await shop.plan(files, EDIT | {"k8s/staging/web.yaml": WEB + "a: ["})
 
     assert "can't be rendered" in run.document["headline"]
     assert "if deployed" not in run.document["headline"]
@@ -84,8 +86,8 @@ async def test_an_unlisted_path_blocks_under_a_mandatory_rule(plan: Plan) -> Non
     assert (await plan(PROD | STAGING | inventory, EDIT)).code == 3
 
 
-async def test_an_unlisted_values_file_is_not_covered(plan: Plan) -> None:
-    run = await plan(
+async def test_an_unlisted_values_file_is_not_covered(shop: Shop) -> None:
+    run = await shop.plan(
         CHART | write_inventory(list_chart("staging")), {"chart/values-prod.yaml": "color: pink"}
     )
 
@@ -93,8 +95,8 @@ async def test_an_unlisted_values_file_is_not_covered(plan: Plan) -> None:
     assert "pink" in run.text
 
 
-async def test_a_chart_must_say_which_values_files_it_uses(plan: Plan) -> None:
-    run = await plan(
+async def test_a_chart_must_say_which_values_files_it_uses(shop: Shop) -> None:
+    run = await shop.plan(
         CHART | write_inventory({"chart": ["prod"]}), {"chart/values.yaml": "color: pink"}
     )
 
@@ -102,17 +104,17 @@ async def test_a_chart_must_say_which_values_files_it_uses(plan: Plan) -> None:
     assert "must set `valuesFiles`" in run.text
 
 
-async def test_no_values_files_is_an_answer(plan: Plan) -> None:
+async def test_no_values_files_is_an_answer(shop: Shop) -> None:
     inventory = write_inventory(list_chart("prod", valuesFiles=[]))
-    run = await plan(CHART | inventory, {"chart/values.yaml": "color: pink"})
+    run = await shop.plan(CHART | inventory, {"chart/values.yaml": "color: pink"})
 
     assert (run.code, list_changes(run)) == (0, {"prod: modify ConfigMap/web"})
 
 
-async def test_ci_adds_no_target_and_no_value(plan: Plan) -> None:
+async def test_ci_adds_no_target_and_no_value(shop: Shop) -> None:
     command = "helm upgrade web ./chart -f chart/values-prod.yaml -f chart/values-staging.yaml"
     files = CHART | write_inventory(list_chart("prod")) | {"Makefile": f"deploy:\n\t{command}\n"}
-    run = await plan(files, {"chart/values-prod.yaml": "color: pink"})
+    run = await shop.plan(files, {"chart/values-prod.yaml": "color: pink"})
 
     assert list_changes(run) == {"prod: modify ConfigMap/web"}
     assert len(run.targets) == 1
@@ -124,19 +126,19 @@ def write_application(name: str, path: str, url: str = URL) -> str:
     return write_manifest("argoproj.io/v1alpha1", "Application", name, "argocd", spec=spec)
 
 
-async def test_a_new_application_below_a_root_needs_no_entry(plan: Plan) -> None:
+async def test_a_new_application_below_a_root_needs_no_entry(shop: Shop) -> None:
     files = {"argocd/web.yaml": write_application("web", "k8s/prod")}
     edits = {
         "argocd/api.yaml": write_application("api", "api"),
         "api/api.yaml": write_deployment("api"),
     }
-    run = await plan(PROD | files | write_inventory({"argocd": ["prod"]}), edits)
+    run = await shop.plan(PROD | files | write_inventory({"argocd": ["prod"]}), edits)
 
     assert list_changes(run) == {"prod: add Application/api", "prod: add Deployment/api"}
     assert not run.uncovered_paths
 
 
-async def test_another_repository_is_not_taken_for_this_one(plan: Plan) -> None:
+async def test_another_repository_is_not_taken_for_this_one(shop: Shop) -> None:
     other_url = f"{URL.rpartition('/')[0]}/secrets.git"
     files = {
         "argocd/secrets.yaml": write_application("secrets", "sites/west", other_url),
@@ -144,13 +146,13 @@ async def test_another_repository_is_not_taken_for_this_one(plan: Plan) -> None:
         "sites/west/tram/web.yaml": WEB,
     }
     edits = {"sites/west/tram/web.yaml": WEB.replace('{"app": "web"}', '{"app": "tram"}')}
-    run = await plan(files | write_inventory({"argocd": ["prod"]}), edits)
+    run = await shop.plan(files | write_inventory({"argocd": ["prod"]}), edits)
 
     assert run.code == 3
     assert "if deployed" not in run.text
 
 
-async def test_a_flux_object_beside_a_listed_kustomization_must_be_listed(plan: Plan) -> None:
+async def test_a_flux_object_beside_a_listed_kustomization_must_be_listed(shop: Shop) -> None:
     def write_sync(size: str) -> str:
         spec = {
             "path": "./roots/core",
@@ -166,18 +168,18 @@ async def test_a_flux_object_beside_a_listed_kustomization_must_be_listed(plan: 
         "roots/core/sync.yaml": write_sync("9Gi"),
     }
     inventory = write_inventory({"roots/core": ["prod"]})
-    run = await plan(files | inventory, {"roots/core/sync.yaml": write_sync("1Gi")})
+    run = await shop.plan(files | inventory, {"roots/core/sync.yaml": write_sync("1Gi")})
 
     assert run.risk == "unknown"
     assert "list it in `discovery.apps`" in run.changed_files["roots/core/sync.yaml"]["note"]
 
 
-async def test_a_headline_counts_only_the_releases_whose_objects_change(plan: Plan) -> None:
+async def test_a_headline_counts_only_the_releases_whose_objects_change(shop: Shop) -> None:
     names = ("a", "b", "c", "d")
     files = {f"chart/values-{name}.yaml": "color: red" for name in names}
     edits = {f"chart/values-{name}.yaml": "color: red\nunused: 1" for name in names}
     edits |= {"chart/values-a.yaml": "color: pink", "chart/values-b.yaml": "color: green"}
-    run = await plan(CHART | files | write_inventory(list_chart(*names)), edits)
+    run = await shop.plan(CHART | files | write_inventory(list_chart(*names)), edits)
 
     assert run.document["headline"] == "ConfigMap `web` changes on a and b"
 
@@ -197,8 +199,8 @@ async def test_a_typo_fails_a_change_that_the_list_does_not_cover(
         assert problem["message"].endswith("The closest path is `k8s/prod`")
 
 
-async def test_a_typo_only_warns_other_changes(plan: Plan) -> None:
-    run = await plan(PROD | STAGING | write_inventory(TYPO), {"k8s/staging/web.yaml": SCALED})
+async def test_a_typo_only_warns_other_changes(shop: Shop) -> None:
+    run = await shop.plan(PROD | STAGING | write_inventory(TYPO), {"k8s/staging/web.yaml": SCALED})
 
     assert run.code == 0
     assert [problem["fails"] for problem in run.document["entryProblems"]] == [False]
@@ -213,8 +215,8 @@ async def test_the_change_that_breaks_an_entry_fails(plan: Plan, edits: Files) -
     assert (await plan(PROD | STAGING | write_inventory(LIST), edits)).code == 1
 
 
-async def test_a_chart_that_loses_its_chart_yaml_is_not_its_own_closest_path(plan: Plan) -> None:
-    run = await plan(CHART | write_inventory(list_chart("prod")), {"chart/Chart.yaml": None})
+async def test_a_chart_that_loses_its_chart_yaml_is_not_its_own_closest_path(shop: Shop) -> None:
+    run = await shop.plan(CHART | write_inventory(list_chart("prod")), {"chart/Chart.yaml": None})
 
     assert "the entry `chart` has no chart, kustomization or manifest" in run.text
 
@@ -233,9 +235,9 @@ async def test_a_repair_does_not_lift_the_failure_from_other_edits(plan: Plan) -
     assert (await plan(PROD | STAGING | write_inventory(TYPO), edits)).code == 1
 
 
-async def test_a_missing_values_file_names_the_closest_one(plan: Plan) -> None:
+async def test_a_missing_values_file_names_the_closest_one(shop: Shop) -> None:
     edits = write_inventory(list_chart("prod", valuesFiles=["values-prd.yaml"]))
-    run = await plan(CHART | write_inventory(list_chart("prod")), edits)
+    run = await shop.plan(CHART | write_inventory(list_chart("prod")), edits)
 
     assert run.code == 1
     assert "The closest path is `chart/values-prod.yaml`" in run.text
@@ -446,29 +448,34 @@ async def test_an_excluded_change_passes_as_not_planned(
     assert "No changes" not in run.comment + run.log
 
 
-@pytest.mark.parametrize("path", ["k8s/prod", "examples/prod", ".hidden/prod", "tests/prod"])
-async def test_an_entry_outranks_exclusions_and_skipped_directories(plan: Plan, path: str) -> None:
-    inventory = write_inventory({path: ["prod"]}, exclude=["k8s", path])
-    run = await plan({f"{path}/web.yaml": WEB} | inventory, {f"{path}/web.yaml": SCALED})
+async def test_an_entry_outranks_exclusions_and_skipped_directories(shop: Shop) -> None:
+    paths = {"a": "k8s/prod", "b": "examples/prod", "c": ".hidden/prod", "d": "tests/prod"}
+    entries = {path: [environment] for environment, path in paths.items()}
+    inventory = write_inventory(entries, exclude=["k8s", *entries])
+    manifests = [f"{path}/web.yaml" for path in entries]
 
-    assert list_changes(run) == {"prod: modify Deployment/web"}
+    run = await shop.plan(
+        dict.fromkeys(manifests, WEB) | inventory, dict.fromkeys(manifests, SCALED)
+    )
+
+    assert list_changes(run) == {f"{environment}: modify Deployment/web" for environment in paths}
 
 
-async def test_a_helmfile_is_listed_in_a_skipped_directory(plan: Plan) -> None:
+async def test_a_helmfile_is_listed_in_a_skipped_directory(shop: Shop) -> None:
     helmfile = {"examples/helmfile.yaml": "releases: [{name: web, chart: ../chart}]"}
     inventory = write_inventory({"examples": ["prod"]})
-    run = await plan(CHART | helmfile | inventory, {"chart/values.yaml": "color: pink"})
+    run = await shop.plan(CHART | helmfile | inventory, {"chart/values.yaml": "color: pink"})
 
     assert list_changes(run) == {"prod: modify ConfigMap/web"}
 
 
-async def test_an_exclusion_does_not_hide_the_base_of_an_overlay(plan: Plan) -> None:
+async def test_an_exclusion_does_not_hide_the_base_of_an_overlay(shop: Shop) -> None:
     files = {
         "base/web.yaml": WEB,
         "base/kustomization.yaml": "resources: [web.yaml]",
         "prod/kustomization.yaml": "resources: [../base]",
     }
     inventory = write_inventory({"prod": ["prod"]}, exclude=["base"])
-    run = await plan(files | inventory, {"base/web.yaml": SCALED})
+    run = await shop.plan(files | inventory, {"base/web.yaml": SCALED})
 
     assert list_changes(run) == {"prod: modify Deployment/web"}

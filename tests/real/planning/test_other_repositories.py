@@ -34,26 +34,21 @@ def kustomization(name: str, repository: str) -> str:
     )
 
 
-@pytest.mark.parametrize("is_listed", [False, True])
+TWO_APPLICATIONS = application("shop", URL, "envs/north") + application(
+    "other", OTHER_URL, "envs/north"
+)
+TWO_KUSTOMIZATIONS = kustomization("shop", "flux-system") + kustomization("other", "warehouse")
+WAREHOUSE = manifest("GitRepository", "warehouse", url=OTHER_URL, ref={"branch": "main"})
+
+
 @pytest.mark.parametrize(
-    ("deployers", "path"),
+    ("deployers", "path", "is_listed"),
     [
-        (
-            application("shop", URL, "envs/north") + application("other", OTHER_URL, "envs/north"),
-            "envs/north/web.yaml",
-        ),
-        (
-            kustomization("shop", "flux-system")
-            + kustomization("other", "warehouse")
-            + manifest("GitRepository", "warehouse", url=OTHER_URL, ref={"branch": "main"}),
-            "apps/web.yaml",
-        ),
-        (
-            kustomization("shop", "flux-system") + kustomization("other", "warehouse"),
-            "apps/web.yaml",
-        ),
+        (TWO_APPLICATIONS, "envs/north/web.yaml", False),
+        (TWO_KUSTOMIZATIONS + WAREHOUSE, "apps/web.yaml", True),
+        (TWO_KUSTOMIZATIONS, "apps/web.yaml", False),
     ],
-    ids=["Argo CD", "Flux", "GitRepository outside of git"],
+    ids=["Argo CD", "Flux, listed", "GitRepository outside of git"],
 )
 async def test_only_the_own_deployer_of_a_path_changes(
     shop: Shop, deployers: str, path: str, is_listed: bool

@@ -149,7 +149,7 @@ GUESSES: dict[str, tuple[dict[str, str], str, dict[str, Any], bool]] = {
     ),
     "helmfile's default": (CHART | {"helmfile.yaml": HELMFILE}, TEMPLATE, {".": ["prod"]}, True),
 }
-"""Like `DIAGNOSTICS`, with the list that resolves each. No report suggests an entry."""
+"""Like `DIAGNOSTICS`, with the list that resolves each."""
 
 
 def merge_inventory(branches: Branches, text: str) -> None:
@@ -189,17 +189,20 @@ async def test_the_named_setting_ends_the_diagnostic(shop: Shop, name: str) -> N
     assert bool(second.changes) == has_changes
 
 
+@pytest.mark.parametrize("name", ["no deployer", "a bucket", "shared values", "helmfile's default"])
+async def test_no_report_suggests_an_entry(shop: Shop, name: str) -> None:
+    files, path, _, _ = GUESSES[name]
+    result = await shop.plan(files, {path: files[path].replace("red", "blue")}, "--no-validate")
+    assert "  apps:" not in result.comment + result.log
+
+
 @pytest.mark.parametrize("name", GUESSES)
 async def test_a_list_ends_the_diagnostic(shop: Shop, name: str) -> None:
     files, path, paths, has_changes = GUESSES[name]
-    branches = shop.propose(files, {path: files[path].replace("red", "blue")})
-    first = await shop.plan_pull_request(branches, "--no-validate")
-    assert "  apps:" not in first.comment + first.log
-
-    merge_inventory(branches, write_inventory(paths)["foretell.yaml"])
-    second = await shop.plan_pull_request(branches, "--no-validate")
-    assert_clean(second)
-    assert bool(second.changes) == has_changes
+    edits = {path: files[path].replace("red", "blue")}
+    result = await shop.plan(files | write_inventory(paths), edits, "--no-validate")
+    assert_clean(result)
+    assert bool(result.changes) == has_changes
 
 
 async def test_a_server_names_and_accepts_the_same_settings(shop: Shop, database: str) -> None:

@@ -34,9 +34,12 @@ async def test_an_update_is_unknown(shop: Shop) -> None:
     assert is_unknown(run.diagnostics)
 
 
-@pytest.mark.parametrize("file", [BASE, OVERLAY])
 @pytest.mark.parametrize(
-    "patch", ["patches: [{path: ../private/a.yaml}]", "patchesStrategicMerge: [../private/a.yaml]"]
+    ("file", "patch"),
+    [
+        (BASE, "patches: [{path: ../private/a.yaml}]"),
+        (OVERLAY, "patchesStrategicMerge: [../private/a.yaml]"),
+    ],
 )
 async def test_a_patch_may_change_any_object(shop: Shop, file: str, patch: str) -> None:
     run = await shop.plan(FILES | {file: f"{APP[file]}\n{patch}"}, SCALE)

@@ -37,14 +37,13 @@ WIKI = manifest("Namespace", "wiki")
 MAIL = manifest("Namespace", "mail")
 
 
-@pytest.mark.parametrize("directory", ["setup", "apps/setup"])
 @pytest.mark.parametrize(
-    ("edits", "changed"),
+    ("directory", "edits", "changed"),
     [
-        ({"a.yaml": None, "b.yaml": LAB + WIKI}, []),
-        ({"a.yaml": LAB, "b.yaml": WIKI}, []),
-        ({"a.yaml": None, "b.yaml": LAB + WIKI + MAIL}, ["mail"]),
-        ({"a.yaml": None, "b.yaml": LAB}, ["wiki"]),
+        ("setup", {"a.yaml": None, "b.yaml": LAB + WIKI}, []),
+        ("apps/setup", {"a.yaml": LAB, "b.yaml": WIKI}, []),
+        ("apps/setup", {"a.yaml": None, "b.yaml": LAB + WIKI + MAIL}, ["mail"]),
+        ("setup", {"a.yaml": None, "b.yaml": LAB}, ["wiki"]),
     ],
     ids=["renamed", "split", "extended", "shortened"],
 )

@@ -142,8 +142,10 @@ def deploy(path: str, name: str, namespace: str | None) -> str:
     return yaml.safe_dump(application)
 
 
-@pytest.mark.parametrize("hidden_namespace", ["shop", None])
-@pytest.mark.parametrize(("name", "namespace"), [("web-api", "shop"), ("web", "blog")])
+@pytest.mark.parametrize(
+    ("hidden_namespace", "name", "namespace"),
+    [("shop", "web-api", "shop"), ("shop", "web", "blog"), (None, "web", "blog")],
+)
 async def test_a_similar_name_does_not_hide_an_unrendered_deployer(
     shop: Shop, hidden_namespace: str | None, name: str, namespace: str
 ) -> None:

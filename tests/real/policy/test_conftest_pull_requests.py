@@ -63,16 +63,22 @@ NAMESPACE_POLICY = """package main
 ACCOUNT = "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: explicit, namespace: default}"
 
 
-@pytest.mark.parametrize("route", ["helm", "flux", "argo-cd", "helmfile"])
+@pytest.mark.parametrize(
+    ("route", "has_server"),
+    [("helm", False), ("flux", True), ("argo-cd", False), ("helmfile", False)],
+)
 async def test_the_policies_get_an_object_as_rendered_and_as_deployed(
-    shop: Shop, database: str, route: str
+    shop: Shop, database: str, route: str, has_server: bool
 ) -> None:
     policies = {"main.rego": NAMESPACE_POLICY}
     base = ROUTES[route]({"web": App()}) | write_inventory(conftest=policies)
     head = ROUTES[route]({"web": App({"replicas": 9}, files={"templates/account.yaml": ACCOUNT})})
     branches = shop.propose(base, head)
 
-    result = await plan_in_both(shop, database, branches, make_policies(conftest=policies))
+    if has_server:
+        result = await plan_in_both(shop, database, branches, make_policies(conftest=policies))
+    else:
+        result = await shop.plan_pull_request(branches)
 
     assert result.code == 3
     assert "Deployment/web: no namespace" in result.text

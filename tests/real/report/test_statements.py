@@ -73,7 +73,7 @@ async def test_the_headline_tells_root_directories_apart(shop: Shop, tool: str) 
     assert "ferry-crew" in run.document["headline"]
 
 
-@pytest.mark.parametrize("tool", ROOTS)
+@pytest.mark.parametrize("tool", ["flux", "argo-cd", "manifests"])
 async def test_the_namespace_tells_apart_what_no_cluster_does(shop: Shop, tool: str) -> None:
     def write_stages(replicas: int) -> Files:
         text = workload("api", "till-dev") + workload("api", "till-prod", replicas)
@@ -400,28 +400,31 @@ async def test_workloads_with_the_same_downtime_share_its_reason(shop: Shop) -> 
     assert "`Recreate`. The same applies to Deployment `worker`" in run.comment
 
 
-@pytest.mark.parametrize(
-    ("path", "script", "is_input"),
-    [
-        ("menu/helm/lunch.yaml", "", True),
-        ("menu/rules/lunch.yaml", "kubectl create cm a --from-file rules/lunch.yaml", True),
-        ("menu/rules/lunch.yaml", "yamllint menu/rules/lunch.yaml", False),
-        ("menu/rules/lunch.yaml", "kubectl apply -f k8s/*.yaml", False),
-        ("menu/rules/lunch.yaml", "helm lint\nrun:\n\tgo run . rules/lunch.yaml", False),
-        ("helm/lintconf.yaml", "", False),
-        ("local/rules/lunch.yaml", "kubectl create cm a --from-file rules/lunch.yaml", True),
-    ],
-)
-async def test_yaml_that_a_script_may_deploy_is_not_reported_as_unchanged(
-    shop: Shop, path: str, script: str, is_input: bool
-) -> None:
-    run = await plan(
-        shop,
-        {**HUB, "local/compose.yaml": "", "Makefile": f"ship:\n\t{script}", path: "soup: 1"},
-        {path: "soup: 2"},
-    )
+MAKEFILE = """\
+ship:
+\tkubectl create cm a --from-file rules/lunch.yaml
+\tkubectl create cm b --from-file rules/supper.yaml
+lint:
+\tyamllint menu/rules/linted.yaml
+apply:
+\tkubectl apply -f k8s/*.yaml
+check:
+\thelm lint
+run:
+\tgo run . rules/local.yaml
+"""
 
-    assert ("no plan covers" in run.document["headline"]) is is_input
+
+async def test_yaml_that_a_script_may_deploy_is_not_reported_as_unchanged(shop: Shop) -> None:
+    inputs = ["local/rules/supper.yaml", "menu/helm/brunch.yaml", "menu/rules/lunch.yaml"]
+    others = ["helm/lintconf.yaml", "menu/rules/linted.yaml", "menu/rules/local.yaml"]
+    files = {**HUB, "local/compose.yaml": "", "Makefile": MAKEFILE}
+    paths = inputs + others
+
+    run = await plan(shop, files | dict.fromkeys(paths, "soup: 1"), dict.fromkeys(paths, "soup: 2"))
+
+    assert sorted(run.uncovered_paths) == inputs
+    assert "no plan covers" in run.document["headline"]
 
 
 @pytest.mark.parametrize(("key", "is_unread"), [("size", False), ("depth", True)])

@@ -95,26 +95,23 @@ async def test_the_configuration_of_a_kubelet_is_no_manifest(shop: Shop, path: s
     assert not result.uncovered_paths
 
 
-@pytest.mark.parametrize(
-    ("files", "is_warned"),
-    [
-        ({"README.md": "![](images/a.png)", "k8s/kustomization.yaml": "images: []"}, False),
-        ({"k8s/kustomization.yaml": "resources: [../images/base]"}, True),
-        ({"stacks/db/main.tf": 'module "a" { source = "../../images//db" }'}, True),
-        ({"live/terragrunt.hcl": 'terraform { source = "${get_repo_root()}/images" }'}, True),
-        ({"argocd/values.yaml": "directories: [{path: im*/deploy}]"}, True),
-        ({".github/workflows/a.yml": "run: helm upgrade web ./images/chart"}, True),
-    ],
-    ids=["pictures", "kustomization", "Terraform", "Terragrunt", "wildcard", "workflow"],
-)
-async def test_a_submodule_is_not_covered_only_if_something_refers_to_it(
-    shop: Shop, files: dict[str, str], is_warned: bool
-) -> None:
+async def test_a_submodule_is_not_covered_only_if_something_refers_to_it(shop: Shop) -> None:
+    files = {
+        "README.md": "![](images/a.png)",
+        "k8s/kustomization.yaml": "images: []",
+        "prod/kustomization.yaml": "resources: [../bases/web]",
+        "stacks/db/main.tf": 'module "a" { source = "../../modules//db" }',
+        "live/terragrunt.hcl": 'terraform { source = "${get_repo_root()}/units" }',
+        "argocd/values.yaml": "directories: [{path: te*/deploy}]",
+        ".github/workflows/a.yml": "run: helm upgrade web ./packages/chart",
+    }
+    referenced = ["bases", "modules", "units", "tenants", "packages"]
+    expected = dict.fromkeys(referenced, "not-covered") | {"images": "no-input"}
     branches = shop.propose(WEB | files, {"README.md": "new"})
-    branches.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},images")
-    branches.git("commit", "--message", "Add a submodule")
+    for path in expected:
+        branches.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},{path}")
+    branches.git("commit", "--message", "Add submodules")
 
     result = await shop.plan_on_laptop("--no-validate")
 
-    coverage = {file["path"]: file["coverage"] for file in result.document["changedFiles"]}
-    assert coverage["images"] == ("not-covered" if is_warned else "no-input")
+    assert {path: result.changed_files[path]["coverage"] for path in expected} == expected

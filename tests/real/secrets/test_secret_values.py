@@ -10,6 +10,8 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.cli.options import Output
+from foretell.cli.output import write_report
+from foretell.model.commit import CommitReport
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import ROUTES, App
@@ -61,9 +63,19 @@ MATRIX_SECRET = make_secret(
 
 
 async def print_all_formats(shop: Shop) -> str:
-    for output in Output:
-        arguments = ["plan", "--base=main", "--head=HEAD", "--no-validate", "-o", output.value]
+    """Plan once on a laptop, and return the log and the report in every format."""
+    written: list[Output] = []
+
+    def write_all_formats(report: CommitReport, _: Output) -> None:
+        for output in Output:
+            write_report(report, output)
+            written.append(output)
+
+    arguments = ["plan", "--base=main", "--head=HEAD", "--no-validate"]
+    with shop.monkeypatch.context() as patch:
+        patch.setattr("foretell.cli.output.write_report", write_all_formats)
         assert await asyncio.to_thread(run, arguments) == 0
+    assert written == list(Output)
     return "".join(shop.capsys.readouterr())
 
 
