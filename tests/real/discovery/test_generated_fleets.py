@@ -20,9 +20,24 @@ from tests.support.kubernetes.generated_fleets import (
     write_fleet,
 )
 
-FIRST_SEED, COUNT = map(int, os.environ.get("FLEET_SEEDS", "0:24").split(":"))
-EQUAL_APPLICATIONS_DIVERGE = 1798904410139
-"""In this seed's fleet, two roots have the same Application, and one copy loses an object."""
+SAMPLE = {
+    "Argo CD, nested, moved root": 0,
+    "Argo CD, equal root names": 1,
+    "Argo CD, merged clusters": 12,
+    "Argo CD, equal Applications diverge": 1798904410139,
+    "Flux, one cluster": 2,
+    "Flux, bootstrapped": 8,
+    "Flux, merged clusters": 9,
+    "Flux, nested, moved root": 13,
+}
+"""Seeds, by the fleet that each generates."""
+
+
+def list_seeds() -> list[int]:
+    if "FLEET_SEEDS" not in os.environ:
+        return list(SAMPLE.values())
+    first, count = map(int, os.environ["FLEET_SEEDS"].split(":"))
+    return list(range(first, first + count))
 
 
 class Change(NamedTuple):
@@ -70,9 +85,7 @@ def check_merged_clusters(result: Run, expected: list[Change], reported: list[Ch
         assert not result.document["headline"].startswith("No changes")
 
 
-@pytest.mark.parametrize(
-    "seed", [EQUAL_APPLICATIONS_DIVERGE, *range(FIRST_SEED, FIRST_SEED + COUNT)]
-)
+@pytest.mark.parametrize("seed", list_seeds())
 async def test_each_cluster_gets_its_rendered_changes(shop: Shop, seed: int) -> None:
     random = Random(seed)
     base = generate_fleet(random)

@@ -120,7 +120,10 @@ def render_everything(directory: Path, files: Files) -> dict[str, bytes]:
 
 
 @pytest.mark.parametrize("changes", [overlays(), charts()], ids=["overlays", "charts"])
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
+@settings(
+    max_examples=settings().max_examples // 3,  # each example runs the real tools many times
+    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
+)
 @given(data=st.data())
 def test_a_rendered_change_is_never_reported_as_no_changes(
     shop: Shop, changes: st.SearchStrategy[Change], data: st.DataObject

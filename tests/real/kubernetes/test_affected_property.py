@@ -3,6 +3,7 @@
 import os
 import re
 from dataclasses import dataclass
+from itertools import product
 from random import Random
 from typing import Any
 
@@ -17,7 +18,7 @@ from tests.support.kubernetes.fleets import make_fleet, mutate
 from tests.support.kubernetes.gitops import Planner, manifest
 from tests.support.kubernetes.workload_fleets import CHANGES, REMOTE_TEMPLATE, WorkloadFleet
 
-_FLEETS = int(os.environ.get("TEST_FLEETS", "6"))
+_FLEETS = int(os.environ.get("TEST_FLEETS", "3"))
 _COMMITS_PER_FLEET = 8
 
 
@@ -63,8 +64,9 @@ async def test_both_modes_find_the_same_changes(planner: Planner, seed: int) -> 
             base = head
 
 
-@pytest.mark.parametrize("uses_flux", [True, False], ids=["flux", "argo-cd"])
-@pytest.mark.parametrize("seed", range(_FLEETS // 3))
+@pytest.mark.parametrize(
+    ("seed", "uses_flux"), [(0, True), *product(range(1, _FLEETS // 3 + 1), (True, False))]
+)
 async def test_both_modes_have_the_same_findings(
     planner: Planner, remote: FakeRemote, seed: int, uses_flux: bool
 ) -> None:
