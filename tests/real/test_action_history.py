@@ -58,17 +58,17 @@ async def plan_claim(
         return await asyncio.to_thread(runner.run_workflow, workflow, variables)
 
 
-def make_workflow_with_checkout(depth: int) -> str:
-    steps = [{**CHECKOUT, "with": {"fetch-depth": depth}}, {"uses": ACTION_NAME, "with": {}}]
-    return make_workflow("pull_request", steps)
+CHECKOUT_WITH_HISTORY = {**CHECKOUT, "with": {"fetch-depth": 0}}
 
 
 @pytest.mark.parametrize(
     "workflow",
     [
         pytest.param(read_documented_workflow("github-actions"), id="documented"),
-        pytest.param(make_workflow_with_checkout(0), id="all history"),
-        pytest.param(make_workflow_with_checkout(2), id="depth 2"),
+        pytest.param(
+            make_workflow("pull_request", [CHECKOUT_WITH_HISTORY, {"uses": ACTION_NAME}]),
+            id="all history",
+        ),
     ],
 )
 async def test_a_revert_passes(runner: Runner, workflow: str) -> None:

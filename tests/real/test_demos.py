@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
+from typing import IO
 
 import httpx
 import pytest
@@ -35,9 +36,17 @@ def start(target: str, env: dict[str, str]) -> AbstractContextManager[subprocess
 
 
 @contextmanager
-def start_command(command: list[str], env: dict[str, str]) -> Iterator[subprocess.Popen[str]]:
+def start_command(
+    command: list[str], env: dict[str, str], log: IO[str] | None = None
+) -> Iterator[subprocess.Popen[str]]:
     with subprocess.Popen(
-        command, cwd=ROOT, env=env, stdout=subprocess.PIPE, text=True, start_new_session=True
+        command,
+        cwd=ROOT,
+        env=env,
+        stdout=subprocess.PIPE,
+        stderr=log,
+        text=True,
+        start_new_session=True,
     ) as process:
         try:
             yield process
@@ -130,14 +139,24 @@ def test_each_request_and_link_of_the_server_works(env: dict[str, str]) -> None:
             assert plan["status"] == "computing" or plan["summary"]["errored"] == 0
 
 
-def test_the_installed_demo_server_works_at_each_start(env: dict[str, str]) -> None:
+def check_link_signs_in_once(link: str) -> None:
+    with httpx.Client(follow_redirects=True, trust_env=False, timeout=TIMEOUT) as browser:
+        page = browser.get(link).raise_for_status()
+        assert "Storefront" in page.text
+        assert browser.get(f"{page.url}/events").text.endswith("event: end\n\n")
+        assert "two-replicas" in browser.get(page.url).text
+    assert httpx.get(link, trust_env=False, timeout=TIMEOUT).status_code == 403
+
+
+def test_the_installed_demo_server_works_at_each_start(env: dict[str, str], tmp_path: Path) -> None:
     command = [str(Path(sys.executable).with_name("foretell")), "serve", "--demo", "--port", "0"]
+    log = tmp_path / "server.log"
     for _ in range(2):
-        with start_command(command, env) as server:
+        with log.open("w") as errors, start_command(command, env, errors) as server:
             output = read_until_started(server)
             (link,) = re.findall(r"http://\S+/login\S+", output)
-            with httpx.Client(follow_redirects=True, trust_env=False) as browser:
-                assert "Storefront" in browser.get(link).raise_for_status().text
+            check_link_signs_in_once(link)
+            assert link.partition("code=")[2].partition("&")[0] not in log.read_text()
             (curl,) = re.findall(r"(?s)curl .*?\n\n", output)
             plan = json.loads(subprocess.check_output(["sh", "-c", curl]))
             assert plan["status"] == "computing" or plan["summary"]["violations"] == 4

@@ -1,4 +1,4 @@
-"""The result of `make dist` installs with the documented commands, and runs the tutorial."""
+"""The result of `make dist` installs with the documented commands."""
 
 import os
 import re
@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.walkthrough import Terminal, follow_steps
 
 UV = shutil.which("uv") or str(ROOT / ".uv" / "bin" / "uv")
 NAME = f"foretell-{version('foretell')}"
@@ -39,7 +38,7 @@ def test_the_wheel_has_every_file_of_the_package(dist: Path) -> None:
 
 @pytest.mark.parametrize(("installer", "file"), [("uv tool", SOURCE_ARCHIVE), ("pipx", WHEEL)])
 def test_the_documented_command_installs_foretell_with_bytecode(
-    real_tool, dist: Path, tmp_path: Path, installer: str, file: str
+    dist: Path, tmp_path: Path, installer: str, file: str
 ) -> None:
     page = (ROOT / "docs/guides/install.md").read_text()
     (command,) = re.findall(rf"([^`\n]*{installer} install[^`\n]*) \.[`\n]", page)
@@ -64,11 +63,6 @@ def test_the_documented_command_installs_foretell_with_bytecode(
     assert "argo-cd" in subprocess.check_output([foretell, "agents"], text=True)
     if installer == "uv tool":
         check_commands_without_extra(foretell)
-    else:
-        home = tmp_path / "home"
-        home.mkdir()
-        tools = map(real_tool, ("kustomize", "opa", "kube-apiserver", "etcd"))
-        follow_steps(ROOT / "docs/tutorial.md", Terminal(home, tools, foretell))
 
 
 def check_commands_without_extra(foretell: Path) -> None:

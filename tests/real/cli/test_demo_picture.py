@@ -21,7 +21,7 @@ FORETELL = Path(sys.executable).with_name("foretell")
 WINDOW_WIDTH, WINDOW_HEIGHT = 100, 30
 
 
-def run_demo(helm: Path, tofu: Path, data_directory: str) -> list[Text]:
+def run_demo(helm: Path, tofu: Path, opa: Path, data_directory: str) -> list[Text]:
     """Return the colored lines that the demo prints."""
     process = subprocess.run(
         [FORETELL, "demo"],
@@ -29,6 +29,7 @@ def run_demo(helm: Path, tofu: Path, data_directory: str) -> list[Text]:
             "FORETELL_VALIDATE_OBJECTS": "false",
             "PATH": f"{tofu.parent}:{os.environ['PATH']}",
             "FORETELL_HELM": str(helm),
+            "FORETELL_OPA": str(opa),
             "FORETELL_DATA_DIR": data_directory,
             "FORETELL_CACHE_DIR": f"{data_directory}/cache",
             "FORCE_COLOR": "1",
@@ -62,7 +63,7 @@ def render_svg(lines: Sequence[Text]) -> str:
 def test_the_picture_is_what_the_demo_prints(
     real_tool: Callable[[str], Path], data_directory: str
 ) -> None:
-    lines = run_demo(real_tool("helm4"), real_tool("tofu"), data_directory)
+    lines = run_demo(real_tool("helm4"), real_tool("tofu"), real_tool("opa"), data_directory)
     # The verdict has to be in the window when the demo ends.
     verdict = select_verdict(lines[-WINDOW_HEIGHT:])
     assert max(line.cell_len for line in verdict) <= WINDOW_WIDTH

@@ -20,7 +20,7 @@ def run(real_tool: Callable[[str], Path], tmp_path: Path) -> Run:
     for name in ("private", "shop"):
         (tmp_path / name).mkdir()
     (tmp_path / "tmp").symlink_to("private")
-    tools = ("helm4", "helmfile", "kustomize", "opa", "tofu", "git")
+    tools = ("helm4", "helmfile", "kustomize", "opa", "tofu", "git", "etcd", "kube-apiserver")
     directories = [str(real_tool(name).parent) for name in tools]
 
     def run_foretell(*arguments: str, **variables: str) -> str:

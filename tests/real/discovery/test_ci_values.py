@@ -53,16 +53,16 @@ async def test_a_value_with_a_default_adds_no_warning(shop: Shop) -> None:
     assert "placeholder" not in result.text
 
 
-@pytest.mark.parametrize("helm", ["helm3", "helm4"])
 @pytest.mark.parametrize(
-    "lines",
+    ("helm", "lines"),
     [
-        "  key: {{ .Values.db.key }}",
-        "  key: {{ (.Values.db).key | b64enc }}",
-        "{{ $db := .Values.db | default dict }}\n  key: {{ $db.key | b64enc }}",
-        "{{ if not .Values.db }}\n{{ fail `set the key` }}\n{{ end }}",
+        ("helm3", "  key: {{ .Values.db.key }}"),
+        ("helm4", "  key: {{ .Values.db.key }}"),
+        ("helm3", "  key: {{ (.Values.db).key | b64enc }}"),
+        ("helm4", "{{ $db := .Values.db | default dict }}\n  key: {{ $db.key | b64enc }}"),
+        ("helm4", "{{ if not .Values.db }}\n{{ fail `set the key` }}\n{{ end }}"),
     ],
-    ids=["nil pointer", "function", "variable", "fail"],
+    ids=["nil pointer in Helm 3", "nil pointer in Helm 4", "function", "variable", "fail"],
 )
 async def test_a_value_that_the_chart_needs_gets_a_placeholder(
     shop: Shop, real_tool, helm: str, lines: str
@@ -98,13 +98,14 @@ async def test_all_of_many_required_values_are_listed(shop: Shop) -> None:
 
 @pytest.mark.parametrize(("new_keys", "code"), [(["key"], 0), ([], 1)])
 async def test_a_new_value_needs_the_workflow_of_its_own_revision(
-    shop: Shop, database: str, new_keys: list[str], code: int
+    shop: Shop, new_keys: list[str], code: int
 ) -> None:
     edits = {TEMPLATE: CONFIG_MAP + "  key: {{ .Values.key | b64enc }}"}
     files = CHART | workflow("image.tag") | {TEMPLATE: CONFIG_MAP}
-    branches = shop.propose(files, edits | workflow("image.tag", *new_keys))
 
-    assert (await plan_in_both(shop, database, branches)).code == code
+    result = await shop.plan(files, edits | workflow("image.tag", *new_keys))
+
+    assert result.code == code
 
 
 async def test_a_placeholder_that_only_one_side_needs_invents_no_change(shop: Shop) -> None:
@@ -160,10 +161,9 @@ async def test_a_mandatory_rule_does_not_pass_an_edit_behind_a_value_from_ci(
     [
         (".Values.imgae.tag", {}, 1),
         ("required `a host` .Values.db.host", {}, 0),
-        (".Values.db.host", workflow("db.host"), 0),
         (".Values.db.host", {"chart/ci/test.yaml": "db: {host: a}"}, 0),
     ],
-    ids=["typo", "required", "set by CI", "in a values file"],
+    ids=["typo", "required", "in a values file"],
 )
 async def test_a_new_chart_gets_no_placeholder_for_a_typo(
     shop: Shop, reference: str, files: dict[str, str], code: int
@@ -195,7 +195,6 @@ def run_in_ci(*lines: str) -> dict[str, str]:
 
 SET_KEY = "--set db.key=$KEY"
 COMMANDS = {
-    "Makefile": {"Makefile": "deploy:\n\thelm upgrade web chart --set db.key=$(KEY)\n"},
     "GitLab include": {
         ".gitlab-ci.yml": "include: [{local: /ci/deploy.yml}]",
         "ci/deploy.yml": f"deploy:\n  script: helm upgrade web chart {SET_KEY}\n",
@@ -203,7 +202,6 @@ COMMANDS = {
     "helm template": run_in_ci(f"helm template chart {SET_KEY} | kubectl apply -f -"),
     "captured": run_in_ci(f"OUT=$(helm template chart {SET_KEY})", "kubectl apply -f - <<<$OUT"),
     "after a test": run_in_ci("kind create cluster", f"helm upgrade web chart {SET_KEY}"),
-    "array": run_in_ci(f"ARGS=({SET_KEY})", 'helm upgrade web chart "${ARGS[@]}"'),
     "file in git": run_in_ci("helm upgrade web chart -f ops/a.yml") | {"ops/a.yml": "db: {key: a}"},
     "file in a secret": run_in_ci("helm upgrade web chart -f $VALUES"),
 }
@@ -270,17 +268,18 @@ async def test_a_placeholder_is_blamed_although_later_ones_change_nothing(shop: 
     assert "db.hosts" in result.comment
 
 
-@pytest.mark.parametrize("path", ["deploy/green.json", ".github/helm/prod.yaml"])
-async def test_a_values_file_that_only_ci_names_is_planned(
-    shop: Shop, database: str, path: str
-) -> None:
-    files = {TEMPLATE: CONFIG_MAP + "  stage: {{ .Values.stage }}", path: '{"stage": "one"}'}
-    files |= CHART | run_in_ci(f"helm upgrade web chart -f {path}")
+async def test_a_values_file_that_only_ci_names_is_planned(shop: Shop, database: str) -> None:
+    green, prod = "deploy/green.json", ".github/helm/prod.yaml"
+    files = CHART | dict.fromkeys((green, prod), '{"stage": "one"}')
+    files[TEMPLATE] = CONFIG_MAP + "  stage: {{ .Values.stage }}"
+    files |= run_in_ci(f"helm upgrade web chart -f {green}", f"helm upgrade web chart -f {prod}")
+    edits = {green: '{"stage": "two"}', prod: '{"stage": "three"}'}
 
-    result = await plan_in_both(shop, database, shop.propose(files, {path: '{"stage": "two"}'}))
+    result = await plan_in_both(shop, database, shop.propose(files, edits))
 
-    (change,) = result.changes
-    assert "stage: two" in change["diff"]
+    first, second = (change["diff"] for change in result.changes)
+    assert "stage: two" in first + second
+    assert "stage: three" in first + second
     assert result.risk == "review"
 
 

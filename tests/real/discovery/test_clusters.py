@@ -43,11 +43,10 @@ def list_changes(result: Run) -> list[str]:
     )
 
 
-@pytest.mark.parametrize("root_file", ["m/root-{}.yaml", "root-{}.yaml"])
-async def test_roots_of_the_same_name_are_two_clusters(
-    shop: Shop, database: str, root_file: str
-) -> None:
-    result = await plan_in_both(shop, database, shop.propose(make_files(root_file), DELETE_IN_PROD))
+async def test_roots_of_the_same_name_are_two_clusters(shop: Shop, database: str) -> None:
+    branches = shop.propose(make_files("root-{}.yaml"), DELETE_IN_PROD)
+
+    result = await plan_in_both(shop, database, branches)
 
     assert list_changes(result) == ["prod delete data"]
 

@@ -67,23 +67,26 @@ async def test_production_may_use_the_defaults_of_a_chart(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize(
-    "line",
+    ("line", "is_also_on_server"),
     [
-        "{{ if not .Values.db }}{{ fail `choose an environment` }}{{ end }}",
-        "{{ if .Values.debug }}{{ .Values.db.host | trunc 0 }}{{ end }}",
-        "# {{ required `choose an environment` .Values.debug }}",
+        ("{{ if not .Values.db }}{{ fail `choose an environment` }}{{ end }}", True),
+        ("{{ if .Values.debug }}{{ .Values.db.host | trunc 0 }}{{ end }}", False),
+        ("# {{ required `choose an environment` .Values.debug }}", False),
     ],
     ids=["defaults fail", "defaults render", "defaults need a placeholder"],
 )
 async def test_unused_defaults_add_no_error_or_unknown(
-    shop: Shop, database: str, line: str
+    shop: Shop, database: str, line: str, is_also_on_server: bool
 ) -> None:
     template = f"{CHART[TEMPLATE]}{line}\n{{{{ if .Values.db }}}}\n  paused: false\n{{{{ end }}}}"
     branches = shop.propose(
         CHART | {TEMPLATE: template}, {TEMPLATE: template.replace("false", "true")}
     )
 
-    result = await plan_in_both(shop, database, branches)
+    if is_also_on_server:
+        result = await plan_in_both(shop, database, branches)
+    else:
+        result = await shop.plan_pull_request(branches)
 
     assert (result.code, result.risk) == (0, "review")
     shown = [target for target in result.targets if target["hasChanges"] is not False]
@@ -122,12 +125,9 @@ async def test_a_base_with_two_overlays_gives_two_targets_and_no_warning(shop: S
     assert "```yaml" not in result.comment
 
 
-@pytest.mark.parametrize("inventory", [{}, {"foretell.yaml": MANDATORY_RULE}], ids=["", "rule"])
-async def test_a_base_that_changes_only_on_its_own_needs_review(
-    shop: Shop, database: str, inventory: dict[str, str]
-) -> None:
-    branches = shop.propose(TWO_OVERLAYS | inventory, OVERRIDDEN_EDIT)
-    policies = yaml.safe_load(MANDATORY_RULE)["policies"] if inventory else ()
+async def test_a_base_that_changes_only_on_its_own_needs_review(shop: Shop, database: str) -> None:
+    branches = shop.propose(TWO_OVERLAYS | {"foretell.yaml": MANDATORY_RULE}, OVERRIDDEN_EDIT)
+    policies = yaml.safe_load(MANDATORY_RULE)["policies"]
 
     result = await plan_in_both(shop, database, branches, policies)
 

@@ -80,22 +80,23 @@ NEW_IMAGE = edit(PROD, "1.0.0", "1.0.1")
 NEW_COLOR = edit(EXTRA, "red", "canary-Zq81")
 NEW_SIZE = edit(DEFAULTS, "small", "canary-Zq81")
 REFACTORED = edit(WEB, ".Values.replicas", ".Values.replicas | int")
+GUARDED = {WEB: "{{ if not .Values.replicas }}{{ fail `no` }}{{ end }}" + CHART[WEB]}
+FORMATTED_VALUES = edit(DEFAULTS, "{tag: 0.1.0}", "\n  tag: '0.1.0' # a")
 UNSEEN: dict[str, Files] = {
-    "disabled template": NEW_COLOR,
-    "indentation": edit(EXTRA, "\n  ", "\n    "),
+    "disabled template, refactoring, unused value": NEW_COLOR | REFACTORED | NEW_SIZE,
+    "indentation, guard": edit(EXTRA, "\n  ", "\n    ") | GUARDED,
     "removed template": {EXTRA: None},
-    "refactoring": REFACTORED,
-    "guard": {WEB: "{{ if not .Values.replicas }}{{ fail `no` }}{{ end }}" + CHART[WEB]},
     "helper": {HELPERS: '{{ define "a" }}a{{ end }}'},
-    "unused value": NEW_SIZE,
     "overridden value": edit(DEFAULTS, "replicas: 1", "replicas: 2"),
 }
 NO_EDITS: dict[str, Files] = {
-    "comments": edit(EXTRA, "\ndata:", "\n{{/* a */}}\n# b\ndata: # c"),
+    "comments, formatting, notes": {
+        **edit(EXTRA, "\ndata:", "\n{{/* a */}}\n# b\ndata: # c"),
+        **FORMATTED_VALUES,
+        "chart/NOTICE": "a",
+        "chart/templates/NOTES.txt": "a",
+    },
     "renamed template": {EXTRA: None, "chart/templates/more.yaml": CHART[EXTRA]},
-    "formatted values": edit(DEFAULTS, "{tag: 0.1.0}", "\n  tag: '0.1.0' # a"),
-    "notice": {"chart/NOTICE": "a"},
-    "notes": {"chart/templates/NOTES.txt": "a"},
 }
 
 
@@ -103,7 +104,7 @@ NO_EDITS: dict[str, Files] = {
 async def test_an_unseen_edit_of_a_listed_chart_passes_with_a_note(shop: Shop, name: str) -> None:
     result = await shop.plan(CHART | list_chart(POLICY), UNSEEN[name], "--no-validate")
 
-    assert list_unseen(result) == list(UNSEEN[name])
+    assert sorted(list_unseen(result)) == sorted(UNSEEN[name])
     assert (result.code, result.risk) == (0, "review")
     assert result.document["headline"] == "No rendered changes"
     assert_absent("canary-Zq81", result.comment)
@@ -311,8 +312,11 @@ async def test_an_entry_accounts_for_the_keys_from_ci(
     assert result.code == 0 if passes else f"`{key}`" in get_denial(result)
 
 
-@pytest.mark.parametrize("release", ["$NAME", "web-$NUMBER"])
-@pytest.mark.parametrize("edits", [NEW_IMAGE, REFACTORED], ids=["visible", "unseen"])
+@pytest.mark.parametrize(
+    ("release", "edits"),
+    [("$NAME", NEW_IMAGE), ("web-$NUMBER", REFACTORED)],
+    ids=["visible", "unseen"],
+)
 async def test_a_listed_entry_ignores_the_keys_and_names_of_another_command(
     shop: Shop, release: str, edits: Files
 ) -> None:
@@ -391,8 +395,8 @@ async def test_a_listed_placeholder_passes_a_mandatory_rule(shop: Shop) -> None:
 
 @pytest.mark.parametrize(
     ("edits", "code"),
-    [(NO_EDITS["formatted values"], 0), ({PROD: "# a\n" + CHART[PROD]}, 0), (NEW_SIZE, 3)],
-    ids=["defaults", "values file", "unseen value"],
+    [(FORMATTED_VALUES | {PROD: "# a\n" + CHART[PROD]}, 0), (NEW_SIZE, 3)],
+    ids=["formatting", "unseen value"],
 )
 async def test_secrets_of_a_helmfile_make_no_edit_unknown(
     shop: Shop, edits: Files, code: int
