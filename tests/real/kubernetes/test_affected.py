@@ -14,6 +14,7 @@ from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.render import render_source
 from foretell.kubernetes.gitops.walk import loop, tree
+from foretell.kubernetes.sources.fetching import MAX_REMOTES
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.context import Revisions
 from foretell.model.finding import Check
@@ -907,10 +908,12 @@ async def test_a_secret_is_found_although_an_external_secret_adds_to_it(
     assert_absent(CANARY, repr(done))
 
 
-@pytest.mark.parametrize(("count", "has_changes"), [(50, True), (51, None)])
+@pytest.mark.parametrize(("count", "has_changes"), [(3, True), (4, None)])
 async def test_the_remote_bases_of_a_source_have_a_limit(
-    planner: Planner, count: int, has_changes: bool | None
+    planner: Planner, monkeypatch: pytest.MonkeyPatch, count: int, has_changes: bool | None
 ) -> None:
+    assert MAX_REMOTES == 50
+    monkeypatch.setattr("foretell.kubernetes.sources.step_runner.MAX_REMOTES", 3)
     bases = [f"{URL}//base{number}" for number in range(count)]
     files = {f"base{number}/kustomization.yaml": "resources: []" for number in range(count)}
     files["cluster/kustomization.yaml"] = f"resources: {[*bases, 'web.yaml']}"

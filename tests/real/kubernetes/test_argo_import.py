@@ -129,8 +129,10 @@ def test_only_affected_applications_are_planned(
     repository: Repository, run_plan: PlanRunner
 ) -> None:
     base = repository.commit()
-    repository.write("envs/production.yaml", "replicas: 9\n")
     repository.write("README.md", "read me\n")
+    assert run_plan("--sha", repository.commit(), "--base", base) == []
+
+    repository.write("envs/production.yaml", "replicas: 9\n")
     (target,) = run_plan("--sha", repository.commit(), "--base", base, "--target-branch", "main")
     assert target["resourceName"] == "shop"
     assert target["hasChanges"] is True
@@ -252,14 +254,6 @@ def test_applications_are_planned_as_the_commit_creates_them(
     (child,) = (target for target in targets if target["resourceName"] == "child")
     changes = {(resource["name"], resource["action"]) for resource in child["diff"]["resources"]}
     assert changes == {("eu-kustom", "delete"), ("plain", "add"), ("child", "modify")}
-
-
-def test_without_affected_applications_nothing_is_planned(
-    repository: Repository, run_plan: PlanRunner
-) -> None:
-    base = repository.commit()
-    repository.write("README.md", "read me\n")
-    assert run_plan("--sha", repository.commit(), "--base", base) == []
 
 
 def test_with_a_missing_base_everything_is_planned(

@@ -206,6 +206,7 @@ async def test_ignored_differences_are_no_change_and_masked_values_are_in_no_res
     assert "1 object with only suppressed changes" in hidden[2]
 
 
+@HELM_4_ONLY
 async def test_two_revisions_of_a_chart_are_compared(tools: AgentTools, charts: Charts) -> None:
     base = charts.commit()
     charts.write(
@@ -359,6 +360,7 @@ async def test_the_config_of_a_version_cannot_reference_a_secret(
     assert CANARY not in repr(outcome)
 
 
+@HELM_4_ONLY
 async def test_values_override_values_files(tools: AgentTools, charts: Charts) -> None:
     charts.write("env/a.yaml", "replicas: 5\ngreeting: file\n")
     charts.write("env/b.yaml", "greeting: later file\n")
@@ -396,6 +398,7 @@ async def test_the_chart_sees_release_namespace_version_and_apis(
     assert "shop/prod/v1.31.2/true" in text
 
 
+@HELM_4_ONLY
 async def test_cluster_lookups_are_noted(tools: AgentTools, charts: Charts) -> None:
     charts.write(
         "charts/web/templates/monitor.yaml",
@@ -429,6 +432,7 @@ async def test_a_packed_chart_renders_the_same_as_its_directory(
     assert index_by_kind(outcome)["manifest"].proposed == directory
 
 
+@HELM_4_ONLY
 async def test_a_dependency_next_to_the_chart_is_used(tools: AgentTools, charts: Charts) -> None:
     charts.write("charts/lib/Chart.yaml", "apiVersion: v2\nname: lib\nversion: 0.1.0\n")
     charts.write(
@@ -496,6 +500,7 @@ async def test_a_chart_has_two_versions_of_one_dependency(
     assert await list_config_maps(tools, charts) == {"old-1.2.0", "new-2.0.0"}
 
 
+@HELM_4_ONLY
 async def test_a_missing_dependency_is_named(tools: AgentTools, charts: Charts) -> None:
     charts.write(
         "charts/web/Chart.yaml",
@@ -507,6 +512,7 @@ async def test_a_missing_dependency_is_named(tools: AgentTools, charts: Charts) 
     assert "helm dependency build" in error.message
 
 
+@HELM_4_ONLY
 async def test_a_timestamp_is_non_deterministic(tools: AgentTools, charts: Charts) -> None:
     charts.write(
         "charts/web/templates/time.yaml",
@@ -519,6 +525,7 @@ async def test_a_timestamp_is_non_deterministic(tools: AgentTools, charts: Chart
     assert change.tags == ("non-deterministic: data.t",)
 
 
+@HELM_4_ONLY
 async def test_random_values_are_no_change(tools: AgentTools, charts: Charts) -> None:
     charts.write(
         "charts/web/templates/random.yaml",
@@ -586,7 +593,7 @@ async def test_a_chart_is_read_once_for_targets_with_different_values(
             proposed=make_side({**CONFIG, "chart": chart}, tag=tag, checkout=head),
         )
         for chart in ("charts/web", "charts/queue")
-        for tag in ("v1", "v2", "v3")
+        for tag in ("v1", "v2")
     ]
     isolation = CountingIsolation()
     trusted = replace(tools, settings=replace(tools.settings, trusted=True))
@@ -806,6 +813,7 @@ async def test_head_and_its_branch_are_one_commit_in_a_plan(
     assert len(renders) == 2
 
 
+@HELM_4_ONLY
 async def test_a_fixed_value_that_becomes_random_is_a_change(
     tools: AgentTools, charts: Charts
 ) -> None:

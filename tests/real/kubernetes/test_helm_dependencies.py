@@ -51,6 +51,10 @@ def helm(request: pytest.FixtureRequest, real_tool: FindTool) -> Path:
     return real_tool(request.param)
 
 
+HELM_4_ONLY = pytest.mark.parametrize("helm", ["helm4"], indirect=True)
+"""For tests of Foretell's own logic, which the other tool would only repeat."""
+
+
 def run_helm(helm: Path, *arguments: str | Path) -> str:
     return subprocess.run([helm, *arguments], check=True, capture_output=True, text=True).stdout
 
@@ -59,18 +63,22 @@ def build_dependencies(helm: Path, root: Path) -> None:
     run_helm(helm, "dependency", "build", "--skip-refresh", root / "web")
 
 
-@pytest.mark.parametrize("chart", ["web", "queue"])
 @pytest.mark.parametrize(
-    "patterns",
+    ("helm", "chart", "patterns"),
     [
-        "local*",
-        "\ufeff*.txt\r\n",
-        "# b.txt\n\n /a.txt \nmore/\nb.txt/",
-        "docs/*.txt",
-        "[^a].tx?\n\\[a\\].txt",
-        "[!a].txt",
-        "![^d]*",
+        ("helm4", "queue", "local*"),
+        ("helm4", "queue", "\ufeff*.txt\r\n"),
+        ("helm4", "queue", "# b.txt\n\n /a.txt \nmore/\nb.txt/"),
+        ("helm4", "queue", "docs/*.txt"),
+        ("helm4", "queue", "[^a].tx?\n\\[a\\].txt"),
+        ("helm4", "queue", "[!a].txt"),
+        ("helm4", "queue", "![^d]*"),
+        ("helm4", "web", "local*"),
+        ("helm4", "web", "![^d]*"),
+        ("helm3", "web", "docs/*.txt"),
+        ("helm3", "queue", "![^d]*"),
     ],
+    indirect=["helm"],
 )
 def test_a_helmignore_applies_to_the_files_of_its_own_chart(
     helm: Path, tmp_path: Path, chart: str, patterns: str
@@ -128,6 +136,7 @@ REMOTE_WEB = WEB.replace("file://../queue", "https://charts.example.test")
         ({"queue/.helmignore": "**"}, "its file:// source"),
     ],
 )
+@HELM_4_ONLY
 def test_an_outdated_copy_in_charts_is_used_with_a_warning(
     helm: Path, tmp_path: Path, edits: Files, reason: str
 ) -> None:
@@ -210,6 +219,7 @@ def test_a_copy_that_helm_just_packed_gets_no_warning(
     assert open_chart(CheckoutTree(tmp_path, "web"), tmp_path / "cache", {}).warnings == ()
 
 
+@HELM_4_ONLY
 def test_a_source_is_compared_once_for_all_aliases(
     helm: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

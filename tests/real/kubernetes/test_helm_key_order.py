@@ -14,6 +14,7 @@ from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from tests.support.git import write_files
 
+HELM_4_ONLY = pytest.mark.parametrize("tools", ["helm4"], indirect=True)
 UNUSED_CALL = '{{ define "unused" }}{{ keys . | first }}{{ end }}'
 
 
@@ -32,26 +33,29 @@ def make_inputs(directory: Path, pipeline: str, unused: str = UNUSED_CALL) -> He
 
 
 @pytest.mark.parametrize(
-    ("pipeline", "run_count"),
+    ("tools", "pipeline", "run_count"),
     [
-        ("and false (keys .)", 2),
-        ("keys dict", 2),
-        ('keys (dict "<1>" 1)', 2),
-        ("len (keys .)", 2),
-        (". | keys | len", 2),
-        ('has "a" (keys .)', 2),
-        ('keys . | has "a"', 2),
-        ("sortAlpha (keys .)", 2),
-        ("keys . . | uniq | sortAlpha", 2),
-        ("keys .", 4),
-        ("keys . | uniq | first", 4),
-        ("keys . | rest | sortAlpha", 4),
-        ('has "a" (keys . | rest)', 4),
-        ('has ((keys .)) (list (splitList "," "a,b"))', 4),
-        ('keys (dict "a" 1) (dict "b" 1)', 4),
-        ("keys (pick . (keys . | first)) | sortAlpha", 4),
-        (r'keys (dict "\xff" 1)', 4),
+        ("helm4", "and false (keys .)", 2),
+        ("helm4", "keys dict", 2),
+        ("helm4", 'keys (dict "<1>" 1)', 2),
+        ("helm4", "len (keys .)", 2),
+        ("helm4", ". | keys | len", 2),
+        ("helm4", 'has "a" (keys .)', 2),
+        ("helm4", 'keys . | has "a"', 2),
+        ("helm4", "sortAlpha (keys .)", 2),
+        ("helm4", "keys . . | uniq | sortAlpha", 2),
+        ("helm4", "keys .", 4),
+        ("helm4", "keys . | uniq | first", 4),
+        ("helm4", "keys . | rest | sortAlpha", 4),
+        ("helm4", 'has "a" (keys . | rest)', 4),
+        ("helm4", 'has ((keys .)) (list (splitList "," "a,b"))', 4),
+        ("helm4", 'keys (dict "a" 1) (dict "b" 1)', 4),
+        ("helm4", "keys (pick . (keys . | first)) | sortAlpha", 4),
+        ("helm4", r'keys (dict "\xff" 1)', 4),
+        ("helm3", 'keys (dict "<1>" 1)', 2),
+        ("helm3", "keys .", 4),
     ],
+    indirect=["tools"],
 )
 async def test_the_result_is_that_of_the_sorted_copies(
     tools: AgentTools, tmp_path: Path, pipeline: str, run_count: int
@@ -81,6 +85,7 @@ async def test_the_result_is_that_of_the_sorted_copies(
         ("sortAlpha (keys .)", False, 2),
     ],
 )
+@HELM_4_ONLY
 async def test_the_only_call_of_a_chart_is_found(
     tools: AgentTools, tmp_path: Path, pipeline: str, varies: bool, run_count: int
 ) -> None:
@@ -91,6 +96,7 @@ async def test_the_only_call_of_a_chart_is_found(
     assert runner.run_count == run_count
 
 
+@HELM_4_ONLY
 async def test_other_random_values_are_still_found(tools: AgentTools, tmp_path: Path) -> None:
     runner = HelmRunner()
     inputs = make_inputs(tmp_path / "web", "randAlphaNum 20")
@@ -99,6 +105,7 @@ async def test_other_random_values_are_still_found(tools: AgentTools, tmp_path: 
     assert runner.run_count == 2
 
 
+@HELM_4_ONLY
 async def test_a_release_fails_the_guard_only_once(tools: AgentTools, tmp_path: Path) -> None:
     runner = HelmRunner()
     inputs = make_inputs(tmp_path / "web", "keys .")

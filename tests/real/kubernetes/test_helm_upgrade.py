@@ -179,14 +179,20 @@ def test_the_plan_deletes_exactly_what_the_upgrade_deletes(release: Release) -> 
 
 
 @pytest.mark.parametrize(
-    ("move", "is_refused"),
+    ("release", "move", "is_refused"),
     [
-        (Move(CRD, [IN_CRDS], [ORDINARY]), True),
-        (Move(CRD, [IN_CRDS], [IN_CRDS, ORDINARY]), True),
-        (Move(CRD, [make_hook("pre-install", "hook-succeeded")], [ORDINARY]), True),
-        (Move(CONFIG_MAP, [make_hook("pre-install")], [ORDINARY]), True),
-        (Move(CONFIG_MAP, [make_hook("pre-install", "hook-succeeded")], [ORDINARY]), False),
+        ("helm4", Move(CRD, [IN_CRDS], [ORDINARY]), True),
+        ("helm4", Move(CRD, [IN_CRDS], [IN_CRDS, ORDINARY]), True),
+        ("helm4", Move(CRD, [make_hook("pre-install", "hook-succeeded")], [ORDINARY]), True),
+        ("helm4", Move(CONFIG_MAP, [make_hook("pre-install")], [ORDINARY]), True),
+        (
+            "helm4",
+            Move(CONFIG_MAP, [make_hook("pre-install", "hook-succeeded")], [ORDINARY]),
+            False,
+        ),
+        ("helm3", Move(CRD, [IN_CRDS], [ORDINARY]), True),
     ],
+    indirect=["release"],
 )
 def test_the_plan_warns_if_helm_refuses_to_adopt_an_object(
     release: Release, move: Move, is_refused: bool

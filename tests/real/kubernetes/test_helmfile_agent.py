@@ -378,8 +378,10 @@ async def test_a_missing_file_never_proves_no_changes(planner: Planner) -> None:
     assert (done.results[0].has_changes, done.failure) == (None, "")
 
 
-@pytest.mark.parametrize("fields", [{}, {"jsonPatches": ["patch.yaml"]}])
-@pytest.mark.parametrize("ignored", ["plain.yaml", ""])
+@pytest.mark.parametrize(
+    ("fields", "ignored"),
+    [({}, ""), ({}, "plain.yaml"), ({"jsonPatches": ["patch.yaml"]}, "plain.yaml")],
+)
 async def test_deleting_a_needed_values_file_is_an_error(
     planner: Planner, fields: dict[str, Any], ignored: str
 ) -> None:

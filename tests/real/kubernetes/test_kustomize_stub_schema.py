@@ -89,6 +89,10 @@ def builder(
     return Builder(real_tool(request.param), tmp_path)
 
 
+KUSTOMIZE_ONLY = pytest.mark.parametrize("builder", ["kustomize"], indirect=True)
+"""For builds that get no stub, whichever tool runs them."""
+
+
 def test_the_stub_has_the_kinds_of_the_real_schema(builder: Builder, tmp_path: Path) -> None:
     script = Path(__file__).parents[3] / "tools/update_kustomize_kinds.py"
     subprocess.run([sys.executable, script, builder.tool, tmp_path / "kinds"], check=True)
@@ -100,18 +104,30 @@ def test_the_stub_has_the_kinds_of_the_real_schema(builder: Builder, tmp_path: P
     [
         (make_files("env: [{name: a}]", "env: [{name: b}]"), ["stub"]),
         (make_files(POD % "a", POD % "b"), ["stub", "full"]),
-        (make_files(COMMENT % "$ref", "pod: {containers: [{name: b}]}"), ["full"]),
-        (make_files(COMMENT % r"\u0024ref", "pod: {containers: [{name: b}]}"), ["full"]),
-        (make_files("a: 1", "a: 2", base="openAPI: {version: v1.21.2}"), ["full"]),
-        (make_files("a: 1", "a: 2", base="crds: []"), ["full"]),
-        (make_files("a: 1", "a: 2", kind="Pod"), ["full"]),
-        (make_files("a: 1", "a: 2", kind="Thing|Pod"), ["full"]),
     ],
 )
-async def test_the_stub_is_used_only_if_the_schema_has_no_effect(
+async def test_only_a_list_in_a_built_in_kind_needs_a_second_run(
     builder: Builder, files: dict[str, str], runs: list[str]
 ) -> None:
     assert await builder.compare(files) == runs
+
+
+@KUSTOMIZE_ONLY
+@pytest.mark.parametrize(
+    "files",
+    [
+        make_files(COMMENT % "$ref", "pod: {containers: [{name: b}]}"),
+        make_files(COMMENT % r"\u0024ref", "pod: {containers: [{name: b}]}"),
+        make_files("a: 1", "a: 2", base="openAPI: {version: v1.21.2}"),
+        make_files("a: 1", "a: 2", base="crds: []"),
+        make_files("a: 1", "a: 2", kind="Pod"),
+        make_files("a: 1", "a: 2", kind="Thing|Pod"),
+    ],
+)
+async def test_the_stub_is_used_only_if_the_schema_has_no_effect(
+    builder: Builder, files: dict[str, str]
+) -> None:
+    assert await builder.compare(files) == ["full"]
 
 
 async def test_all_kinds_keep_their_scope(builder: Builder) -> None:
@@ -124,15 +140,21 @@ async def test_all_kinds_keep_their_scope(builder: Builder) -> None:
     assert await builder.compare(files) == ["stub"]
 
 
-@pytest.mark.parametrize(
-    ("old", "new"), [("a", '"true"'), ('"1"', "2"), ("1", '"2"'), ("1", "25%"), ("a", "true")]
-)
-async def test_scalars_keep_their_type(builder: Builder, old: str, new: str) -> None:
-    deployment = (
-        "web: {apiVersion: apps/v1, kind: Deployment, metadata: {labels: {a: @}}, "
-        "spec: {paused: @, replicas: @, strategy: {rollingUpdate: {maxSurge: @}}}}"
+async def test_scalars_keep_their_type(builder: Builder) -> None:
+    def write_deployments(*scalars: str) -> str:
+        deployment = (
+            "{apiVersion: apps/v1, kind: Deployment, metadata: {labels: {a: @}}, "
+            "spec: {paused: @, replicas: @, strategy: {rollingUpdate: {maxSurge: @}}}}"
+        )
+        return "\n  ".join(
+            f"web{number}: {deployment.replace('@', scalar)}"
+            for number, scalar in enumerate(scalars)
+        )
+
+    files = make_files(
+        old=write_deployments("a", '"1"', "1", "1", "a"),
+        new=write_deployments('"true"', "2", '"2"', "25%", "true"),
     )
-    files = make_files(deployment.replace("@", old), deployment.replace("@", new))
     assert await builder.compare(files) == ["stub"]
 
 
@@ -143,7 +165,21 @@ def test_a_list_in_any_built_in_kind_fails_with_the_stub(
     build = add_stub_schema(KustomizeBuild(files={ROOT_FILE: dump(kustomization).encode()}))
     write_files(tmp_path, {name: content.decode() for name, content in build.files.items()})
 
-    for header in BUILT_IN:
+    stub = json.loads(build.files["k0/stub-schema.json"])["definitions"]["stub"]
+    covered = [
+        {"apiVersion": "{group}/{version}".format(**entry).lstrip("/"), "kind": entry["kind"]}
+        for entry in stub["x-kubernetes-group-version-kind"]
+    ]
+    assert covered == BUILT_IN
+
+    # All kinds share that definition, so a few of them are enough.
+    for header in (
+        {"apiVersion": "v1", "kind": "Pod"},
+        {"apiVersion": "v1", "kind": "PodList"},
+        {"apiVersion": "apps/v1", "kind": "Deployment"},
+        {"apiVersion": "batch/v1beta1", "kind": "CronJob"},
+        {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"},
+    ):
         nested = json.dumps({**header, "any": {"field": []}})
         (tmp_path / "k0/thing.yaml").write_text(THING % f"nested: {nested}")
         command = [str(real_tool("kustomize")), "build", "k0"]
@@ -152,6 +188,7 @@ def test_a_list_in_any_built_in_kind_fails_with_the_stub(
         assert b"PatchStrategyAndKey" in completed.stderr, header
 
 
+@KUSTOMIZE_ONLY
 @pytest.mark.parametrize("version", ["v5.99.0", "(devel)"])
 async def test_other_versions_get_no_stub(builder: Builder, version: str) -> None:
     builder.version_command = f"exec echo '{version}'"
