@@ -14,7 +14,11 @@ import pytest
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 
+from foretell.engine.agent.interface import AgentTools
 from foretell.kubernetes.helm import client as helm_client
+from foretell.kubernetes.helm.client import HelmBinary
+from foretell.kubernetes.helm.render import HelmOutput, HelmRunner
+from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.system import api_server
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.memory_cache import MemoryCache
@@ -336,8 +340,29 @@ async def planner(real_tool: FindTool, tmp_path: Path) -> AsyncIterator[Planner]
         yield Planner(tools, tmp_path)
 
 
+@pytest.fixture(scope="module")
+def _helm_outputs() -> dict[str, HelmOutput]:
+    return {}
+
+
 @pytest.fixture
-def shop(real_tool: FindTool, tmp_path: Path, monkeypatch, capsys) -> Shop:
+def shared_renders(_helm_outputs: dict[str, HelmOutput], monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the plans of a file share equal renders of a chart, as those of a server's worker do."""
+    template = HelmRunner.template
+
+    async def template_once(
+        runner: HelmRunner, tools: AgentTools, binary: HelmBinary, inputs: HelmInputs
+    ) -> HelmOutput:
+        key = inputs.digest(binary)
+        if key not in _helm_outputs or inputs.chart.info.features:  # such as random values
+            _helm_outputs[key] = await template(runner, tools, binary, inputs)
+        return _helm_outputs[key]
+
+    monkeypatch.setattr(HelmRunner, "template", template_once)
+
+
+@pytest.fixture
+def shop(real_tool: FindTool, shared_renders: None, tmp_path: Path, monkeypatch, capsys) -> Shop:
     """Return a repository whose pull requests are planned with the real tools."""
     tools = {"HELM": "helm4", "KUSTOMIZE": "kustomize", "HELMFILE": "helmfile", "OPA": "opa"}
     for name, tool in tools.items():

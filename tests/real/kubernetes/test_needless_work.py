@@ -60,6 +60,11 @@ class Work:
 
 
 @pytest.fixture
+def shared_renders() -> None:
+    """Share nothing, because these tests count the runs of helm."""
+
+
+@pytest.fixture
 def work(monkeypatch: pytest.MonkeyPatch) -> Work:
     work, send = Work(), SandboxPool._send_request
 

@@ -67,6 +67,11 @@ def make_deployer(path: str, source: object = GIT) -> str:
 # Failures of the machine
 
 
+@pytest.fixture
+def shared_renders() -> None:
+    """Share nothing, because each run of helm must be able to fail."""
+
+
 def propose_update_behind_lists(shop: Shop) -> None:
     """Two clusters each build a list of Kustomizations, which leads to the same release."""
     files = write_flux({"web": App({"tag": "1.0.0"})})
