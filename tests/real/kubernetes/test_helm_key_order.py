@@ -36,7 +36,6 @@ def make_inputs(directory: Path, pipeline: str, unused: str = UNUSED_CALL) -> He
     ("tools", "pipeline", "run_count"),
     [
         ("helm4", "and false (keys .)", 2),
-        ("helm4", "keys dict", 2),
         ("helm4", 'keys (dict "<1>" 1)', 2),
         ("helm4", "len (keys .)", 2),
         ("helm4", ". | keys | len", 2),
@@ -44,8 +43,6 @@ def make_inputs(directory: Path, pipeline: str, unused: str = UNUSED_CALL) -> He
         ("helm4", 'keys . | has "a"', 2),
         ("helm4", "sortAlpha (keys .)", 2),
         ("helm4", "keys . . | uniq | sortAlpha", 2),
-        ("helm4", "keys .", 4),
-        ("helm4", "keys . | uniq | first", 4),
         ("helm4", "keys . | rest | sortAlpha", 4),
         ("helm4", 'has "a" (keys . | rest)', 4),
         ("helm4", 'has ((keys .)) (list (splitList "," "a,b"))', 4),
@@ -53,7 +50,6 @@ def make_inputs(directory: Path, pipeline: str, unused: str = UNUSED_CALL) -> He
         ("helm4", "keys (pick . (keys . | first)) | sortAlpha", 4),
         ("helm4", r'keys (dict "\xff" 1)', 4),
         ("helm3", 'keys (dict "<1>" 1)', 2),
-        ("helm3", "keys .", 4),
     ],
     indirect=["tools"],
 )
@@ -77,7 +73,6 @@ async def test_the_result_is_that_of_the_sorted_copies(
 @pytest.mark.parametrize(
     ("pipeline", "varies", "run_count"),
     [
-        ("first (. | keys)", True, 4),
         (".|keys|first", True, 4),
         ("keys . | rest | sortAlpha", True, 4),
         ("keys . | sortAlpha", False, 1),

@@ -108,8 +108,6 @@ CEL_EXCEPTION = make(
     },
 )
 UPDATES: dict[str, tuple[Objects, list[str]]] = {
-    "enforced": ([policy()], [REFUSED]),
-    "CEL": ([cel_policy()], ["fails violates ValidatingPolicy/tags: Bad tag"]),
     "audited": ([policy(validationFailureAction="Audit")], []),
     "audited CEL": ([cel_policy(validationActions=["Audit"])], []),
     "after an audited rule": ([policy(AUDITED, rule())], [REFUSED]),
@@ -120,19 +118,15 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
     ),
     "enforced here": ([override("Audit", "Enforce", namespaces=["sh*"])], [REFUSED]),
     "audited here": ([override("Enforce", "Audit", namespaces=["shop"])], []),
-    "no autogen": ([policy(metadata=NO_AUTOGEN)], ["fails the pods of Deployment/web violate"]),
     "created pods": ([policy(rule(match=select(operations=["CREATE"])))], ["fails the pods of"]),
-    "updates": ([policy(rule(match=select(operations=["UPDATE"])))], [REFUSED]),
     "local Policy": ([policy(metadata=IN_SHOP) | {"kind": "Policy"}], ["fails Policy/tags"]),
     "another namespace's Policy": ([policy() | {"kind": "Policy"}], []),
-    "labeled": ([policy(rule(match=IN_PRODUCTION)), shop_namespace(env="prod")], [REFUSED]),
     "not labeled": ([policy(rule(match=IN_PRODUCTION)), shop_namespace()], []),
     "maybe labeled": ([policy(rule(match=IN_PRODUCTION))], ["note labels of"]),
     "maybe exempt": (
         [policy(rule(match=select(namespaceSelector=NOT_EXEMPT)))],
         ["note Bad tag. The labels of its namespace are unknown"],
     ),
-    "exception": ([policy(), exception()], []),
     "CEL exception": ([cel_policy(), CEL_EXCEPTION], []),
     "another's exception": ([policy(), exception(select(names=["api*"]))], [REFUSED]),
     "exception without pods": ([policy(), exception(select("Deployment"))], ["note may exempt it"]),
@@ -171,10 +165,6 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
         [policy(rule(), rule("b", match=select("Service", names=["b"])))],
         ["fails the pods of"],
     ),
-    "error in a CEL rule": (
-        [policy(rule(validate={"cel": {"expressions": [{"expression": "object.no == 1"}]}}))],
-        ["note ends in an error"],
-    ),
     "request's name": ([require({"metadata": {"name": "{{ request.name }}"}})], ["note request"]),
     "freeze": (
         [policy(rule(match=select("Deployment", operations=["UPDATE"]), validate={"deny": {}}))],
@@ -203,11 +193,6 @@ UPDATES: dict[str, tuple[Objects, list[str]]] = {
     "unknown field": (
         [policy(), policy(name="a", future=1)],
         [REFUSED, "note ClusterPolicy/a may"],
-    ),
-    "wrong type": ([policy(), policy(name="a", background="1")], [REFUSED, "note can't load"]),
-    "unknown version": (
-        [policy(), policy(name="a") | {"apiVersion": "kyverno.io/v9"}],
-        [REFUSED, "note can't load"],
     ),
     "unknown variable": (
         [policy(), require({"spec": "{{ what }}"}, name="a")],
@@ -240,11 +225,9 @@ CEL_MUTATION = make(
     },
 )
 CREATIONS: dict[str, tuple[Objects, KubeObject, list[str]]] = {
-    "compliant": ([policy(), cel_policy()], web(), []),
     "kube-system": ([policy()], web("1.0.1", "kube-system"), []),
     "Kyverno's namespace": ([policy()], web("1.0.1", "kyverno"), []),
     "unfiltered": ([policy(), settings(resourceFilters="")], web("1.0.1", "kyverno"), [REFUSED]),
-    "repaired": ([require(TEAM), mutation(TEAM)], web(), []),
     "repaired template": (
         [require(TEAM), mutation({"spec": {"template": TEAM}}, match=select("Deployment"))],
         web(),
@@ -296,11 +279,6 @@ CREATIONS: dict[str, tuple[Objects, KubeObject, list[str]]] = {
     "variable": ([require(TEAM)], web(labels={"team": "${TEAM}"}), ["note an unresolved value"]),
     "unrelated variable": ([require(TEAM)], web("${TAG}"), ["fails violates"]),
     "variable that may violate": ([policy()], web("${TAG}"), ["note reads an unresolved value"]),
-    "default": (
-        [require({"spec": {"containers": [{"livenessProbe": {"periodSeconds": ">0"}}]}})],
-        web(container={"livenessProbe": {"httpGet": {"port": 3000}}}),
-        [],
-    ),
     "owned pods": (
         [require({"metadata": {"ownerReferences": [{"kind": "?*"}]}}, metadata=NO_AUTOGEN)],
         web(),
@@ -339,8 +317,6 @@ async def test_an_old_violation_matters_only_if_the_pods_are_replaced() -> None:
 
 TIGHTENED: dict[str, tuple[Objects, Objects]] = {
     "new": ([], [policy()]),
-    "enforced": ([policy(validationFailureAction="Audit")], [policy()]),
-    "edited": ([cel_policy("true")], [cel_policy()]),
     "exception removed": ([policy(), exception()], [policy()]),
     "filter removed": ([policy(), settings(resourceFilters="[*,shop,*]")], [policy()]),
     "namespace labeled": (

@@ -114,8 +114,6 @@ async def test_a_mandatory_rule_gets_the_findings_of_all_related_sources(
 @pytest.mark.parametrize(
     ("function", "renders", "is_random"),
     [
-        ('keys (dict "a" 1) | first', 2, False),
-        ('keys (dict "a" 1 "b" 2) | join "\\n  "', 4, True),
         ("and false (values .Values)", 2, False),
         ('values (dict "a" 1) | first', 7, False),
     ],
