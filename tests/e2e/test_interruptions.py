@@ -62,7 +62,15 @@ def test_the_next_server_completes_a_plan_after_sigkill(installation: Installati
     postmaster = installation.read_postmaster_pid()
     server.kill()
     assert has_ended(postmaster)
+    killed_at = time.time()
     next_server = installation.serve()
+    # Skip the half minute after which the jobs of the killed server count as abandoned.
+    with psycopg.connect(installation.dsn(), autocommit=True) as connection:
+        connection.execute(
+            "UPDATE pgqueuer SET heartbeat = heartbeat - interval '30 seconds' "
+            "WHERE heartbeat < to_timestamp(%s)",
+            [killed_at],
+        )
     completed = follow_plan(next_server, plan["id"])
     assert list_statuses(completed) == ["completed"] * 20
     postmaster = installation.read_postmaster_pid()
@@ -70,7 +78,7 @@ def test_the_next_server_completes_a_plan_after_sigkill(installation: Installati
     assert has_ended(postmaster)
 
 
-def test_a_plan_survives_the_loss_of_all_connections(installation: Installation) -> None:
+def test_plans_survive_lost_connections_and_a_killed_database(installation: Installation) -> None:
     server = installation.serve()
     put_inventory(server, make_inventory(delay=1, targets=20))
     plan = request_plan(server)
@@ -82,20 +90,15 @@ def test_a_plan_survives_the_loss_of_all_connections(installation: Installation)
         )
     completed = follow_plan(server, plan["id"])
     assert list_statuses(completed) == ["completed"] * 20
-    assert server.terminate() == 0
 
-
-def test_a_killed_database_is_restarted_and_the_plan_completes(installation: Installation) -> None:
-    server = installation.serve()
-    put_inventory(server, make_inventory(delay=1, targets=20))
-    plan = request_plan(server)
+    plan = request_plan(server, "v3")
     wait_for_first_target(server, plan["id"])
     postmaster = installation.read_postmaster_pid()
     os.kill(postmaster, signal.SIGKILL)
     assert has_ended(postmaster)
     completed = follow_plan(server, plan["id"])
     assert list_statuses(completed) == ["completed"] * 20
-    assert list_statuses(request_plan(server, "v3", wait=30)) == ["completed"] * 20
+    assert list_statuses(request_plan(server, "v4", wait=30)) == ["completed"] * 20
     assert server.terminate() == 0
 
 

@@ -280,8 +280,9 @@ def find_slow_text(pattern: re.Pattern[Any], *, anchored: bool = False) -> tuple
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PATTERNS)
 def test_a_pattern_takes_linear_time(name: str) -> None:
+    anchored = is_anchored(name)
     for pattern in PATTERNS[name]:
-        assert not find_slow_text(pattern, anchored=is_anchored(name))
+        assert not find_slow_text(pattern, anchored=anchored)
 
 
 def test_a_possessive_group_is_atomic() -> None:

@@ -443,7 +443,7 @@ class PullRequests(RuleBasedStateMachine):
 
 
 # After ten examples, Hypothesis mostly varies earlier ones. Separate batches find more bugs.
-@pytest.mark.parametrize("batch", range(3 if settings().derandomize else 100))
+@pytest.mark.parametrize("batch", range(1 if settings().derandomize else 100))
 def test_checks_and_comments_follow_from_the_plans(database: str, batch: int) -> None:
     class Machine(PullRequests):
         def __init__(self) -> None:

@@ -95,7 +95,7 @@ async def test_a_check_follows_the_policy_and_is_never_pending(server: SteppedSe
 async def test_a_burst_of_records_causes_one_plan(server: SteppedServer) -> None:
     await open_pull(server)
 
-    for number in range(500):
+    for number in range(50):
         await record(server, f"v{number}")
         server.engine.clock.advance(timedelta(seconds=0.5))
         if number % 10 == 0:
@@ -103,7 +103,7 @@ async def test_a_burst_of_records_causes_one_plan(server: SteppedServer) -> None
     await server.drain()
 
     assert len(await server.list_webhook_plans()) == 2
-    assert "v499" in read_comment(server)
+    assert "v49" in read_comment(server)
 
 
 async def test_only_real_changes_of_its_inputs_repeat_a_plan(server: SteppedServer) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.file_search import SearchableCheckout
-from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding
+from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.transition import Transition
@@ -34,23 +34,21 @@ def list_unreliable_checks(
         application, unmasked=replace(application.unmasked, current=before, proposed=after)
     )
 
-    def run(check: CheckEntry, related_objects: Sequence[KubeObject]) -> set[RawFinding]:
-        return set(
-            check.run(
-                Transition(
-                    replace(
-                        cluster, applications=[changed_application], related_objects=related_objects
-                    )
-                )
-            )
+    def make_transition(related_objects: Sequence[KubeObject]) -> Transition:
+        return Transition(
+            replace(cluster, applications=[changed_application], related_objects=related_objects)
         )
 
+    if not unchanged:
+        return []
+
+    complete, alone = make_transition(unchanged), make_transition([])
     messages = []
-    for check in checks if unchanged else ():
-        with_all = run(check, unchanged)
-        if with_all == run(check, []):
+    for check in checks:
+        with_all = set(check.run(complete))
+        if with_all == set(check.run(alone)):
             continue
-        with_lookups = run(check, _look_up(check, before, after, unchanged))
+        with_lookups = set(check.run(make_transition(_look_up(check, before, after, unchanged))))
         messages += (finding.message for finding in with_all ^ with_lookups)
     return messages
 

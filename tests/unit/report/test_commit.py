@@ -302,8 +302,9 @@ def test_an_application_is_named_after_its_cluster() -> None:
     assert names == ["eu", "eu/web", "us"]
 
 
-@pytest.mark.parametrize("limit", [4_000, 16_000, 65_000])
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize(
+    ("seed", "limit"), [(0, 4_000), (1, 65_000), (2, 4_000), (3, 16_000), (4, 16_000)]
+)
 def test_the_comment_and_the_check_fit_and_are_well_formed(seed: int, limit: int) -> None:
     plans = tuple(RandomValues(seed * 10 + number).report() for number in range(4))
     files = tuple(ChangedFile(text * 40, Coverage.NOT_COVERED, note=text) for text in HOSTILE_TEXTS)

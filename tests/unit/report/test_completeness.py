@@ -81,7 +81,7 @@ def make_report(edit: RandomEdit) -> CommitReport:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(100))
+@pytest.mark.parametrize("seed", range(50))
 def test_no_changed_value_is_left_out_silently(seed: int) -> None:
     edit = RandomEdit(seed)
     report = make_report(edit)

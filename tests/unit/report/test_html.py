@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from foretell.frozen import replace
@@ -35,7 +35,6 @@ ALLOWED_TAG = re.compile(
 
 
 @pytest.mark.slow
-@settings(max_examples=50)
 @given(st.integers(0, 2**32))
 @example(1188)  # one of the few reports with a list
 def test_a_file_has_only_allowed_tags_and_working_links(seed: int) -> None:

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from foretell.frozen import replace
@@ -63,7 +63,6 @@ def parse_rows(text: str) -> list[list[str]]:
 
 
 @pytest.mark.slow
-@settings(max_examples=50)
 @given(seeds, limits)
 def test_a_comment_is_short_enough_well_formed_and_escaped(seed: int, limit: int) -> None:
     report = RandomValues(seed).report()
@@ -73,7 +72,6 @@ def test_a_comment_is_short_enough_well_formed_and_escaped(seed: int, limit: int
 
 
 @pytest.mark.slow
-@settings(max_examples=50)
 @given(seeds, limits)
 def test_a_cut_table_still_has_correct_rows(seed: int, limit: int) -> None:
     report = RandomValues(seed).report(12)
@@ -90,7 +88,6 @@ def test_a_cut_table_still_has_correct_rows(seed: int, limit: int) -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=50)
 @given(seeds, limits)
 def test_only_proven_unchanged_targets_are_shown_as_no_changes(seed: int, limit: int) -> None:
     report = RandomValues(seed, ["production"]).report(12)

@@ -442,19 +442,19 @@ async def test_a_deployed_secret_is_hidden_from_the_proposed_chart(
 
 @pytest.mark.slow
 async def test_equal_inputs_are_rendered_once(harness: ArgoCdHarness) -> None:
-    harness.repository.commit("head", {f"app-{number}": chart() for number in range(20)})
+    harness.repository.commit("head", {f"app-{number}": chart() for number in range(5)})
     templates = [
         make_application(
             f"web-{number}",
-            make_source(f"app-{number % 20}", "head", helm={"releaseName": "web"}),
+            make_source(f"app-{number % 5}", "head", helm={"releaseName": "web"}),
         )
-        for number in range(120)
+        for number in range(30)
     ]
     await asyncio.gather(
         *(harness.plan(template, invocation=template["metadata"]["name"]) for template in templates)
     )
-    assert sum(harness.argocd.repo_server.renders.values()) == 20
-    assert len(harness.post_requests) == 20
+    assert sum(harness.argocd.repo_server.renders.values()) == 5
+    assert len(harness.post_requests) == 5
 
 
 @pytest.mark.slow

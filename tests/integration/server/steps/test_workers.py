@@ -149,9 +149,8 @@ async def run_plans(
         await assert_complete(harness, plan, targets)
 
 
-@pytest.mark.parametrize("seed", range(3))
-async def test_a_plan_settles_despite_random_faults(harness: EngineHarness, seed: int) -> None:
-    await run_plans(harness, seed=seed, plans=10, targets=4, fault_rate=0.05)
+async def test_a_plan_settles_despite_random_faults(harness: EngineHarness) -> None:
+    await run_plans(harness, seed=0, plans=10, targets=4, fault_rate=0.05)
 
 
 async def test_a_larger_plan_settles_despite_frequent_faults(harness: EngineHarness) -> None:

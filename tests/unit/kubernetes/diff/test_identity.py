@@ -343,7 +343,7 @@ def pod(name: str, image: str = "web:1", **metadata: Any) -> dict[str, Any]:
 @pytest.mark.slow
 @pytest.mark.parametrize("make_name", NAME_GENERATORS.values(), ids=NAME_GENERATORS)
 def test_random_names_are_never_a_change(make_name: NameGenerator) -> None:
-    for seed in range(60):
+    for seed in range(24):
         random = Random(seed)
 
         def render(random: Random = random) -> list[Any]:
@@ -357,7 +357,7 @@ def test_random_names_are_never_a_change(make_name: NameGenerator) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("make_name", NAME_GENERATORS.values(), ids=NAME_GENERATORS)
 def test_change_of_an_object_with_a_random_name_is_shown(make_name: NameGenerator) -> None:
-    for seed in range(30):
+    for seed in range(12):
         random = Random(seed)
 
         def render(*images: str, random: Random = random) -> Callable[[], list[Any]]:

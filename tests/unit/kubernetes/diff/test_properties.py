@@ -12,7 +12,7 @@ from foretell.kubernetes.diff import Comparison, compare
 from foretell.model.summary import count_changes
 from foretell.text.yaml import dump
 from tests.support.apply_diff import apply_diff
-from tests.support.kubernetes.manifests import fuzz_settings, stream
+from tests.support.kubernetes.manifests import stream
 
 pytestmark = pytest.mark.slow
 
@@ -53,7 +53,6 @@ def get_identity(value: dict[str, Any]) -> tuple[str, ...]:
 RENDERS = st.lists(objects(), max_size=6, unique_by=get_identity)
 
 
-@fuzz_settings
 @given(RENDERS, st.randoms())
 def test_order_and_quoting_are_no_change(render: list[dict[str, Any]], random: Any) -> None:
     shuffled = list(render)
@@ -63,7 +62,6 @@ def test_order_and_quoting_are_no_change(render: list[dict[str, Any]], random: A
     assert result.current == result.proposed
 
 
-@fuzz_settings
 @given(RENDERS, RENDERS)
 def test_every_difference_is_a_change_and_no_secret_leaks(
     before: list[dict[str, Any]], after: list[dict[str, Any]]
@@ -74,7 +72,6 @@ def test_every_difference_is_a_change_and_no_secret_leaks(
     assert ENCODED not in repr(result)
 
 
-@fuzz_settings
 @given(RENDERS, RENDERS)
 def test_diff_turns_before_into_after(
     before: list[dict[str, Any]], after: list[dict[str, Any]]
@@ -86,7 +83,6 @@ def test_diff_turns_before_into_after(
             assert apply_diff(change.before, change.diff) == change.after
 
 
-@fuzz_settings
 @given(RENDERS, RENDERS)
 def test_swapped_sides_swap_added_and_deleted_objects(
     before: list[dict[str, Any]], after: list[dict[str, Any]]
@@ -97,7 +93,6 @@ def test_swapped_sides_swap_added_and_deleted_objects(
     assert forwards.modify == backwards.modify
 
 
-@fuzz_settings
 @given(RENDERS)
 def test_masked_output_can_be_compared_again(render: list[dict[str, Any]]) -> None:
     result = compare("", stream(*render))
@@ -105,7 +100,6 @@ def test_masked_output_can_be_compared_again(render: list[dict[str, Any]]) -> No
     assert count_changes(result.changes).add == len(render)
 
 
-@fuzz_settings
 @given(st.text(st.sampled_from("---\n apiVersion: v1kndConfgMapteS{}[]\"'&*!|>#%,a\r\ufeff")))
 def test_any_text_is_compared_or_refused(text: str) -> None:
     try:
