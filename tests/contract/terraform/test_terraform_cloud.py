@@ -9,6 +9,8 @@ from foretell.testing.agents import AgentCase, AgentContract
 from tests.support.services.terraform_cloud.state import Script
 from tests.support.terraform.cloud_harness import TOKEN, UPDATE_PLAN, open_terraform_cloud
 
+pytestmark = pytest.mark.slow
+
 
 class TestTerraformCloudAgent(AgentContract):
     @pytest.fixture

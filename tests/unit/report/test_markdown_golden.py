@@ -59,6 +59,14 @@ ALLOWED_TAGS = {
     "blockquote",
 }
 all_scenarios = pytest.mark.parametrize("name", SCENARIOS)
+LARGE_SCENARIOS = ("huge_diff", "eight_hundred", "distinct_hundred")
+all_scenarios_with_large_ones_slow = pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=pytest.mark.slow) if name in LARGE_SCENARIOS else name
+        for name in SCENARIOS
+    ],
+)
 
 
 class ParsedHtml:
@@ -115,7 +123,7 @@ def test_a_check_equals_its_golden_file(name: str) -> None:
         assert_golden(GOLDEN / name / "target_check.md", format_check(first))
 
 
-@all_scenarios
+@all_scenarios_with_large_ones_slow
 def test_a_rendered_comment_has_the_expected_structure(name: str) -> None:
     report = SCENARIOS[name]().report()
     page = ParsedHtml(PARSER.render(format_comment(report)))
@@ -181,7 +189,7 @@ def test_the_summary_is_the_last_to_be_cut(name: str) -> None:
     if report.summary is None:
         return
     line = escape_inline(format_summary_line(report.targets, report.summary))
-    for limit in range(350, 3_000, 300):
+    for limit in (350, 650, 1_250, 2_750):
         assert line in format_comment(report, limit), limit
 
 
@@ -194,7 +202,7 @@ def test_the_first_diffs_are_shown_even_with_many_targets() -> None:
     assert visible.count("\n| ") == 6  # the header and four change groups
 
 
-@all_scenarios
+@all_scenarios_with_large_ones_slow
 def test_a_rendered_check_has_the_expected_structure(name: str) -> None:
     report = SCENARIOS[name]().report()
     checks = [

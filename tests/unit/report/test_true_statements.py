@@ -269,7 +269,10 @@ def check_diffs(world: World) -> set[tuple[str, str]]:
     return shown | relabeled
 
 
-@pytest.mark.parametrize("first_seed", range(0, 300, 100))
+@pytest.mark.parametrize(
+    "first_seed",
+    [0, pytest.param(100, marks=pytest.mark.slow), pytest.param(200, marks=pytest.mark.slow)],
+)
 def test_each_statement_is_true(first_seed: int) -> None:
     for world in map(generate_world, range(first_seed, first_seed + 100)):
         layout = world.layout

@@ -35,6 +35,8 @@ from foretell.testing.agents import agent_tools, make_side
 from tests.support.git import write_files
 from tests.support.helm.chart_server import BASIC, CANARY, Server, serve
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def other() -> Iterator[Server]:
@@ -145,7 +147,6 @@ async def test_the_credentials_and_the_ca_of_helm_apply(
     assert BASIC[6:] not in caught.value.message
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("link", ["redirect", "index"])
 async def test_only_the_repository_gets_its_client_certificate(
     tools, certificate: Path, tmp_path: Path, link: str
@@ -166,7 +167,6 @@ async def test_only_the_repository_gets_its_client_certificate(
     assert not other.paths_with_certificate
 
 
-@pytest.mark.slow
 async def test_only_the_registry_gets_its_client_certificate(certificate: Path) -> None:
     tls = TlsFiles(ca=str(certificate), certificate=str(certificate))
     downloader = download.Downloader(UNRESTRICTED, max_bytes=1024, tls=tls)
@@ -309,7 +309,6 @@ def test_a_filter_of_tags_takes_linear_time() -> None:
     assert _choose_tag(tags, ">=0.0.0-0", "(a+)+b") == "1.0.0-aab"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("large_file", "status", "limit"),
     [

@@ -11,6 +11,8 @@ from foretell.server.api.item_documents import make_item_document
 from foretell.server.api.items import MODELS
 from tests.support.server.api_harness import NO_WAIT, PLAN_PATH, ApiHarness, make_items
 
+pytestmark = pytest.mark.slow
+
 SHOP = "/v1/workspaces/shop"
 WEB_ID = "a0000000-0000-4000-8000-000000000001"
 YAML = {"Content-Type": "application/yaml"}
@@ -260,7 +262,6 @@ async def test_a_misspelled_agent_type_is_refused(idle_api: ApiHarness) -> None:
         assert "'hled' is installed; did you mean 'held'?" in refused.json()["errors"][0]["message"]
 
 
-@pytest.mark.slow
 async def test_plans_compare_with_the_recorded_version(api: ApiHarness) -> None:
     path = f"{SHOP}/deployments/web/targets"
     body = {"tag": "v1", "variables": {"a": 1}, "contentHash": "sha:0"}

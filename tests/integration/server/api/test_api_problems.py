@@ -12,6 +12,8 @@ from foretell.server.api.documents import ProblemDocument
 from foretell.server.auth.dependencies import Authentication
 from tests.support.server.api_harness import CANARY, NO_WAIT, PLAN_PATH, ApiHarness
 
+pytestmark = pytest.mark.slow
+
 DEEPLY_NESTED_BODY = b'{"tag":"v2","config":' + b'{"a":' * 70 + b"1" + b"}" * 70 + b"}"
 
 

@@ -16,6 +16,8 @@ from tests.support.forges.github_events import SECRET, WEBHOOK_PATH, Pull, send_
 from tests.support.server.api_harness import ApiHarness, make_api_harness
 from tests.support.server.webhook_harness import WebhookHarness, make_webhook_harness
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def webhook(store: Store, database: str) -> WebhookHarness:
@@ -118,7 +120,6 @@ async def test_unsigned_and_large_bodies_are_not_read(webhook: WebhookHarness) -
     assert (unsigned.status_code, large.status_code) == (401, 413)
 
 
-@pytest.mark.slow
 async def test_a_body_without_a_length_is_limited_too(webhook: WebhookHarness) -> None:
     sent = 0
 
@@ -136,7 +137,6 @@ async def test_a_body_without_a_length_is_limited_too(webhook: WebhookHarness) -
     assert sent <= MAX_BYTES + 1_000_000
 
 
-@pytest.mark.slow
 async def test_large_events_are_accepted(webhook: WebhookHarness) -> None:
     event = webhook.pull.event("opened") | {"padding": "x" * 20_000_000}
     assert (await webhook.deliver(event)).status_code == 202
@@ -262,7 +262,6 @@ async def test_old_deliveries_are_ignored(webhook: WebhookHarness) -> None:
         assert (await webhook.deliver(event, name)).status_code == 204
 
 
-@pytest.mark.slow
 async def test_a_closed_pull_request_is_deleted_after_thirty_days(webhook: WebhookHarness) -> None:
     webhook.pull.update(state="closed")
     await webhook.process(webhook.pull.event("closed"))

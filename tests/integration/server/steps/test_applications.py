@@ -22,6 +22,8 @@ from tests.support.engine.harness import (
     with_agents,
 )
 
+pytestmark = pytest.mark.slow
+
 UNAFFECTED = replace(UNCHANGED, is_affected=False, changed_files=())
 WEB = Done((make_result(), make_result("extra")), changed_files=("web/values.yaml",))
 BROKEN = Done((make_result(has_changes=None),), failure="no such path")
@@ -115,7 +117,6 @@ async def test_an_application_without_a_result_is_an_error_of_the_agent(
     assert list_rows((await harness.run_plan())[1]) == {"r00": "Error"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("application", "calls"), [(WEB, 1), (BROKEN, 2)], ids=["copied", "errored"]
 )

@@ -11,6 +11,8 @@ from foretell.testing.scripted import CHANGED, ScriptedAgent, make_result
 from tests.support.engine.fakes import FakeAgents
 from tests.support.engine.harness import SECOND, EngineHarness, make_policy
 
+pytestmark = pytest.mark.slow
+
 
 def install_opt_in_agent(harness: EngineHarness) -> ScriptedAgent:
     agent = ScriptedAgent(CHANGED)

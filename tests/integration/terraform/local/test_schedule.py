@@ -26,6 +26,8 @@ from foretell.terraform.plan.stack_result import StackRun
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.support.terraform.stack_repository import NETWORK_MODULE, STACKS, StackRepository
 
+pytestmark = pytest.mark.slow
+
 NETWORK, DATABASE = "live/dev/network", "live/dev/database"
 CHANGED = {"actions": ["update"], "before": "a", "after": "b", "after_unknown": False}
 UNKNOWN = {"actions": ["update"], "before": "a", "after_unknown": True}
@@ -171,7 +173,6 @@ async def test_the_drift_of_an_unaffected_stack_is_not_handed_over(change: Chang
     assert not change.effects["app"].changed
 
 
-@pytest.mark.slow
 async def test_a_plan_that_misses_a_change_is_unknown(change: Change) -> None:
     change.plans["network"] = {"owner": CHANGED}
     change.configs["dns"] = {"dependsOn": ["../network"]}
@@ -205,7 +206,6 @@ async def test_cycles_and_unknown_directories_are_errors(change: Change) -> None
     assert "the directory live/dev/x has no stack." in summary["dns"]
 
 
-@pytest.mark.slow
 async def test_the_reader_of_a_changed_stack_that_is_no_target_is_unknown(change: Change) -> None:
     change.targets = ["app", "dns"]
     change.configs["dns"] = {"dependsOn": ["../network"]}
@@ -217,7 +217,6 @@ async def test_the_reader_of_a_changed_stack_that_is_no_target_is_unknown(change
     assert await change.plan() == {}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "reader",
     [

@@ -13,6 +13,8 @@ from foretell.terraform.local.stacks import RepositoryStacks, read_stacks
 from foretell.terraform.local.target_stack import StateUser
 from foretell.testing.agents import agent_tools, make_context, make_side
 
+pytestmark = pytest.mark.slow
+
 Files = dict[str, str]
 CERTAIN = StateUser("new", is_certain=True, is_target=False)
 POSSIBLE = StateUser("new", is_certain=False, is_target=False)
