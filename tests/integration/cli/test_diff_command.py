@@ -15,6 +15,8 @@ from foretell.cli.app import run
 from foretell.kubernetes.file_diff import sides
 from tests.support.git import commit_files, run_git
 
+pytestmark = pytest.mark.slow
+
 OUTPUTS = ("table", "unified", "side-by-side", "markdown", "html", "json")
 
 CONFIG = """\
@@ -182,7 +184,6 @@ def test_without_a_head_the_working_tree_is_read(command: DiffCommand, repositor
     assert '+  k: "3"' in document["changes"][0]["diff"]
 
 
-@pytest.mark.slow
 def test_a_base_with_newer_commits_is_a_warning(command: DiffCommand, repository: Path) -> None:
     run_git(repository, "checkout", "-q", "-b", "topic", "first")
     run_git(repository, "checkout", "-q", "-b", "trunk", "-")
@@ -429,7 +430,6 @@ def test_changes_set_the_exit_code_only_on_request(
     assert command(before, write("b.yaml", after), *options)[0] == code
 
 
-@pytest.mark.slow
 def test_suppressed_changes_are_counted_but_are_not_changes(
     command: DiffCommand, write: Write
 ) -> None:
@@ -651,7 +651,6 @@ def test_an_expression_that_fails_has_a_warning(command: DiffCommand, write: Wri
     )
 
 
-@pytest.mark.slow
 def test_an_endless_expression_is_stopped(command: DiffCommand, write: Write) -> None:
     sides = write("a.yaml", CONFIG % 1), write("b.yaml", CONFIG % 2)
     rules = write("ignore.yaml", "- jq: ['last(repeat(.))']\n")
@@ -710,7 +709,6 @@ CASES = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("output", OUTPUTS)
 @pytest.mark.parametrize("case", CASES)
 def test_a_secret_is_in_no_output(
@@ -776,7 +774,6 @@ def test_errors_do_not_contain_a_token_from_an_address(command: DiffCommand) -> 
 # Markdown and HTML
 
 
-@pytest.mark.slow
 def test_markdown_fits_the_size_limit_and_counts_omitted_parts(
     command: DiffCommand, write: Write
 ) -> None:
@@ -792,7 +789,6 @@ def test_markdown_fits_the_size_limit_and_counts_omitted_parts(
     assert "diffs left out to fit the comment" in out
 
 
-@pytest.mark.slow
 def test_a_table_of_long_names_leaves_room_for_diffs(command: DiffCommand, write: Write) -> None:
     before = "---\n".join(
         (CONFIG % "x").replace("name: c", f"name: {'n' * 240}{index}") for index in range(300)
@@ -887,7 +883,6 @@ def test_equal_label_changes_of_many_objects_are_shown_once(
     assert command(*sides, "-o", "unified")[1].count("+    helm.sh/chart: web-2") == 9
 
 
-@pytest.mark.slow
 def test_a_large_diff_is_cut_but_counted_completely(command: DiffCommand, write: Write) -> None:
     text = "".join(f"line {index}\\n" for index in range(5000))
     sides = write("a.yaml", CONFIG % ""), write("b.yaml", CONFIG % text)

@@ -1,10 +1,10 @@
-"""A short part of the table of everyday edits. `tests/real/planning` has the rest."""
+"""One cell of the table of everyday edits. `tests/real/planning` has the rest."""
 
 import pytest
 
 from foretell.system.toolchain import HELM, KUSTOMIZE
 from tests.support.everyday.plans import make_shop
-from tests.support.everyday.table import SHORT_PART, check_cell
+from tests.support.everyday.table import FAST_CELL, check_cell
 from tests.support.tools.downloads import find_tool
 
 
@@ -15,8 +15,5 @@ def _tools(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("_tools")
-@pytest.mark.parametrize(("edit", "route"), SHORT_PART)
-async def test_everyday_edit(
-    database: str, edit: str, route: str, tmp_path, monkeypatch, capsys
-) -> None:
-    await check_cell(make_shop(tmp_path, monkeypatch, capsys), database, edit, route)
+async def test_everyday_edit(database: str, tmp_path, monkeypatch, capsys) -> None:
+    await check_cell(make_shop(tmp_path, monkeypatch, capsys), database, *FAST_CELL)

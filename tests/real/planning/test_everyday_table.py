@@ -3,13 +3,13 @@
 import pytest
 
 from tests.support.everyday.plans import Shop
-from tests.support.everyday.table import EDITS, SHORT_PART, check_cell
+from tests.support.everyday.table import EDITS, FAST_CELL, check_cell
 
 CELLS = [
     (name, route)
     for name, edit in EDITS.items()
     for route in dict.fromkeys([*edit.routes, *edit.differences])
-    if (name, route) not in SHORT_PART
+    if (name, route) != FAST_CELL
 ]
 
 

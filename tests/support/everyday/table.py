@@ -173,11 +173,8 @@ EDITS: Mapping[str, Edit] = {
     ),
 }
 
-SHORT_PART = (
-    ("replicas", "flux"),
-    ("image", "argo-cd"),
-)
-"""The edits and routes that `make test` runs."""
+FAST_CELL = ("replicas", "flux")
+"""The edit and the route that `make test` runs."""
 
 
 def summarize(run: Run) -> Answer:

@@ -34,6 +34,8 @@ from tests.support.services.argocd import (
 )
 from tests.support.services.argocd.faults import EXHAUSTED, ApiError, Fault
 
+pytestmark = pytest.mark.slow
+
 
 def secret(**content: str) -> dict[str, Any]:
     return {
@@ -440,7 +442,6 @@ async def test_a_deployed_secret_is_hidden_from_the_proposed_chart(
             assert deployed_secret not in repr(outcome)
 
 
-@pytest.mark.slow
 async def test_equal_inputs_are_rendered_once(harness: ArgoCdHarness) -> None:
     harness.repository.commit("head", {f"app-{number}": chart() for number in range(5)})
     templates = [
@@ -457,7 +458,6 @@ async def test_equal_inputs_are_rendered_once(harness: ArgoCdHarness) -> None:
     assert len(harness.post_requests) == 5
 
 
-@pytest.mark.slow
 async def test_a_server_with_a_limit_renders_all_targets(harness: ArgoCdHarness) -> None:
     harness.argocd.faults.max_concurrent = 8
     harness.argocd.faults.render_duration = timedelta(milliseconds=100)
