@@ -129,6 +129,11 @@ async def test_values_files_have_the_types_that_helm_reads(planner: Planner) -> 
         ),
         ({"web.yaml.gotmpl": "a: no # ref+"}, Reason.MALFORMED_YAML, "web.yaml.gotmpl, line 1"),
         (helmfile(BOTH_FILES, helmBinary="./tools/h"), Reason.OLD_ERROR, "tools/h"),
+        (
+            helmfile(BOTH_FILES, release("tls", installed=False, values=[""])),
+            Reason.UNSUPPORTED,
+            "empty path",
+        ),
         (helmfile(BOTH_FILES, helmBinary="helm3"), Reason.UNSUPPORTED, "helmBinary"),
         (
             helmfile(BOTH_FILES, helmDefaults={"args": ["--dry-run"]}),

@@ -95,6 +95,8 @@ _CONFINED = re.compile(
 """Matches the errors that the confinement or the edits can cause."""
 _FAILED_DOWNLOAD = re.compile(rb"git must be available|helmfile/pkg/remote\.")
 """Matches a failed download in the sandbox, where `HttpFileExists` panics (helmfile 1.5.2)."""
+_EMPTY_VALUES_PATH = b'failed to render values files ""'
+"""`--embed-values` also opens the files of disabled releases, which a deployment skips."""
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 """Matches the mistakes in a template that don't depend on the value of a variable."""
 _UNEVALUATED_TEMPLATE = re.compile(r'(?:matching|exec:) "[^"{]*+\{\{')
@@ -343,6 +345,10 @@ def _read_outputs(copy: Path, build: Build, runs: _Runs, secret_names: SecretNam
         if _FAILED_DOWNLOAD.search(runs.last.stderr):
             failure = "the helmfile uses a remote file, which a plan doesn't download"
             return replace(build, failure=failure, failure_reason=Reason.UNSUPPORTED)
+        if _EMPTY_VALUES_PATH in runs.last.stderr:
+            failure = "a release lists an empty path as a values file, which a plan can't skip"
+            return replace(build, failure=failure, failure_reason=Reason.UNSUPPORTED)
+
         reason = _format_error(runs.last.stderr, copy, build.opened, secret_names)
         message = f"helmfile failed: {reason.replace(LINK_SUFFIX, '')}"
         if _UNEVALUATED_TEMPLATE.search(reason):
