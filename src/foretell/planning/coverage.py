@@ -150,7 +150,7 @@ def flag_edited_pipelines(
     notes = {}
     for path in select_edited_pipelines(repository, candidates) if candidates else ():
         if runs_deploying_command(repository, path):
-            notes[path] = "it deploys, and a plan doesn't run it: review it yourself"
+            notes[path] = "a plan doesn't run it: review it yourself"
         elif named := _select_target_inputs(change, reports, list_named_files(repository, path)):
             notes[path] = f"it names `{min(named)}`, and a plan doesn't run it: review it yourself"
 
