@@ -14,6 +14,9 @@ from foretell.model.finding import Check, Severity
 from foretell.prose import compose
 from foretell.text.nested import get_field, get_map, get_maps
 
+_ONE_NODE = "ReadWriteOnce"
+_ONE_POD = "ReadWriteOncePod"
+
 
 def find_shared_claims(state: ClusterState) -> Iterator[RawFinding]:
     """Find Deployments with several pods, and a claim that only one node can mount.
@@ -57,8 +60,10 @@ def check_blocked_rollouts(cluster: Transition) -> Iterator[RawFinding]:
         for link, mode in _list_exclusive_claims(cluster.head, workload):
             if link.target not in old_targets:
                 continue
+
+            outcome = "hangs if its new pod is on another node" if mode == _ONE_NODE else "hangs"
             message = compose(
-                "The rolling update of {} can hang: {} is `{}`", workload, link.target, mode
+                "The rolling update of {} {}: {} is `{}`", workload, outcome, link.target, mode
             )
             yield workload.report(Severity.NOTE, Check.SHARED_CLAIM, link.path, message)
 
@@ -70,7 +75,7 @@ def _list_exclusive_claims(
     for link in list_links(workload):
         claim = state.find(link.target) if link.target.kind.endswith("Claim") else None
         modes = get_field(claim.value, "spec", "accessModes") if claim else None
-        if modes in (["ReadWriteOnce"], ["ReadWriteOncePod"]):
+        if modes in ([_ONE_NODE], [_ONE_POD]):
             yield link, modes[0]
 
 

@@ -326,3 +326,18 @@ def test_the_probe_of_a_workload_without_pods_breaks_nothing() -> None:
 @pytest.mark.parametrize("template", [None, {"spec": {"containers": []}}])
 def test_a_workload_without_containers_does_not_restart(template: Any) -> None:
     assert "restart" not in [item.check for item in find([API], [workload(template=template)])]
+
+
+@pytest.mark.parametrize(
+    ("mode", "has_condition"), [("ReadWriteOnce", True), ("ReadWriteOncePod", False)]
+)
+def test_a_rollout_hangs_on_one_node_only_with_a_claim_for_one_pod(
+    mode: str, has_condition: bool
+) -> None:
+    claim, old = with_disk(1)
+    claim = replace_at(claim, {("spec", "accessModes"): [mode]})
+    new = replace_at(old, {("spec", "template", "metadata"): {}})
+
+    (finding,) = (item for item in find([claim, old], [claim, new]) if item.check == "shared-claim")
+
+    assert ("on another node" in finding.message) is has_condition
