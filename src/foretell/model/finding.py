@@ -408,8 +408,7 @@ class Check(StrEnum):
 
     Use a `ReadWriteMany` claim, or a StatefulSet."""
     RESTART = "restart"
-    """The pods of a workload are replaced. Either their template changes, or Reloader watches a
-    ConfigMap or Secret that changes.
+    """The pods of a workload are replaced, because their template changes.
 
     None needed. Merge when a restart is acceptable."""
     NO_RESTART = "no-restart"

@@ -124,7 +124,8 @@ def check_config_changes(cluster: Transition) -> Iterator[RawFinding]:
         data: {beta: "yes"}                       # ConfigMap/flags: was "no"
         envFrom: [{configMapRef: {name: flags}}]  # container
 
-    The pods keep the old value, unless a controller such as Reloader restarts them.
+    The pods keep the old value. A workload with an annotation for a controller such as Reloader
+    gets no finding: it restarts only if that controller is installed.
     """
     edits = {}
     for old, new, _ in cluster.updates:
@@ -144,15 +145,12 @@ def check_config_changes(cluster: Transition) -> Iterator[RawFinding]:
             if link.target not in edits:
                 continue
             config, changed_keys = edits[link.target]
-            if link.part is None or link.part in changed_keys:
+            reads_change = link.part is None or link.part in changed_keys
+            if reads_change and not _asks_for_restart(workload, config):
                 yield _report_config_change(workload, link, config)
 
 
 def _report_config_change(workload: ClusterObject, link: Link, config: ClusterObject) -> RawFinding:
-    if _is_reloaded(workload, config):
-        message = compose("{} restarts", workload)
-        return workload.report(Severity.NOTE, Check.RESTART, (), message, cause=config)
-
     message = compose("{} changes, but nothing restarts {}", config, workload)
     # The kubelet updates mounted files in a running pod, except those with `subPath`.
     mounts = list_mounts(workload, link) if link.verb is LinkVerb.MOUNTS else []
@@ -167,8 +165,8 @@ def _find_changed_keys(old: ClusterObject, new: ClusterObject) -> set[str]:
     return {str(key) for key in old_data | new_data if old_data.get(key) != new_data.get(key)}
 
 
-def _is_reloaded(workload: ClusterObject, config: ClusterObject) -> bool:
-    """Return whether an annotation makes a controller restart the workload if `config` changes.
+def _asks_for_restart(workload: ClusterObject, config: ClusterObject) -> bool:
+    """Return whether an annotation asks a controller to restart the workload if `config` changes.
 
     Sources: the README of Stakater's Reloader, "Usage", and that of Wave.
     """

@@ -256,17 +256,16 @@ def test_case(before: list[KubeObject], after: list[KubeObject], expected: list[
         (workload(container=ENV), "no-restart"),
         (workload(container=ENV | {"imagePullPolicy": "IfNotPresent"}, replicas=2), "no-restart"),
         (workload(container=ENV | NEW_IMAGE), "restart"),
-        (
-            workload(
-                container=ENV, metadata={"annotations": {"reloader.stakater.com/auto": "true"}}
-            ),
-            "restart",
-        ),
     ],
 )
 def test_changed_config_needs_a_restart(after: KubeObject, expected: str) -> None:
     findings = find([OLD, workload(container=ENV)], [NEW, after])
     assert [item.check for item in findings] == [expected]
+
+
+def test_nothing_is_predicted_for_a_workload_that_relies_on_reloader() -> None:
+    web = workload(container=ENV, metadata={"annotations": {"reloader.stakater.com/auto": "true"}})
+    assert not find([OLD, web], [NEW, web])
 
 
 def list_paths(value: Any, path: FieldPath = ()) -> list[FieldPath]:
