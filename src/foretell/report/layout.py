@@ -203,7 +203,7 @@ class ReportLayout:
         # `destinations` records a count when it writes one, so write all parts first.
         _ = self.headline, self.alerts, self.changes, self.restarts, self.relabeled
         _ = self.diffs, self.undeployed_notes, self.footer
-        return FoldedList("Where exactly", list(self.destinations.list_counted()))
+        return FoldedList("Full lists", list(self.destinations.list_counted()))
 
     @cached_property
     def undeployed_notes(self) -> list[FindingLine]:
