@@ -33,9 +33,7 @@ PAST_TENSE = {
     Action.DELETE: "deleted",
     Action.REPLACE: "replaced",
 }
-_GENERIC_KEYS = frozenset(
-    ("annotations", "data", "labels", "metadata", "spec", "stringData", "tags", "template")
-)
+_GENERIC_KEYS = frozenset(("data", "metadata", "spec", "stringData", "tags", "template"))
 """Parent keys that summaries omit."""
 _MAX_OUTLIERS = 3
 _MAX_VALUE_LENGTH = 40
@@ -149,6 +147,8 @@ def shorten_path(steps: Sequence[PathStep]) -> str:
     >>> paths = "spec.replicas", "resources.limits.cpu", "env[LOG].value", "values.db.image.tag"
     >>> [shorten_path(read_path(path)) for path in paths]
     ['replicas', 'limits.cpu', 'LOG', 'db.image.tag']
+    >>> shorten_path(read_path("metadata.labels.name"))
+    'labels.name'
     """
     if steps and steps[-1].is_index:
         steps = steps[:-1]

@@ -78,7 +78,7 @@ def test_a_delete_ranks_by_what_is_lost(kind: str, impact: Impact) -> None:
                 "ConfigMap", "metadata:\n  labels:\n    v: 1\n", "metadata:\n  labels: {}\n"
             ),
             Impact.METADATA,
-            "v removed (was 1)",
+            "labels.v removed (was 1)",
         ),
         (
             make_update("aws_sqs_queue", "tags: {git: a}", "tags: {git: b}"),
