@@ -606,3 +606,12 @@ def test_an_environment_is_not_called_unchanged_beside_its_changed_stack() -> No
     clusters = commit(Risk.REVIEW, deploy("prod/eu"), deploy("prod/us"), deploy("dev"))
     report = replace(clusters, plans=(*clusters.plans, plan_stack("dns", add("x//x.a"))))
     assert ReportLayout(report).footer.startswith("Nothing changes on dev ·")
+
+
+@pytest.mark.parametrize(("status", "restarts"), [(Status.COMPLETED, 1), (Status.ERRORED, 0)])
+def test_a_target_with_an_error_restarts_nothing(status: Status, restarts: int) -> None:
+    change = update("Deployment/shop/web", POD.format("web", "workingDir"), "/a", "/b")
+    restart = replace(RESTART, about=change.key)
+    result = replace(make_result("manifest", change), findings=(restart,))
+    target = make_target("dev", "dev", make_invocation(result, status=status))
+    assert len(ReportLayout(commit(Risk.REVIEW, target)).restarts) == restarts

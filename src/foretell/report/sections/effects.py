@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from foretell.model.change import Effect, ResourceChange
 from foretell.model.finding import Check, Severity
 from foretell.model.images import list_image_changes
+from foretell.model.invocation import Status
 from foretell.model.result import PLAN_KIND
 from foretell.model.rollup import TargetRollup
 from foretell.report.changes.change_groups import SharedChange
@@ -16,13 +17,16 @@ from foretell.report.sections.findings import DiffLink, FindingLine, is_restart
 def list_restarts(
     targets: Sequence[TargetRollup], destinations: Destinations, *, skip_obvious: bool
 ) -> list[NameGroup]:
-    """Return the workloads that restart.
+    """Return the workloads that restart. A target with an error may not deploy, so it has none.
 
     Args:
         skip_obvious: Leave out those with a new image, or with an alert about their downtime.
     """
     pairs = []
     for rollup in targets:
+        if rollup.status is Status.ERRORED:
+            continue
+
         obvious = set[str]()
         if skip_obvious:
             obvious = {one.title for one in rollup.resources if any(list_image_changes(one))}
