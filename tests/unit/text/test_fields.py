@@ -79,6 +79,12 @@ def test_each_hunk_gets_its_fields_and_names_their_parent(context: int) -> None:
     assert headings == [" containers[web]", " containers[web].script", ""]
 
 
+def test_a_hunk_names_only_a_parent_that_all_its_fields_share() -> None:
+    old, new = ({"spec": {"limits": {"cpu": cpu}, "requests": {"cpu": cpu}}} for cpu in (1, 2))
+    _, hunks = Patch.read(diff_texts(dump(old), dump(new), fields=compare(old, new)).text)
+    assert [hunk.heading for hunk in hunks] == ["spec"]
+
+
 KEYS = st.sampled_from(["a", "name", "b.c", "k" * 200])
 SCALARS = st.sampled_from([None, True, 1, 1.0, "", "a", "b", "a\nb", "a\nc\n", "a\r\nb\n\n"])
 VALUES = st.recursive(

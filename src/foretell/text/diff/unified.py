@@ -6,6 +6,7 @@ only. As in git and `patch`, "\r" and U+2028 are ordinary characters within a li
 
 from collections import Counter
 from collections.abc import Sequence
+from itertools import takewhile
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
@@ -94,13 +95,11 @@ def split_lines(text: str) -> list[str]:
 
 
 def _add_heading(hunk: Hunk) -> str:
-    """Append to the `@@` line the path of the map, list or string around the first change."""
-    if not hunk.fields:
-        return hunk.text
-
-    field = hunk.fields[0]
-    is_inside_string = bool(field.text_line)
-    path = field.path if is_inside_string else "".join(step.notation for step in field.steps[:-1])
+    """Append to the `@@` line the path of the map, list or string around all its changes."""
+    parents = (field.steps if field.text_line else field.steps[:-1] for field in hunk.fields)
+    levels = zip(*parents, strict=False)
+    shared_levels = takewhile(lambda steps: len(set(steps)) == 1, levels)
+    path = "".join(steps[0].notation for steps in shared_levels)
     if len(path) > _HEADING_PREFIX_LENGTH + _HEADING_SUFFIX_LENGTH:
         path = f"{path[:_HEADING_PREFIX_LENGTH]}…{path[-_HEADING_SUFFIX_LENGTH:]}"
     return hunk.text.replace("\n", f" {path}\n", 1) if path else hunk.text
