@@ -615,3 +615,12 @@ def test_a_target_with_an_error_restarts_nothing(status: Status, restarts: int) 
     result = replace(make_result("manifest", change), findings=(restart,))
     target = make_target("dev", "dev", make_invocation(result, status=status))
     assert len(ReportLayout(commit(Risk.REVIEW, target)).restarts) == restarts
+
+
+def test_the_first_of_separate_changes_in_a_hunk_keeps_its_context() -> None:
+    text = "spec:\n  selector:\n    app: web\n    tier: %s\n  template:\n    tier: %s\n"
+    old = text % ("a", "a")
+    new = text % ("b", "b")
+    change = update("Widget/shop/web", "%s", old, new)
+    comment = fit_commit_comment(commit(Risk.REVIEW, deploy("dev", change)), 65_000).text
+    assert "· spec @@\n spec:\n   selector:\n" in comment

@@ -211,6 +211,10 @@ def _trim_context(lines: Sequence[str]) -> Sequence[str]:
     changed = [index for index, line in enumerate(lines) if line.startswith(("+", "-"))]
     if not changed:
         return lines
+    if changed[-1] - changed[0] >= len(changed):
+        # The path of separate changes is only their common parent, so it can't replace the context.
+        return lines[: changed[-1] + 2]
+
     margin = 0 if all(" image: " in lines[index] for index in changed) else 1
     return lines[max(changed[0] - margin, 0) : changed[-1] + margin + 1]
 
