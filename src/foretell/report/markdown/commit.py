@@ -207,12 +207,17 @@ def _list_display_lines(diff: str) -> list[str]:
 
 
 def _trim_context(lines: Sequence[str]) -> Sequence[str]:
-    """Keep one line of context at each end of a hunk, or none if only images change."""
+    """Keep one line of context at each end of a hunk, or none if only images change.
+
+    A hunk with separate changes keeps all its leading context. Its path is only their common
+    parent, which doesn't locate the first one.
+    """
     changed = [index for index, line in enumerate(lines) if line.startswith(("+", "-"))]
     if not changed:
         return lines
-    if changed[-1] - changed[0] >= len(changed):
-        # The path of separate changes is only their common parent, so it can't replace the context.
+
+    is_contiguous = changed[-1] - changed[0] + 1 == len(changed)
+    if not is_contiguous:
         return lines[: changed[-1] + 2]
 
     margin = 0 if all(" image: " in lines[index] for index in changed) else 1
