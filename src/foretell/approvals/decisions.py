@@ -5,7 +5,7 @@ others. Each is tied to a signed comment that nobody has edited (see `discussion
 
     review   Approves the plans in the plan job's comment, if it was submitted while they were
              shown, the check passed, and no writer still requests changes. It never approves
-             destroying a removed stack.
+             an *unreviewable* plan, such as one that destroys a removed stack.
     🚀       Approves the plans in the comment that it's on, which was posted after the merge.
 
 Both expire. Who can do what:
@@ -84,6 +84,7 @@ class Approvals(Frozen):
         objection: Why no review counts, or "" if one does.
         reviewers: The people whose reviews count.
         reviewed: The plans that the `reviewers` have approved, by stack.
+        unreviewable: By stack, why a review isn't enough for its plan.
         reaction_votes: The approvals that were given with 🚀.
         pending: The plans of each comment that can still get approvals.
         skipped: By stack, who chose not to apply it.
@@ -95,6 +96,7 @@ class Approvals(Frozen):
     objection: str
     reviewers: Collection[str]
     reviewed: Mapping[str, PlanDigests]
+    unreviewable: Mapping[str, str]
     reaction_votes: Sequence[PlanVote]
     pending: Sequence[Sequence[Approval]]
     skipped: Mapping[str, str]
@@ -107,26 +109,26 @@ class Approvals(Frozen):
         """The plans that at least one reaction approves."""
         return [vote.approval for vote in self.reaction_votes]
 
-    def select(self, name: str, *, is_removed: bool) -> list[Approval]:
+    def select(self, name: str) -> list[Approval]:
         """Return the plans of a stack that enough people have approved, whether used or not."""
-        votes = self._list_votes(name, is_removed=is_removed)
+        votes = self._list_votes(name)
         plans = dict.fromkeys(vote.approval for vote in votes)
-        return [plan for plan in plans if not self.list_shortfalls(plan, is_removed=is_removed)]
+        return [plan for plan in plans if not self.list_shortfalls(plan)]
 
-    def list_shortfalls(self, plan: Approval, *, is_removed: bool) -> list[str]:
+    def list_shortfalls(self, plan: Approval) -> list[str]:
         """Return an explanation for each approver rule that a plan doesn't meet yet."""
-        people = self.list_people(plan, is_removed=is_removed)
+        people = self.list_people(plan)
         return self.requirements.list_shortfalls(plan.stack, people)
 
-    def list_people(self, plan: Approval, *, is_removed: bool) -> set[str]:
+    def list_people(self, plan: Approval) -> set[str]:
         """Return the people who have approved exactly this plan."""
-        votes = self._list_votes(plan.stack, is_removed=is_removed)
+        votes = self._list_votes(plan.stack)
         return {vote.person for vote in votes if vote.approval.key == plan.key}
 
-    def _list_votes(self, name: str, *, is_removed: bool) -> list[PlanVote]:
+    def _list_votes(self, name: str) -> list[PlanVote]:
         """Return the votes for all plans of a stack, the oldest plan first."""
         votes = []
-        if name in self.reviewed and not is_removed:  # a review isn't enough to destroy a stack
+        if name in self.reviewed:
             # A review counts only until the first receipt, which marks the approvals as used.
             reviewed = Approval(name, self.reviewed[name], receipts=0)
             votes += [PlanVote(reviewed, person) for person in self.reviewers]
@@ -143,16 +145,16 @@ class Approvals(Frozen):
         reviewed = self.reviewed.get(name)
         return bool(reviewed and reviewed.content and reviewed.content == plan.content)
 
-    def explain_refusal(self, needed: Approval, *, is_removed: bool) -> str:
+    def explain_refusal(self, needed: Approval) -> str:
         """Return why a plan that isn't among the approved ones needs an approval."""
-        votes = self._list_votes(needed.stack, is_removed=is_removed)
+        votes = self._list_votes(needed.stack)
         approvals = [vote.approval for vote in votes]
         if unused := [approval for approval in approvals if approval.receipts == needed.receipts]:
             return _describe_difference(unused[-1].plan, needed.plan)
         if approvals:
             return "an earlier run has used its approval"
-        if is_removed:
-            return "it was removed, so this plan destroys it"
+        if needed.stack in self.unreviewable:
+            return self.unreviewable[needed.stack]
         return self.objection or "the pull request didn't show its whole plan"
 
 
@@ -163,12 +165,14 @@ def read_approvals(
     *,
     contributors: Collection[str],
     cutoff: datetime,
+    unreviewable: Mapping[str, str],
 ) -> Approvals:
     """Return the decisions that count.
 
     Args:
         contributors: The people with commits in the pull request.
         cutoff: An approval or an override from before this time has expired.
+        unreviewable: By stack, why a review isn't enough for its plan.
     """
     may_skip = set(votes.writers) - {discussion.pull.author}
     may_approve = may_skip.difference(contributors)
@@ -182,7 +186,9 @@ def read_approvals(
     record = discussion.head_record
     reviewed = {}
     if record and by_review.reviewers:
-        reviewed = {name: plan for name, plan in record.stacks.items() if plan}
+        reviewed = {
+            name: plan for name, plan in record.stacks.items() if plan and name not in unreviewable
+        }
 
     overridden: Mapping[str, Sequence[str]] = {}
     if record and record.overridden_at and record.overridden_at >= cutoff:
@@ -192,6 +198,7 @@ def read_approvals(
         objection=by_review.objection,
         reviewers=by_review.reviewers,
         reviewed=reviewed,
+        unreviewable=unreviewable,
         reaction_votes=by_reaction.votes,
         pending=by_reaction.pending,
         skipped=by_reaction.skipped,

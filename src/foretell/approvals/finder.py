@@ -386,7 +386,12 @@ class MergeFinder:
         before = await list_commits_before_merge(pull, commits, all_pulls, self.repository.root)
         requirements = await self._requirements.read(targets, before)
         approvals = read_approvals(
-            discussion, votes, requirements, contributors=contributors, cutoff=self.cutoff
+            discussion,
+            votes,
+            requirements,
+            contributors=contributors,
+            cutoff=self.cutoff,
+            unreviewable=_list_unreviewable(targets),
         )
 
         signer = self.make_signer(pull.number)
@@ -470,3 +475,9 @@ def _list_skipped(
             continue
         skipped[name] = StackProgress(StackState.SKIPPED, reason)
     return skipped
+
+
+def _list_unreviewable(targets: Mapping[str, MergedTarget]) -> dict[str, str]:
+    """Return the stacks for which a review isn't enough, each with the reason."""
+    removed = (name for name, target in targets.items() if target.is_removed)
+    return dict.fromkeys(removed, "it was removed, so this plan destroys it")

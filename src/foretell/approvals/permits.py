@@ -76,7 +76,7 @@ class GuardedStack:
         # The approval of a failed apply is used up. To resume it, it must otherwise still be valid.
         failed = merge.find_failed_apply(name)
         if failed and self.may_resume(failed):
-            approvals = merge.approvals.select(name, is_removed=self.is_removed)
+            approvals = merge.approvals.select(name)
             plans_by_digest = {approval.plan.approval: approval.plan for approval in approvals}
             failed_plan = plans_by_digest.get(failed.approval)
             permit = replace(permit, begun=failed_plan, begun_patterns=failed.patterns)
@@ -160,7 +160,7 @@ async def discard_approvals(name: str, merge: Merge, history: MergeHistory) -> N
 
 def _list_unused_plans(name: str, merge: Merge) -> list[PlanDigests]:
     """Return a stack's approved plans whose approval no earlier run has used up."""
-    approvals = merge.approvals.select(name, is_removed=merge.is_removed(name))
+    approvals = merge.approvals.select(name)
     return [approval.plan for approval in approvals if approval.receipts == merge.receipts[name]]
 
 

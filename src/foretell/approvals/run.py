@@ -270,8 +270,8 @@ def _explain_refusal(stack: GuardedStack, plan: PlanDigests) -> str:
     """Return why a stack's current plan can't be applied yet."""
     approvals = stack.merge.approvals
     needed = Approval(stack.name, plan, stack.merge.receipts[stack.name])
-    reasons = approvals.list_shortfalls(needed, is_removed=stack.is_removed)
-    if not approvals.list_people(needed, is_removed=stack.is_removed):
+    reasons = approvals.list_shortfalls(needed)
+    if not approvals.list_people(needed):
         reasons.insert(0, _explain_missing_approval(stack, needed))
     return "; ".join(reasons)
 
@@ -291,4 +291,4 @@ def _explain_missing_approval(stack: GuardedStack, needed: Approval) -> str:
     is_unused = needed.receipts == 0
     if overtaker and is_unused and approvals.differs_only_in_files(stack.name, needed.plan):
         return f"its changes are the reviewed ones, but pull request {overtaker} changed its files"
-    return approvals.explain_refusal(needed, is_removed=stack.is_removed)
+    return approvals.explain_refusal(needed)

@@ -55,7 +55,12 @@ class Attack:
         discussion = Discussion.read(pull, await history.list_comments(1), SIGNER, "main")
         votes = await finder._read_votes(discussion)
         return read_approvals(
-            discussion, votes, Requirements(rules={}), contributors=(), cutoff=finder.cutoff
+            discussion,
+            votes,
+            Requirements(rules={}),
+            contributors=(),
+            cutoff=finder.cutoff,
+            unreviewable={},
         )
 
 

@@ -102,12 +102,18 @@ def decide(
     reviews: Sequence[PullRequestReview] = (review(),),
     reactions: Sequence[CommentReaction] = (),
     cutoff: int = 0,
+    unreviewable: Sequence[str] = (),
 ) -> Approvals:
     discussion = Discussion.read(PULL, comments, SIGNER, "main")
     writers = select_people([*reviews, *reactions], discussion.comments) - {"reader"}
     votes = Votes(reviews, reactions, writers)
     return read_approvals(
-        discussion, votes, Requirements(rules={}), contributors={"pusher"}, cutoff=at(cutoff)
+        discussion,
+        votes,
+        Requirements(rules={}),
+        contributors={"pusher"},
+        cutoff=at(cutoff),
+        unreviewable=dict.fromkeys(unreviewable, "it's destroyed"),
     )
 
 
@@ -123,9 +129,9 @@ POSTED = comment(format_plan_comment([WAITING], SIGNER, "", 65_536), minute=5)
 def test_a_review_approves_the_complete_plans_but_no_destroy() -> None:
     reviews = [review("lee", REQUESTED), review("reader", REQUESTED), review("lee", DISMISSED)]
     approvals = decide([comment(SIGNED)], [*reviews, review()])
-    assert approvals.select("db", is_removed=False) == [Approval("db", PLAN, 0)]
-    assert approvals.select("app", is_removed=False) == []
-    assert approvals.select("db", is_removed=True) == []
+    assert approvals.select("db") == [Approval("db", PLAN, 0)]
+    assert approvals.select("app") == []
+    assert decide([comment(SIGNED)], unreviewable=["db"]).select("db") == []
 
 
 @pytest.mark.parametrize("text", ["", *"\u200b\r\n \t\xa0\u2028\ufeff\0x", "\n\n"], ids=ascii)
@@ -179,7 +185,7 @@ def test_an_earlier_plan_of_the_same_head_cannot_be_slipped_in() -> None:
 )
 def test_reviews_that_do_not_approve(reviews: list[PullRequestReview], objection: str) -> None:
     approvals = decide([comment(SIGNED)], reviews)
-    assert objection in approvals.explain_refusal(Approval("db", PLAN, 0), is_removed=False)
+    assert objection in approvals.explain_refusal(Approval("db", PLAN, 0))
     assert not approvals.reviewed
 
 
@@ -431,9 +437,14 @@ def test_a_review_and_a_reaction_add_up_only_for_the_same_plan(
     posted = comment(format_plan_comment([waiting], SIGNER, "", 65_536), minute=5)
     requirements = Requirements({"db": [ApproverRule("prod", ("kim", "lee"), count=2)]})
 
-    approvals = decide([comment(SIGNED), posted], [review("kim")], [react("lee")])
+    approvals = decide(
+        [comment(SIGNED), posted],
+        [review("kim")],
+        [react("lee")],
+        unreviewable=["db"] if is_removed else [],
+    )
 
-    approved = replace(approvals, requirements=requirements).select("db", is_removed=is_removed)
+    approved = replace(approvals, requirements=requirements).select("db")
     assert bool(approved) == is_enough
 
 
@@ -458,7 +469,7 @@ def test_a_refusal_names_the_resources_that_differ(current: dict[str, str], endi
     approvals = decide([comment(SIGNER.attach(PlanRecord("head", True, {"db": reviewed}), ""))])
 
     needed = Approval("db", make("new", current), 0)
-    assert approvals.explain_refusal(needed, is_removed=False).endswith(ending)
+    assert approvals.explain_refusal(needed).endswith(ending)
 
 
 def test_a_contributor_can_reject_a_posted_plan_but_not_approve_it() -> None:
@@ -479,7 +490,7 @@ def test_with_two_plan_comments_only_a_review_after_both_counts() -> None:
 def test_a_refusal_does_not_blame_the_files_if_unnamed_changes_differ() -> None:
     needed = Approval("db", PlanDigests(b"other", changes=(b"change",)), 0)
 
-    refusal = decide([comment(SIGNED)]).explain_refusal(needed, is_removed=False)
+    refusal = decide([comment(SIGNED)]).explain_refusal(needed)
 
     assert refusal == "its plan differs from the approved one"
 
