@@ -13,10 +13,10 @@ from foretell.discovery.draft import Draft, DraftRelease, draft_list
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
-from foretell.discovery.yaml_lines import format_flow, format_pair
 from foretell.model.secret_reference import find_secret_references
 from foretell.text.invisible import escape_invisible
 from foretell.text.nested import map_strings
+from foretell.text.yaml.compact import format_flow, format_pair
 
 _HEADER = "# Foretell's settings. You can also add `policies`, `ignore` and `maskNames`."
 _APPS_HEADER = """\

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.discovery.yaml_lines import format_pair
+from foretell.text.yaml.compact import format_pair
 from foretell.reasons import Reason
 from tests.support.everyday.lists import write_inventory
 from tests.support.everyday.plans import Run, Shop

@@ -29,8 +29,8 @@ from foretell.discovery.terraform.listed import (
     StackOptions,
 )
 from foretell.discovery.terraform.variants import FoundStack
-from foretell.discovery.yaml_lines import format_flow
 from foretell.text.nested import map_strings
+from foretell.text.yaml.compact import format_flow
 
 _DirectoryEntry = list[object] | dict[str, object]
 """A value in `paths`: a list of environments, or a map with `environments` and options."""

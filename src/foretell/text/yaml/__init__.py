@@ -6,7 +6,7 @@ the values to JSON. `tests/real/text/test_yaml_oracle.py` compares this package 
 - `load_documents` reads any YAML or JSON stream.
 - `load_plain_documents` and `load_plain_values` also reject syntax that deployment tools read
   differently. Use them for manifests and Helm values.
-- `dump` writes canonical YAML.
+- `dump` writes canonical YAML, and `compact.py` settings for people to edit.
 
 Start reading at `reading.py`, which leads to `parser.py` and `builder.py`, or at `writing.py`.
 """

@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Iterable
 
-from foretell.text.yaml import dump
+from foretell.text.yaml.writing import dump
 
 _INDENT = "  "
 _PLAIN_TEXT = re.compile(r"[\w./][\w./-]*+")
