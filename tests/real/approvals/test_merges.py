@@ -6,36 +6,26 @@ import re
 import shlex
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractAsyncContextManager, contextmanager
-from dataclasses import dataclass
-from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import structlog
-from anyio.from_thread import start_blocking_portal
 
-from foretell.cli.app import run
 from foretell.system.http_server import serve_app
 from tests.support.discovery import GUESSES_WITH_ROLE
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,
-    make_github,
-    make_github_variables,
     make_gitlab_variables,
-    write_event,
 )
 from tests.support.server.installation import FORETELL
-from tests.support.services.github import FakeGithub, Fault, serve_github
+from tests.support.services.github import Fault
 from tests.support.services.gitlab import FakeGitlab
 from tests.support.terraform.http_backend import serve_state
-from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository
+from tests.support.terraform.shop import KEY, GithubShop, Shop, serve
+from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD
 from tests.support.terraform.terragrunt_repository import create_units, list_units
 
-KEY = "canary-plan-key-" + "k" * 16
 DNS = "live/dev/dns/main.tf"
 DISCOVERY = "discovery: {stacks: {workspace: blue, paths: {live/dev/dns: [dev]}}}"
 ONLY_DNS = "discovery: {stacks: {paths: {live/dev/dns: [dev]}}}"
@@ -90,121 +80,6 @@ resource "terraform_data" "new" {
   }
 }
 """
-
-
-@contextmanager
-def serve(server: AbstractAsyncContextManager[str]) -> Iterator[str]:
-    """Serve in another thread, because only the main thread can handle the command's signals."""
-    with start_blocking_portal() as portal, portal.wrap_async_context_manager(server) as address:
-        yield address
-
-
-@dataclass
-class Shop:
-    """One environment of `StackRepository` in the current directory, and commands to run there."""
-
-    stacks: StackRepository
-    tool: Path
-    capture: pytest.CaptureFixture[str]
-    setenv: Callable[[str, str], None]
-
-    def run(self, line: str, code: int = 0) -> str:
-        actual_code = run(line.split())
-        output = "".join(self.capture.readouterr())
-        assert actual_code == code, output
-        assert "canary" not in output
-        return output
-
-    def read_state(self, stack: str) -> str:
-        return (self.stacks.states / "dev" / f"{stack}.tfstate").read_text()
-
-    def append(self, name: str, text: str) -> None:
-        self.stacks.write(name, (self.stacks.directory / name).read_text() + text)
-
-
-@dataclass
-class GithubShop:
-    """Pull requests of `shop`. `kim` has write access."""
-
-    shop: Shop
-    fake: FakeGithub
-    event: Path
-
-    def open(self, number: int, *, is_planned: bool = True) -> None:
-        """Commit the work tree on a branch, plan it, and return to `main`."""
-        stacks = self.shop.stacks
-        stacks.git("switch", "-qc", f"pull-{number}")
-        pull = self.fake.add_pull("acme/shop", number, stacks.commit())
-        write_event(self.event, pull.sha, number=number)
-        if is_planned:
-            self.shop.run("plan --local --comment")
-        later = self.fake.clock.now() + timedelta(seconds=1)
-        pull.reviews.append(("kim", "APPROVED", pull.sha, later))
-        stacks.git("switch", "-qC", "main", "origin/main")
-
-    def plan_again(self, number: int, edits: Mapping[str, str], code: int = 0) -> str:
-        """Push a commit to a pull request, run its job, and return all comments."""
-        stacks, pull = self.shop.stacks, self.fake.pull(self.fake.repo("acme/shop"), number)
-        stacks.git("switch", "-q", f"pull-{number}")
-        for name, text in edits.items():
-            stacks.write(name, text)
-        pull.sha = stacks.commit()
-        write_event(self.event, pull.sha, number=number)
-        self.shop.run("plan --local --comment", code)
-        stacks.git("switch", "-q", "main")
-        return "".join(self.read(number))
-
-    def merge(self, number: int, method: str = "--no-ff") -> str:
-        self.shop.stacks.git("merge", "--no-commit", method, f"pull-{number}")
-        pull = self.fake.pull(self.fake.repo("acme/shop"), number)
-        pull.state, pull.merged_at, pull.merge_sha = "closed", self.fake.clock.now(), self.push()
-        return pull.merge_sha
-
-    def push(self) -> str:
-        commit = self.fake.repo("acme/shop").branches["main"] = self.shop.stacks.commit()
-        self.shop.stacks.git("update-ref", "refs/remotes/origin/main", commit)
-        return commit
-
-    def read(self, number: int) -> list[str]:
-        bodies = [comment.body for comment in self.fake.list_comments("acme/shop", number)]
-        assert "canary" not in "".join(bodies)
-        return bodies
-
-    def react(self, number: int, content: str = "rocket") -> None:
-        """React to the comments of a pull request that nobody has reacted to."""
-        for comment in self.fake.list_comments("acme/shop", number):
-            comment.reactions = comment.reactions or [("kim", content)]
-
-
-@pytest.fixture
-def shop(real_tool, cache_with_opa: Path, tmp_path: Path, monkeypatch, capfd) -> Iterator[Shop]:
-    stacks, tool = StackRepository(tmp_path / "shop", tmp_path / "states"), real_tool("tofu")
-    stacks.create(["dev"])
-    monkeypatch.chdir(stacks.directory)
-    for name in ("GITHUB_ACTIONS", "GITHUB_SHA", "GITEA_ACTIONS", "GITLAB_CI"):
-        monkeypatch.delenv(name, raising=False)
-    for name, value in {
-        "FORETELL_TERRAFORM": tool,
-        "FORETELL_CACHE_DIR": cache_with_opa,
-        "FORETELL_DATA_DIR": tmp_path / "data",
-        "FORETELL_PLAN_KEY": KEY,
-    }.items():
-        monkeypatch.setenv(name, str(value))
-    yield Shop(stacks, tool, capfd, monkeypatch.setenv)
-    structlog.reset_defaults()
-
-
-@pytest.fixture
-def github(shop: Shop, tmp_path: Path) -> Iterator[GithubShop]:
-    fake, event = make_github("0" * 40), tmp_path / "event.json"
-    fake.repo("acme/shop").permissions["kim"] = "write"
-    with serve(serve_github(fake)) as address:
-        shop.setenv("GITHUB_TOKEN", GITHUB_TOKEN)
-        for name, value in make_github_variables(address, event).items():
-            shop.setenv(name, value)
-        github = GithubShop(shop, fake, event)
-        github.push()
-        yield github
 
 
 def test_one_job_catches_up_and_unknown_or_removed_stacks_wait_for_an_approval(

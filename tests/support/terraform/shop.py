@@ -1,0 +1,103 @@
+"""A repository of stacks in the current directory, and its pull requests on a fake GitHub."""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, contextmanager
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from anyio.from_thread import start_blocking_portal
+
+from foretell.cli.app import run
+from tests.support.forges.ci_jobs import (
+    write_event,
+)
+from tests.support.services.github import FakeGithub
+from tests.support.terraform.stack_repository import StackRepository
+
+KEY = "canary-plan-key-" + "k" * 16
+
+
+@contextmanager
+def serve(server: AbstractAsyncContextManager[str]) -> Iterator[str]:
+    """Serve in another thread, because only the main thread can handle the command's signals."""
+    with start_blocking_portal() as portal, portal.wrap_async_context_manager(server) as address:
+        yield address
+
+
+@dataclass
+class Shop:
+    """One environment of `StackRepository` in the current directory, and commands to run there."""
+
+    stacks: StackRepository
+    tool: Path
+    capture: pytest.CaptureFixture[str]
+    setenv: Callable[[str, str], None]
+
+    def run(self, line: str, code: int = 0) -> str:
+        actual_code = run(line.split())
+        output = "".join(self.capture.readouterr())
+        assert actual_code == code, output
+        assert "canary" not in output
+        return output
+
+    def read_state(self, stack: str) -> str:
+        return (self.stacks.states / "dev" / f"{stack}.tfstate").read_text()
+
+    def append(self, name: str, text: str) -> None:
+        self.stacks.write(name, (self.stacks.directory / name).read_text() + text)
+
+
+@dataclass
+class GithubShop:
+    """Pull requests of `shop`. `kim` has write access."""
+
+    shop: Shop
+    fake: FakeGithub
+    event: Path
+
+    def open(self, number: int, *, is_planned: bool = True) -> None:
+        """Commit the work tree on a branch, plan it, and return to `main`."""
+        stacks = self.shop.stacks
+        stacks.git("switch", "-qc", f"pull-{number}")
+        pull = self.fake.add_pull("acme/shop", number, stacks.commit())
+        write_event(self.event, pull.sha, number=number)
+        if is_planned:
+            self.shop.run("plan --local --comment")
+        later = self.fake.clock.now() + timedelta(seconds=1)
+        pull.reviews.append(("kim", "APPROVED", pull.sha, later))
+        stacks.git("switch", "-qC", "main", "origin/main")
+
+    def plan_again(self, number: int, edits: Mapping[str, str], code: int = 0) -> str:
+        """Push a commit to a pull request, run its job, and return all comments."""
+        stacks, pull = self.shop.stacks, self.fake.pull(self.fake.repo("acme/shop"), number)
+        stacks.git("switch", "-q", f"pull-{number}")
+        for name, text in edits.items():
+            stacks.write(name, text)
+        pull.sha = stacks.commit()
+        write_event(self.event, pull.sha, number=number)
+        self.shop.run("plan --local --comment", code)
+        stacks.git("switch", "-q", "main")
+        return "".join(self.read(number))
+
+    def merge(self, number: int, method: str = "--no-ff") -> str:
+        self.shop.stacks.git("merge", "--no-commit", method, f"pull-{number}")
+        pull = self.fake.pull(self.fake.repo("acme/shop"), number)
+        pull.state, pull.merged_at, pull.merge_sha = "closed", self.fake.clock.now(), self.push()
+        return pull.merge_sha
+
+    def push(self) -> str:
+        commit = self.fake.repo("acme/shop").branches["main"] = self.shop.stacks.commit()
+        self.shop.stacks.git("update-ref", "refs/remotes/origin/main", commit)
+        return commit
+
+    def read(self, number: int) -> list[str]:
+        bodies = [comment.body for comment in self.fake.list_comments("acme/shop", number)]
+        assert "canary" not in "".join(bodies)
+        return bodies
+
+    def react(self, number: int, content: str = "rocket") -> None:
+        """React to the comments of a pull request that nobody has reacted to."""
+        for comment in self.fake.list_comments("acme/shop", number):
+            comment.reactions = comment.reactions or [("kim", content)]
