@@ -23,6 +23,8 @@ class Consequence(Flag):
     """The diagnostic states a change that no diff has, so the headline isn't "No changes"."""
     ASSUMED = auto()
     """The report lists the diagnostic as an assumption."""
+    WARNING = auto()
+    """The report shows the diagnostic as a warning, although the result is complete."""
     REVIEW = auto()
     """The risk is at least `review`."""
     INCOMPLETE_INPUT = auto()
@@ -422,6 +424,15 @@ class Reason(StrEnum):
     If the applications run in one cluster, check that pruning won't delete the object. Otherwise,
     give each cluster's root its own entry in [your list of targets](../guides/discovery.md). The
     list replaces auto-detection, so if you have none, start with `foretell init`."""
+    UNMANAGED = "unmanaged", Consequence.REVIEW | Consequence.OUTSIDE_DIFF | Consequence.WARNING
+    """Your change removes a Terraform stack, and doesn't ask to destroy it. Its resources keep
+    running, and the apply skips the stack.
+
+    `this stack is removed, and no longer manages aws_db_instance.main`
+
+    None needed if another stack has taken over the resources. To [destroy
+    them](../guides/terraform.md#destroy-a-stack), add the line from the message to the
+    inventory."""
     UNPINNED = "unpinned", Consequence.REVIEW | Consequence.INCOMPLETE_INPUT
     """Your change starts to use a version range, a tag or a branch. It can resolve to other content
     after the plan.

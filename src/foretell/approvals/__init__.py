@@ -19,6 +19,6 @@ and lifts blocks with `overrides`. `publish` runs these steps, and `merged` thos
 `by_hash/` is the alternative without a pull request: it applies the plan that has a given hash.
 
 `contributors` and `protection` determine whose approvals count, and `resume` which job may continue
-a failed apply. `stacks` lists the stacks, `schedule` orders them, `reporter` posts the results, and
-`comments` formats them.
+a failed apply. `stacks` lists the stacks, `skips` rules some out, `schedule` orders the others,
+`reporter` posts the results, and `comments` formats them.
 """

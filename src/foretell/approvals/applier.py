@@ -104,7 +104,7 @@ class StackApplier(Frozen):
         options = config.variable_options
         run_options = RunOptions(
             self.lock_timeout,
-            plan_options=(*options, "-destroy") if target.is_removed else options,
+            plan_options=(*options, "-destroy") if target.destroys else options,
             apply_options=options if cli.needs_var_files_on_apply else (),
             early_variables=options if cli.evaluates_variables_early else (),
         )

@@ -36,10 +36,10 @@ from foretell.approvals.records import FailedApply, RecordSigner
 from foretell.approvals.schedule import (
     Graph,
     StackProgress,
-    StackState,
     format_stack_name,
     list_reachable,
 )
+from foretell.approvals.skips import list_skipped
 from foretell.approvals.stacks import ComparedStacks, MergedRepository, MergedTarget
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
@@ -373,7 +373,10 @@ class MergeFinder:
         if not names:
             return None
 
-        finished = _list_skipped(names, at_tip, claims)
+        removals = await self._find_removals(discussion, base, at_merge)
+        finished = list_skipped(
+            names, removals=removals, at_merge=at_merge, at_tip=at_tip, claims=claims
+        )
         if discussion.progress:
             finished.update(discussion.progress.finished)
         targets = {name: at_tip.targets[name] for name in names - finished.keys()}
@@ -413,6 +416,24 @@ class MergeFinder:
             ranks=ranks,
             overtaken_by=find_overtakers(discussion, discussions),
         )
+
+    async def _find_removals(
+        self, discussion: Discussion, base: str, at_merge: ComparedStacks
+    ) -> dict[str, bool]:
+        """Return for each stack that a pull request removed whether it asked to destroy it.
+
+        `at_merge` compares it with `base`. If that isn't the merged commit's parent, other changes
+        may lie in between. So only the merged commit itself and the record count.
+        """
+        commit = discussion.pull.commit
+        parents = await read_parents(self.repository.root, commit)
+        if not at_merge.removals or parents[0] == base:
+            return at_merge.removals
+
+        record = discussion.head_record
+        own = (await self._compare(parents[0], commit)).removals
+        own.update(record.removals if record else {})
+        return {name: own[name] for name in at_merge.removals if name in own}
 
     async def _compare(self, base: str, head: str) -> ComparedStacks:
         """Compare two commits. If an inventory is invalid, return the tip's stacks as unchanged.
@@ -455,29 +476,16 @@ def _sort_by_merge(
 
 def _list_claimed(discussion: Discussion, merge: Merge | None) -> list[str]:
     """Return the stacks that a pull request has finished, or has yet to apply."""
-    finished = discussion.progress.finished if discussion.progress else ()
-    return [*finished, *(merge.targets if merge else ())]
-
-
-def _list_skipped(
-    names: Collection[str], at_tip: ComparedStacks, claims: Mapping[str, int]
-) -> dict[str, StackProgress]:
-    """Return the affected stacks that a pull request must not apply, each with the reason."""
-    skipped = {}
-    for name in sorted(names):
-        if name in claims:
-            reason = f"pull request {claims[name]} changes it again, and applies both changes"
-        elif name in at_tip.heirs:
-            reason = f"removed, but {at_tip.heirs[name]}"
-        elif name not in at_tip.targets:
-            reason = "the inventory doesn't plan it"
-        else:
-            continue
-        skipped[name] = StackProgress(StackState.SKIPPED, reason)
-    return skipped
+    finished = discussion.progress.finished if discussion.progress else {}
+    if merge:
+        finished = merge.finished
+    claimed = (name for name, outcome in finished.items() if outcome.is_claimed)
+    return [*claimed, *(merge.targets if merge else ())]
 
 
 def _list_unreviewable(targets: Mapping[str, MergedTarget]) -> dict[str, str]:
     """Return the stacks for which a review isn't enough, each with the reason."""
     removed = (name for name, target in targets.items() if target.is_removed)
-    return dict.fromkeys(removed, "it was removed, so this plan destroys it")
+    return dict.fromkeys(
+        removed, "it was removed with a request in `destroy`, so this plan destroys it"
+    )

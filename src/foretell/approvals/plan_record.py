@@ -87,6 +87,11 @@ class SignedPlans(Frozen):
 class _PlannedStack(Frozen):
     target: TargetState
     invocation: InvocationState
+    destroys: bool
+
+    @property
+    def is_removed(self) -> bool:
+        return self.target.change == "removed"
 
 
 async def sign_plans(
@@ -167,20 +172,18 @@ def _make_record(
     has_overrides = any(
         verdict.overridden_by for rollup in report.targets for verdict in rollup.verdicts
     )
+    removals = {name: stack.destroys for name, stack in stacks.items() if stack.is_removed}
     return PlanRecord(
         head=conversation.client.job.ref.sha,
         passed=passed,
         stacks=plans,
         # Only a removal needs the base. Without it, the comment can stay when the base moves on.
-        base=report.base if _list_removed(stacks) else "",
+        base=report.base if removals else "",
         overridden=overridden,
         overridden_at=min(override_times, default=None),
         override_branch=conversation.target_branch if has_overrides else None,
+        removals=removals,
     )
-
-
-def _list_removed(stacks: Mapping[str, _PlannedStack]) -> list[str]:
-    return [name for name, stack in stacks.items() if stack.target.change == "removed"]
 
 
 def find_same_plans(
@@ -250,11 +253,15 @@ async def _list_steps(
 def _choose_step(stack: _PlannedStack, plan: PlanDigests | None) -> str | None:
     """Return the template that describes a stack's apply, or None if a review is enough.
 
-    This predicts the decisions of `StackApplier.apply`, and of `_list_skipped` in `finder`.
+    This predicts the decisions of `StackApplier.apply`, and of `skips.py`.
     """
-    is_removed = stack.target.change == "removed"
+    is_removed = stack.is_removed
+    if plan == NO_CHANGES:
+        return None
+    if is_removed and not stack.destroys:
+        return _SKIPPED_STEP
     if plan is not None:
-        return _DESTROY_STEP if is_removed and plan != NO_CHANGES else None
+        return _DESTROY_STEP if is_removed else None
 
     reasons = {diagnostic.reason for diagnostic in stack.invocation.evidence.diagnostics}
     if Reason.MISSING_SETTING in reasons:
@@ -298,7 +305,7 @@ def _find_stacks(report: CommitReport) -> dict[str, _PlannedStack]:
             for invocation in target.invocations:
                 if invocation.agent.type != TerraformAgent.type:
                     continue
-                stacks.append(_PlannedStack(target, invocation))
+                stacks.append(_PlannedStack(target, invocation, invocation.id in report.destroyed))
                 coordinates.append(
                     StackCoordinates(
                         deployment_slug=plan.deployment_slug,

@@ -60,6 +60,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
             which the first was posted.
         earlier_heads: The commits of those comments.
         override_branch: The target branch for which overrides were given. None if there are none.
+        removals: For each stack that the pull request removes, whether it asks to destroy it.
     """
 
     head: str
@@ -71,6 +72,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     shown_since: datetime | None = None
     earlier_heads: tuple[str, ...] = ()
     override_branch: str | None = None
+    removals: Mapping[str, bool] = {}
 
 
 class Approval(msgspec.Struct, frozen=True, array_like=True):

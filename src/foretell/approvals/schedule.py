@@ -48,6 +48,8 @@ class StackProgress(Frozen):
         plan: The label of the plan that the run has applied, has tried to apply, or asks to
             approve: its short code, or "as reviewed".
         remaining: After a failure, the changes that are known not to have completed.
+        is_claimed: False if the stack was already gone when the pull request was merged. An older
+            pull request then still decides about it.
     """
 
     state: StackState
@@ -55,6 +57,7 @@ class StackProgress(Frozen):
     is_state_saved: bool = False
     plan: str = ""
     remaining: tuple[ChangePattern, ...] = ()
+    is_claimed: bool = True
 
     @property
     def has_failed(self) -> bool:

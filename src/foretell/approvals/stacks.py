@@ -21,6 +21,7 @@ from foretell.model.approvers import ApproverRule
 from foretell.model.context import Checkout, DispatchContext
 from foretell.model.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
+from foretell.planning.destroy import match_destroy_requests
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
@@ -49,8 +50,13 @@ class MergedTarget(Frozen):
 
     @property
     def is_removed(self) -> bool:
-        """Whether the stack is to be destroyed, from the files of the base."""
+        """Whether only the base has the stack."""
         return self.context.proposed is None
+
+    @property
+    def destroys(self) -> bool:
+        """Whether it's removed with a request to destroy it, from the files of the base."""
+        return self.context.destroys
 
     @property
     def coordinates(self) -> StackCoordinates:
@@ -73,6 +79,11 @@ class ComparedStacks(Frozen):
     readers: Graph
     changed: frozenset[str]
     heirs: Mapping[str, str]
+
+    @property
+    def removals(self) -> dict[str, bool]:
+        """For each removed stack, whether the head asks to destroy it."""
+        return {name: target.destroys for name, target in self.targets.items() if target.is_removed}
 
 
 class MergedRepository(Frozen):
@@ -160,8 +171,11 @@ class MergedRepository(Frozen):
         self, inventories: RevisionInventories, base: str, head: str
     ) -> list[DispatchContext]:
         checkouts = Checkout(str(self.root), base), Checkout(str(self.root), head)
+        all_inputs = inventories.make_plan_inputs(*checkouts, authority="trusted")
+        requests = match_destroy_requests(all_inputs, inventories.base, inventories.head)
+
         contexts = []
-        for inputs in inventories.make_plan_inputs(*checkouts, authority="trusted"):
+        for inputs in requests.all_inputs:
             plan = await self.runner.prepare(inventories.head.workspace, PlanRequest(head), inputs)
             if plan.plan.status is PlanStatus.FAILED:
                 raise InvalidRequest(f"{inputs.deployment.name}: {plan.plan.message}")

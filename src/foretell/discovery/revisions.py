@@ -58,11 +58,11 @@ def read_inventories(
     """
     new = load_revision(head, agents)
     is_first_inventory = base.inventory is None and head.inventory is not None
-    old = new if is_first_inventory else load_revision(base)
+    old = replace(new, destroy=()) if is_first_inventory else load_revision(base)
     notes = list(_list_notes(base, head, old, new))
 
     if is_first_inventory and new.lists_deployments:
-        borrowed = _omit_missing_deployments(new, head.directory, base.directory)
+        borrowed = _omit_missing_deployments(old, head.directory, base.directory)
         return RevisionInventories(borrowed, new, notes=tuple(notes))
     if old.lists_deployments or new.lists_deployments:
         inventories = pair_listed_inventories(old, new, base.directory, head.directory)
@@ -161,7 +161,9 @@ def pair_listed_inventories(
 
 def _with_rules_of(original: LoadedInventory, borrowed: LoadedInventory) -> LoadedInventory:
     inventory = replace(borrowed.inventory, policies=original.inventory.policies)
-    return replace(borrowed, inventory=inventory, approvers=original.approvers)
+    return replace(
+        borrowed, inventory=inventory, approvers=original.approvers, destroy=original.destroy
+    )
 
 
 def _omit_missing_deployments(

@@ -28,7 +28,7 @@ from foretell.model.conclusion import (
 from foretell.model.context import Revisions
 from foretell.model.finding import Check
 from foretell.model.inventory import RepositorySettings
-from foretell.model.plan import CommitRef, PlanStatus, ResultId
+from foretell.model.plan import CommitRef, InvocationId, PlanStatus, ResultId
 from foretell.model.plan_report import PlanReport
 from foretell.model.rollup import TargetRollup, list_blocking_verdicts
 from foretell.model.summary import Summary, summarize
@@ -56,13 +56,14 @@ class Risk(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class EntryProblem:
-    """A mistake in `discovery.apps`, such as an entry that matches nothing.
+    """A mistake in the inventory's list `key`, such as an entry that matches nothing.
 
     Unless it `fails` the check, it's a warning.
     """
 
     message: str
     fails: bool
+    key: str = "discovery.apps"
 
 
 @dataclass(frozen=True)  # no slots, because `cached_property` needs a `__dict__`
@@ -85,6 +86,7 @@ class CommitReport:
             include the hashes that are withheld from the results of blocked targets.
         has_guessed_stacks: Whether auto-detection has chosen the Terraform stacks.
         approvers: In CI, the approval rules of both the base and the head.
+        destroyed: The removed Terraform stacks that the change asks to destroy.
     """
 
     tag: str
@@ -103,6 +105,7 @@ class CommitReport:
     approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)
     entry_problems: tuple[EntryProblem, ...] = ()
     has_guessed_stacks: bool = field(default=False, compare=False)
+    destroyed: frozenset[InvocationId] = field(default=frozenset(), compare=False)
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":
@@ -164,7 +167,7 @@ class CommitReport:
 
     @property
     def has_failing_entry(self) -> bool:
-        """Whether a mistake in `discovery.apps` fails the check."""
+        """Whether a wrong entry of the inventory fails the check."""
         return any(problem.fails for problem in self.entry_problems)
 
     @property

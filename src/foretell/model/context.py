@@ -311,6 +311,8 @@ class DispatchContext:
     directories that are the same in both."""
     plans_all: bool = False
     """Render the unchanged charts and directories too (`foretell plan --all`)."""
+    destroys: bool = False
+    """Whether the change removes this Terraform stack, and asks to destroy its resources."""
     assumption: Assumption | None = None
     """A guess that the target depends on. The engine adds it to the agent's result."""
     record_diagnostics: tuple[Diagnostic, ...] = ()

@@ -94,8 +94,12 @@ class Diagnostic(Message):
         return Consequence.UNKNOWN in self.reason.consequences
 
     @property
+    def is_warning(self) -> bool:
+        return Consequence.WARNING in self.reason.consequences
+
+    @property
     def is_note(self) -> bool:
-        return not (self.is_assumption or self.hides_objects)
+        return not (self.is_assumption or self.hides_objects or self.is_warning)
 
 
 class AssumptionKind(StrEnum):
@@ -229,7 +233,11 @@ def _format_sentence(diagnostic: Diagnostic, subjects: Sequence[ObjectKey]) -> T
     text = diagnostic.text
     names = join_facts(subjects, limit=1)
     # These texts need no prefix, as in `Kustomization/flux-system/apps is resumed`.
-    if diagnostic.is_note or reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED):
+    if (
+        diagnostic.is_note
+        or diagnostic.is_warning
+        or reason in (Reason.ASSUMED_SOURCE, Reason.RESUMED)
+    ):
         return text
     if diagnostic.is_assumption:
         return compose("{}: {}", names, text) if subjects else text

@@ -8,6 +8,8 @@ a change and call it:
     argocd/             the Applications of an Argo CD server, without an inventory
     drift.py            a commit's Terraform files, against the real infrastructure
 
+`destroy.py` marks the removed Terraform stacks that the change asks to destroy.
+
 After `planner.py` has planned the known targets, these run in order:
 
     unseen_edits.py     finds the edits that no target shows

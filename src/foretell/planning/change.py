@@ -16,6 +16,7 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.load.read import PackedDiscovery
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.model.approvers import ApproverRule
+from foretell.model.commit import EntryProblem
 from foretell.model.context import Checkout
 from foretell.model.diagnostic import Assumption
 from foretell.model.inventory import AgentSpec, CompareSettings, Policy
@@ -112,6 +113,7 @@ class PlannedChange(DeploymentSet):
 
     inventory_review: InventoryReview = InventoryReview()
     list_review: ListReview
+    destroy_problems: tuple[EntryProblem, ...] = ()
 
     @property
     def discovery(self) -> DiscoveryModel:

@@ -125,12 +125,13 @@ async def conclude_commit(
         plans=_omit_emptied_deployments(draft.reports, first_round),
         files=flag_unseen_files(draft.files, draft.targets),
         ambiguities=_list_open_ambiguities(change, draft.reports),
-        entry_problems=list_entry_problems(change, files),
+        entry_problems=(*list_entry_problems(change, files), *change.destroy_problems),
         inventory_changes=change.inventory_review.changes,
         is_whole=is_whole,
         approvals=approvals,
         lists_files=True,
         has_guessed_stacks=change.is_discovered and not change.discovery.stacks,
+        destroyed=frozenset(planner.destroyed),
     )
 
     # A server assesses the risk again whenever it reads the report, as an override can change it.

@@ -34,6 +34,7 @@ from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import InventoryReview, PlannedChange, TargetGuesses
 from foretell.planning.commit import plan_commit
 from foretell.planning.configs import add_base_targets
+from foretell.planning.destroy import match_destroy_requests
 from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.git import Checkouts
@@ -129,6 +130,7 @@ async def read_local_change(
         )
         all_inputs = add_base_targets(all_inputs, base_inputs)
 
+    requests = match_destroy_requests(all_inputs, inventories.base, inventories.head)
     discovery_source = inventories.head if files.has_uncommitted_edits else inventories.base
     return PlannedChange(
         base=base.checkout,
@@ -136,7 +138,7 @@ async def read_local_change(
         changes=changes,
         inventory_paths=files.paths,
         workspace=inventories.head.workspace,
-        all_inputs=all_inputs,
+        all_inputs=requests.all_inputs,
         policies=inventories.merge_policies(),
         ambiguities=inventories.ambiguities,
         origin=origin,
@@ -146,6 +148,7 @@ async def read_local_change(
         guesses=TargetGuesses.from_inventories(inventories),
         inventory_review=InventoryReview(changes=inventories.list_review.dropped),
         list_review=inventories.list_review,
+        destroy_problems=requests.problems,
     )
 
 

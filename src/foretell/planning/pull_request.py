@@ -28,6 +28,7 @@ from foretell.model.inventory import Inventory, InventoryKind, PlanSettings
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import InventoryReview, PlannedChange, TargetGuesses
 from foretell.planning.configs import add_base_targets, find_configs
+from foretell.planning.destroy import match_destroy_requests
 from foretell.system.reads import Changes
 from foretell.text.wording import join_names
 
@@ -92,6 +93,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
             for inputs in all_inputs
         ]
 
+    requests = match_destroy_requests(all_inputs, base, head)
     check_approvers(head.approvers, planned.head)
     weakenings = list_weakenings(base.approvers, head.approvers, planned)
     changes_policies = base.inventory.policies != head.inventory.policies
@@ -109,7 +111,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         origin=files.origin,
         inventory_paths=paths,
         workspace=base.workspace,
-        all_inputs=all_inputs,
+        all_inputs=requests.all_inputs,
         packed_discovery=base.packed_discovery.without_overrides(),
         compare=base.compare,
         policies=base.inventory.policies,
@@ -118,6 +120,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         guesses=TargetGuesses.from_inventories(planned),
         inventory_review=review,
         list_review=configs.list_review,
+        destroy_problems=requests.problems,
     )
 
 
@@ -204,6 +207,9 @@ def _describe_inventory_changes(
         return [f"{name} deleted", *lines]
     if not locator.find(changes.base):
         return [f"{name} added", *lines]
+    # `destroy` takes effect in the change that edits it, whose plans show that.
+    if base.destroy != head.destroy and base == replace(head, destroy=base.destroy):
+        return lines
     if not lines and not _is_pure_rename(changes, paths):
         return [f"{name} changed"]
     return lines

@@ -45,6 +45,7 @@ _LOCK_NOT_HELD: Final = re.compile(rb"already\s+unlocked|does\s+not\s+match\s+ex
 _WARNING: Final = re.compile(r"(?ms)^Warning: (.*?)(?=^Warning: |^─|^Saved the plan|\Z)")
 NO_WORKSPACE: Final = "doesn't exist"
 """Part of the error of `workspace select` for a missing workspace."""
+_NO_STATE: Final = b"No state file was found"
 _UMASK: Final = 0o022
 """A fixed umask, because the modes of downloaded and generated files can end up in a zip file."""
 
@@ -189,6 +190,13 @@ class Terraform:
     async def show(self, file: Path) -> bytes:
         """Return a plan file as JSON."""
         return await self._run_step("show-json", *self._make_show_arguments(file))
+
+    async def list_state(self) -> list[str]:
+        """Return the addresses in the state, including those of data sources."""
+        completed = await self._try_step("state-list", "state", "list", *self._basic_options)
+        if completed.returncode != 0 and _NO_STATE not in completed.stderr:
+            raise CommandFailed("state-list", "state list", _read_errors(completed))
+        return completed.stdout.decode(errors="replace").splitlines()
 
     async def change_state(self, step: str, subcommand: str, *arguments: str) -> bytes:
         """Run `apply` or `destroy`, and return its standard output."""

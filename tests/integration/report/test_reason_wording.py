@@ -7,7 +7,7 @@ scenario may use the network or quote a tool's error, which depends on the tool'
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 import pytest
 
@@ -170,6 +170,10 @@ class TerraformPlan:
         return make_plan_result(self.parsed).diagnostics
 
 
+def refuse_to_run(*_: object) -> NoReturn:
+    pytest.fail("Terraform must not run")
+
+
 @dataclass(frozen=True)
 class BlockedStack:
     """A commit for which the Terraform stack `app` can't be planned."""
@@ -184,9 +188,7 @@ class BlockedStack:
         settings = make_settings(cache_dir=planner.directory / "cache")
         async with agent_tools(settings, trusted=True) as tools:
             stacks = await read_stacks([context], tools)
-            schedule = StackSchedule(
-                stacks, tools, lambda *_: pytest.fail("Terraform must not run"), plans_all=False
-            )
+            schedule = StackSchedule(stacks, tools, refuse_to_run, refuse_to_run, plans_all=False)
             outcome = await schedule.take_outcome("app")
 
         return outcome.diagnostics
@@ -461,6 +463,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
 WITHOUT_SCENARIO = {
     Reason.NOT_EVALUATED: "it needs helmfile, which the fast tests don't install",
     Reason.UNPINNED: "it needs a registry",
+    Reason.UNMANAGED: "it needs Terraform: see test_destroy.py",
     Reason.UNSEEN_EDIT: "it needs auto-detection: see test_unseen_edits.py",
     Reason.MISSING_VALUES: "it needs auto-detection: see test_unseen_edits.py",
     Reason.OVERRIDDEN_VALUE: "it needs a workflow: see test_ci_values.py",

@@ -130,6 +130,7 @@ def check_removal(shop: Shop, github: GithubShop) -> None:
     stacks.git("switch", "main")
     stacks.git("rm", "-rq", "live/dev/database", "live/dev/app")
     stacks.replace("foretell.yaml", "{name: database}, {name: app}, ", "")
+    shop.append("foretell.yaml", "destroy: [live/dev/database, live/dev/app]\n")
     stacks.commit()  # after a rebase, the parent of the last commit lacks the stacks too
     github.open(3)
     assert "A review isn't enough to destroy app / dev / main" in github.read(3)[0]
@@ -396,6 +397,7 @@ def test_an_approved_destruction_stops_if_the_tip_uses_the_state(
     state = deploy_dns(shop, github, ONLY_DNS)
     code = (shop.stacks.directory / DNS).read_text()
     shop.stacks.git("rm", "-q", DNS)
+    shop.append("foretell.yaml", "\ndestroy: [live/dev/dns]")
     github.open(1)
     github.merge(1)
     shop.run("apply", 2)

@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.text.yaml.compact import format_pair
 from foretell.reasons import Reason
+from foretell.text.yaml.compact import format_pair
 from tests.support.everyday.lists import write_inventory
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL

@@ -386,14 +386,17 @@ async def test_a_missing_provider_is_an_error_that_names_it(harness: TerraformHa
 
 
 @OPENTOFU_ONLY
-async def test_a_removed_target_shows_what_would_be_destroyed(harness: TerraformHarness) -> None:
+@pytest.mark.parametrize(("destroys", "actions"), [(True, ["delete"]), (False, [])])
+async def test_a_removed_target_is_destroyed_on_request(
+    harness: TerraformHarness, destroys: bool, actions: list[str]
+) -> None:
     harness.apply(resource_block())
     harness.write(resource_block())
     side = make_side(harness.config, tag=harness.commit())
-    context = make_context("terraform", current=side, proposed=None)
+    context = replace(make_context("terraform", current=side, proposed=None), destroys=destroys)
     outcome = await TerraformAgent(harness.tools).plan_masked(context, None)
     assert isinstance(outcome, Done)
-    assert [action for _, action, _ in list_changes(outcome)] == ["delete"]
+    assert [action for _, action, _ in list_changes(outcome)] == actions
 
 
 # The tool's input and output.

@@ -35,12 +35,14 @@ class Shop:
     capture: pytest.CaptureFixture[str]
     setenv: Callable[[str, str], None]
 
-    def run(self, line: str, code: int = 0) -> str:
+    def run(self, line: str, code: int | None = 0, *, only_stdout: bool = False) -> str:
+        """Run a command, and return its output. If `code` is None, any exit code is accepted."""
         actual_code = run(line.split())
-        output = "".join(self.capture.readouterr())
-        assert actual_code == code, output
+        stdout, stderr = self.capture.readouterr()
+        output = stdout + stderr
+        assert code in (None, actual_code), output
         assert "canary" not in output
-        return output
+        return stdout if only_stdout else output
 
     def read_state(self, stack: str) -> str:
         return (self.stacks.states / "dev" / f"{stack}.tfstate").read_text()
@@ -57,14 +59,14 @@ class GithubShop:
     fake: FakeGithub
     event: Path
 
-    def open(self, number: int, *, is_planned: bool = True) -> None:
+    def open(self, number: int, *, is_planned: bool = True, code: int = 0) -> None:
         """Commit the work tree on a branch, plan it, and return to `main`."""
         stacks = self.shop.stacks
         stacks.git("switch", "-qc", f"pull-{number}")
         pull = self.fake.add_pull("acme/shop", number, stacks.commit())
         write_event(self.event, pull.sha, number=number)
         if is_planned:
-            self.shop.run("plan --local --comment")
+            self.shop.run("plan --local --comment", code)
         later = self.fake.clock.now() + timedelta(seconds=1)
         pull.reviews.append(("kim", "APPROVED", pull.sha, later))
         stacks.git("switch", "-qC", "main", "origin/main")

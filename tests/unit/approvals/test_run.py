@@ -102,6 +102,7 @@ class Thread:
 class Target:
     name: str
     is_removed: bool = False
+    destroys: bool = False
 
     @property
     def identity(self) -> StackIdentity:

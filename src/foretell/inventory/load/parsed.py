@@ -20,6 +20,7 @@ from foretell.inventory.load.schema import (
 )
 from foretell.inventory.load.source_file import KeyPath, SourceFile
 from foretell.model.approvers import ApproverRule
+from foretell.model.destroy import DestroyEntry
 from foretell.model.finding import Severity
 from foretell.model.inventory import (
     COMPARE_ALL,
@@ -82,6 +83,7 @@ class ParsedInventory:
         self.ignore: list[Located[IgnoreModel]] = []
         self.discovery: list[Located[DiscoveryModel]] = []
         self.approvers: list[Located[ApproverRule]] = []
+        self.destroy: list[DestroyEntry] = []
         self.lists_deployments = False
 
     def add(self, source: SourceFile, model: InventoryModel) -> None:
@@ -96,6 +98,7 @@ class ParsedInventory:
         for environment, approvers in model.approvers.items():
             rule = approvers.to_rule(environment)
             self.approvers.append(file.locate(rule, "approvers", environment))
+        self.destroy += (entry.to_model() for entry in model.destroy)
 
         self.compare = self.merge_compare_settings(model)
         if "deployments" in model.model_fields_set:

@@ -37,6 +37,7 @@ from foretell.inventory.load.schema import (
 from foretell.inventory.load.schema_errors import validate_files
 from foretell.inventory.load.source_file import SourceFile, parse_source_file
 from foretell.model.approvers import ApproverRule
+from foretell.model.destroy import DestroyEntry
 from foretell.model.inventory import COMPARE_ALL, CompareSettings, Guesses, Inventory
 from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
 
@@ -94,6 +95,7 @@ class LoadedInventory(Frozen):
     compare: CompareSettings = COMPARE_ALL
     environment_order: tuple[str, ...] = ()
     approvers: tuple[ApproverRule, ...] = ()
+    destroy: tuple[DestroyEntry, ...] = ()
 
     @property
     def discovery(self) -> DiscoveryModel:
@@ -220,6 +222,7 @@ def _parse_files(
         compare=parsed.compare,
         environment_order=tuple(entry.model.name for entry in parsed.environments),
         approvers=tuple(sorted(entry.model for entry in parsed.approvers)),
+        destroy=tuple(dict.fromkeys(parsed.destroy)),
     )
     return loaded, parsed
 

@@ -33,11 +33,13 @@ from pydantic_core import PydanticCustomError
 
 from foretell.inventory.validation import STRICT, Duration, suggest
 from foretell.model.approvers import ApproverRule
+from foretell.model.destroy import DestroyEntry
 from foretell.model.finding import Check
 from foretell.model.inventory import IgnoreEntry
 from foretell.model.verdict import FINDINGS_POLICY
 from foretell.text.durations import format_duration
-from foretell.text.globs import compile_path_pattern
+from foretell.text.globs import compile_path_pattern, has_wildcard
+from foretell.text.paths import join
 
 SLUG = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")
 DEFAULT_FILE = "foretell.yaml"
@@ -569,6 +571,36 @@ class ApproversModel(StrictModel):
         return ApproverRule(environment, users, teams, self.count)
 
 
+def _check_exact_path(value: str) -> str:
+    if has_wildcard(value):
+        raise ValueError("expected the exact directory of a stack, such as live/db, and no pattern")
+    return value
+
+
+class DestroyModel(StrictModel):
+    """A Terraform stack to destroy. Without an environment, write only its path."""
+
+    path: Annotated[Name, AfterValidator(_check_exact_path)]
+    """The stack's directory, from the repository's root. Patterns aren't allowed."""
+    environment: Name | None = None
+    """The stack's environment, such as `prod` or `prod/eu`. Default: each stack that the change
+    removes from the directory."""
+
+    def to_model(self) -> DestroyEntry:
+        """Return this model as a `DestroyEntry`."""
+        return DestroyEntry(join(self.path.lstrip("/")), self.environment)
+
+
+def _expand_destroy(value: Any) -> Any:
+    """Read the short form `live/db` as `{path: live/db}`."""
+    return {"path": value} if isinstance(value, str) else value
+
+
+Destroy = Annotated[
+    DestroyModel, BeforeValidator(_expand_destroy, json_schema_input_type=str | DestroyModel)
+]
+
+
 class InventoryModel(StrictModel):
     """One file. Several files make one inventory."""
 
@@ -595,5 +627,8 @@ class InventoryModel(StrictModel):
     approvers: dict[Name, ApproversModel] = {}
     """Maps each environment to the people who must approve its plans for `foretell apply`. Default:
     any one person with write access."""
+    destroy: list[Destroy] = []
+    """The Terraform stacks to destroy. An entry counts only in the pull request that adds it, and
+    that removes the stack."""
     discovery: DiscoveryModel | None = None
     """What the repository deploys, and settings for auto-detection."""

@@ -52,7 +52,9 @@ def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
             if not ((has_finding and diagnostic.is_certain) or is_consequence(diagnostic, reasons)):
                 yield diagnostic
 
-    yield from (one for one in rollup.diagnostics if is_stated_assumption(one, rollup))
+    for diagnostic in rollup.diagnostics:
+        if diagnostic.is_warning or is_stated_assumption(diagnostic, rollup):
+            yield diagnostic
 
 
 def is_consequence(diagnostic: Diagnostic, reasons: Set[Reason]) -> bool:
@@ -87,7 +89,7 @@ def _make_line(diagnostics: Sequence[Diagnostic]) -> FindingLine:
         advice = f"{cause[0].upper()}{cause[1:]}. {advice}"
     if first.reason is Reason.REPAIRED:
         return FindingLine(Severity.NOTE, "Note", text, advice=advice)
-    label = "Warning" if first.is_assumption else "Unknown"
+    label = "Unknown" if first.hides_objects else "Warning"
     return FindingLine(Severity.BREAKS, label, text, advice=advice)
 
 
@@ -126,7 +128,7 @@ def _locate(
 def _make_claim(diagnostic: Diagnostic, subject: str) -> Clause | None:
     if diagnostic.reason is Reason.NEW_ERROR:
         return Clause(f"{subject or 'The change'} can't be rendered", DisplayStatus.ERRORED)
-    if diagnostic.is_assumption:
+    if not diagnostic.hides_objects:
         return None
     text = f"Can't tell: {diagnostic.reason.cause}" + (f" for {subject}" if subject else "")
     return Clause(text, DisplayStatus.UNKNOWN)

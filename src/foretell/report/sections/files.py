@@ -27,7 +27,7 @@ def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
             yield FindingLine(Severity.BREAKS, "Warning", f": {message}")
 
     for problem in report.entry_problems:
-        text = f" in `discovery.apps`: {problem.message}"
+        text = f" in `{problem.key}`: {problem.message}"
         if problem.fails:
             yield _make_error(text, "The inventory has a wrong entry")
         else:

@@ -40,7 +40,7 @@ class StackNode(Frozen):
         name: Unique, and shown in messages.
         declared: The links that don't come from `terraform_remote_state`. They are always certain.
         is_changed: The stack's own files or config differ between base and head.
-        is_removed: The stack only exists at base, and will be destroyed.
+        is_removed: The stack only exists at base, and may be destroyed.
     """
 
     name: str

@@ -11,11 +11,12 @@ the plan key or the token that writes comments. There are two setups:
 - Two jobs: the first one has neither secret, runs Terraform and saves the plan (`_save`). The
   second one runs no Terraform, and signs and reports the saved plan (`_load`).
 
-`_run` checks this before it starts any executable of the stack.
+`_prepare_run` checks this before it starts any executable of the stack.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -23,9 +24,10 @@ from typing import TYPE_CHECKING, Final
 from foretell.engine.agent.errors import limit_attempts, mask_errors
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, MachineFailure
-from foretell.frozen import replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.inventory.validation import FieldError
 from foretell.model.context import ComparisonMode, DispatchContext
+from foretell.model.destroy import DestroyEntry
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import MIN_KEY_BYTES
 from foretell.model.invocation import Leftovers
@@ -40,6 +42,7 @@ from foretell.system.quiet import get_log
 from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.graph.states import REMOTE_STATE
 from foretell.terraform.isolation import NOT_ISOLATED
+from foretell.terraform.local.commands import PlanEnvironment
 from foretell.terraform.local.config import CONFIG, TerraformConfig, protect_vars
 from foretell.terraform.local.environment import is_isolation_available
 from foretell.terraform.local.plan_slots import PlanSlots
@@ -51,11 +54,13 @@ from foretell.terraform.local.schedule import StackSchedule, UpstreamUnavailable
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import (
     Omit,
+    PreparedSide,
     prepare_side,
     reject_forge_tokens,
     reject_readable_plan_key,
 )
 from foretell.terraform.local.stacks import read_stacks
+from foretell.terraform.local.state_warnings import describe_unmanaged
 from foretell.terraform.local.target_stack import (
     TargetStack,
     compare_inputs,
@@ -77,6 +82,15 @@ _SERVER_NOTE: Final = (
     "this plan reads other stacks' states as they are now. Only `foretell plan --local` uses their "
     "planned outputs"
 )
+
+
+class _ReadyStack(Frozen):
+    """A stack that Terraform may run for. `references` are its secrets, without the upstreams'."""
+
+    prepared: PreparedSide
+    stack: Stack
+    environment: PlanEnvironment
+    references: NoRepr[frozenset[str]]
 
 
 class TerraformAgent(Agent):
@@ -196,6 +210,11 @@ class TerraformAgent(Agent):
             raise
 
     async def _plan_standalone(self, context: DispatchContext) -> StackOutcome:
+        if context.proposed is None and not context.destroys:
+            stack = await read_target_stack(context, self._tools)
+            entry = DestroyEntry.for_stack(stack.location, all_stacks=())
+            return describe_unmanaged(await self._list_state(context), entry)
+
         run = await self._start_run(context, UpstreamEffect())
         reads_state = not self._tools.settings.is_local and REMOTE_STATE.encode() in run.document
         return StackOutcome(run, (_SERVER_NOTE,) if reads_state else ())
@@ -206,7 +225,9 @@ class TerraformAgent(Agent):
         async def create() -> StackSchedule:
             stacks = await read_stacks(self._peers, self._tools)
             plans_all = await self._plans_all(context)
-            return StackSchedule(stacks, self._tools, self._start_run, plans_all=plans_all)
+            return StackSchedule(
+                stacks, self._tools, self._start_run, self._list_state, plans_all=plans_all
+            )
 
         task = self._schedules.get(context.invocation_id)
         if task is None or (task.done() and task.exception()):
@@ -226,11 +247,34 @@ class TerraformAgent(Agent):
         return not (await PlannedCheckouts(self._tools.settings).compare(base, head)).files
 
     async def _start_run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
-        """Run Terraform in a task that `abandon` can cancel."""
-        return await self._plans.run(context.invocation_id, self._run(context, effect))
+        """Plan the stack in a task that `abandon` can cancel."""
 
-    async def _run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
-        """Check that Terraform can't reach Foretell's secrets, wait for a slot, and plan."""
+        async def plan() -> StackRun:
+            async with self._prepare_run(context, effect.secrets) as ready:
+                upstreams = list(effect.changed.values())
+                run = await self.runner.run(
+                    context, ready.prepared, ready.stack, ready.environment, upstreams=upstreams
+                )
+            return replace(run, references=ready.references)
+
+        return await self._plans.run(context.invocation_id, plan())
+
+    async def _list_state(self, context: DispatchContext) -> list[str] | None:
+        """List the stack's state in a task that `abandon` can cancel."""
+
+        async def list_state() -> list[str] | None:
+            async with self._prepare_run(context, frozenset()) as ready:
+                return await self.runner.list_state(
+                    context, ready.prepared, ready.stack, ready.environment
+                )
+
+        return await self._plans.run(context.invocation_id, list_state())
+
+    @asynccontextmanager
+    async def _prepare_run(
+        self, context: DispatchContext, upstream_secrets: frozenset[str]
+    ) -> AsyncIterator[_ReadyStack]:
+        """Check that Terraform can't reach Foretell's secrets, and hold a slot to run it in."""
         tools = self._tools
         phases = PhaseTimer(tools.clock)
         phases.begin("checkout")
@@ -241,8 +285,8 @@ class TerraformAgent(Agent):
             reject_readable_plan_key(context.side, tools)
         omit = Omit.PLAN_KEY if is_saving_job else Omit.NOTHING
         prepared = await prepare_side(context, context.side, tools, omit)
-        references = prepared.secrets  # without the upstreams' secrets
-        prepared = replace(prepared, secrets=references | effect.secrets)
+        references = prepared.secrets
+        prepared = replace(prepared, secrets=references | upstream_secrets)
 
         with mask_errors(prepared.config_secrets):
             if not is_saving_job:
@@ -253,12 +297,9 @@ class TerraformAgent(Agent):
             phases.begin("queue")
             async with self._slots.acquire():
                 phases.begin("plan")
-                run = await self.runner.run(
-                    context, prepared, stack, environment, upstreams=list(effect.changed.values())
-                )
+                yield _ReadyStack(prepared, stack, environment, references)
 
         self._phases[context.invocation_id] = phases
-        return replace(run, references=references)
 
     async def _save(self, context: DispatchContext, transfer: "PlanTransfer") -> Unsupported:
         """Run Terraform without the plan key, and save its plan or its error for another job."""

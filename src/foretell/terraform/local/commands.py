@@ -260,6 +260,13 @@ class PlanCommands:
         run = StackRun(exit_code, document, installation, lineage, previous_outputs=previous)
         return replace(run, warnings=tuple(self._terraform.warnings))
 
+    async def list_state(self) -> list[str]:
+        """Return the addresses in the state. Their instance keys aren't masked."""
+        try:
+            return await self._terraform.list_state()
+        except CommandFailed as failure:
+            raise self._explain(failure) from failure
+
     def _write_backend_config(self, config: Mapping[str, Any]) -> list[str]:
         """Return the files for `-backend-config`. In an argument, `ps` would show the values."""
         if not config:

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentError
 from foretell.frozen import Frozen, replace
 from foretell.model.context import DispatchContext
 from foretell.system.tree import safe_join
@@ -38,6 +39,7 @@ from foretell.terraform.plan.stack_result import (
     StackRun,
 )
 from foretell.terraform.stack import Stack, find_version_files
+from foretell.terraform.terragrunt.copy import EXCLUDED
 
 _PLAN_VERSION: Final = re.compile(rb'"terraform_version": ?"([\w.-]++)"')
 _EXACT_VERSION: Final = re.compile(rb"\s*+v?(\d++\.\d++\.\d[\w.-]{0,30})")
@@ -60,7 +62,7 @@ class StackPlanner(Frozen):
         *,
         upstreams: Sequence[PlannedOutputs] = (),
     ) -> StackRun:
-        """Return the unmasked plan. If the change removes the target, that is a destroy plan.
+        """Return the unmasked plan. If the context `destroys` the stack, that is a destroy plan.
 
         Raises:
             ForetellError: A command failed. The error has Terraform's message.
@@ -75,23 +77,51 @@ class StackPlanner(Frozen):
                 # Terragrunt resolves its `dependency` blocks before it runs `init`.
                 unit.use_planned_outputs(upstreams)
 
-            async with self.providers.use_cache(environment.cli, directory) as providers:
-                await terraform.init(stack.backend_config, providers)
-            installation = await self._read_installation(directory, config.workspace)
-
-            await asyncio.to_thread(_copy_state, stack, installation.backend, directory)
-            if config.workspace is not None:
-                await terraform.select_workspace(config.workspace)
+            installation = await self._open_state(terraform, config, stack)
             if upstreams:
                 await isolation.run(write_planned_states, directory, upstreams)
 
-            run = await terraform.plan(installation, destroy=not context.proposed)
+            run = await terraform.plan(installation, destroy=context.destroys)
             notes = _describe_version_mismatches(stack, run.document, environment.cli)
             run = replace(run, notes=tuple(notes))
             if unit:
                 await isolation.run(unit.check_paths, run.document)
                 run = replace(run, secrets=unit.read_secrets())
         return run
+
+    async def list_state(
+        self,
+        context: DispatchContext,
+        config: TerraformConfig,
+        stack: Stack,
+        environment: PlanEnvironment,
+    ) -> list[str] | None:
+        """Return the unmasked addresses in the stack's state, or None if it can't be read."""
+        async with self.plans.create_directory(
+            context.invocation_id, stack, environment.unit_tools
+        ) as directory:
+            terraform = PlanCommands(directory, environment, config.variable_options)
+            try:
+                await self._open_state(terraform, config, stack)
+                return await terraform.list_state()
+            except AgentError as error:
+                if error.reason == EXCLUDED:
+                    raise
+                return None
+
+    async def _open_state(
+        self, terraform: PlanCommands, config: TerraformConfig, stack: Stack
+    ) -> StackSetup:
+        """Run `init`, and select the stack's state."""
+        directory = terraform.directory
+        async with self.providers.use_cache(terraform.cli, directory) as providers:
+            await terraform.init(stack.backend_config, providers)
+        installation = await self._read_installation(directory, config.workspace)
+
+        await asyncio.to_thread(_copy_state, stack, installation.backend, directory)
+        if config.workspace is not None:
+            await terraform.select_workspace(config.workspace)
+        return installation
 
     async def _read_installation(
         self, directory: WorkingDirectory, workspace: str | None

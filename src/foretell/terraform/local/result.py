@@ -14,6 +14,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import ComparisonMode, DispatchContext
+from foretell.model.diagnostic import is_unknown
 from foretell.model.digest import Key
 from foretell.model.result import PLAN_KIND, Done, KindResult, require_proof_of_no_changes
 from foretell.secrets.masking import Secrets
@@ -81,8 +82,8 @@ async def report_outcome(
 
 
 def _report_without_plan(outcome: StackOutcome) -> Done:
-    """Report "unknown" if the outcome has diagnostics, and "no changes" otherwise."""
-    has_changes = None if outcome.diagnostics else False
+    """Report "unknown" if a diagnostic hides changes, and "no changes" otherwise."""
+    has_changes = None if is_unknown(outcome.diagnostics) else False
     return Done(
         (KindResult(PLAN_KIND, "", "", has_changes),),
         notes=outcome.notes,

@@ -78,6 +78,16 @@ class StackRunner:
         secrets = run.secrets | prepared.secrets | base.secrets
         return replace(run, base=base.comparison, secrets=secrets)
 
+    async def list_state(
+        self,
+        context: DispatchContext,
+        prepared: PreparedSide,
+        stack: Stack,
+        environment: PlanEnvironment,
+    ) -> list[str] | None:
+        """Return the unmasked addresses in the stack's state, or None if it can't be read."""
+        return await self._planner.list_state(context, prepared.config, stack, environment)
+
     async def changes_encryption(self, context: DispatchContext, stack: Stack) -> bool:
         """Return whether OpenTofu would encrypt the stack's state differently than on the base."""
         return await changes_encryption(context, stack, self.tools)

@@ -38,6 +38,7 @@ from foretell.terraform.graph.outputs import (
 from foretell.terraform.graph.states import REMOTE_STATE, make_address
 from foretell.terraform.local.commands import locate_planned_state
 from foretell.terraform.local.stacks import RepositoryStacks
+from foretell.terraform.local.state_warnings import describe_unmanaged
 from foretell.terraform.local.target_stack import StateUser, TargetStack
 from foretell.terraform.plan.approval import builds_from_nothing
 from foretell.terraform.plan.parse import parse
@@ -46,6 +47,7 @@ from foretell.terraform.plan.stack_result import StackOutcome, StackRun
 from foretell.terraform.terragrunt.copy import EXCLUDED
 
 RunStack = Callable[[DispatchContext, UpstreamEffect], Awaitable[StackRun]]
+ListState = Callable[[DispatchContext], Awaitable[Sequence[str] | None]]
 _UNCHANGED_OUTPUTS = PlannedOutputs()
 _UNKNOWN_OUTPUTS = PlannedOutputs(problem="has an unknown result")
 _UNPLANNED_OUTPUTS = PlannedOutputs(
@@ -76,12 +78,19 @@ class StackSchedule:
     """The plans of one repository's stacks. With `plans_all`, unaffected stacks are planned too."""
 
     def __init__(
-        self, stacks: RepositoryStacks, tools: AgentTools, run: RunStack, *, plans_all: bool
+        self,
+        stacks: RepositoryStacks,
+        tools: AgentTools,
+        run: RunStack,
+        list_state: ListState,
+        *,
+        plans_all: bool,
     ) -> None:
         self.stacks = stacks
         self._graph = stacks.graph
         self._tools = tools
         self._run = run
+        self._list_state = list_state
         self._plans_all = plans_all
         self._upstreams = {link.upstream for links in self._graph.links.values() for link in links}
         # A task's result stays for later readers. An outcome holds the whole plan, so it is stored
@@ -139,15 +148,23 @@ class StackSchedule:
             raise AgentRejected(
                 f"this stack is removed, but {heir.name} uses its state, and isn't planned. If the "
                 f"stack has moved, list {heir.name} in place of {directory} in the inventory, and "
-                f"don't exclude it. To destroy the stack, delete {heir.name} too"
+                f"don't exclude it. To destroy the stack, delete {heir.name} too, "
+                f"and add `destroy: [{self.stacks.suggest_entry(name)}]` to the inventory"
             )
         if heir and heir.is_certain and not stack.problems:
             note = f"{heir.name} now has this state, so its plan shows what changes"
             return _StackResult(StackOutcome(notes=(note,)))
+
+        is_unmanaged = self.stacks.is_unmanaged(name)
         if diagnostics := _diagnose_before_plan(stack, heir, effect):
+            if is_unmanaged:
+                diagnostics += describe_unmanaged(None, self.stacks.suggest_entry(name)).diagnostics
             return _StackResult(StackOutcome(diagnostics=diagnostics), _UNKNOWN_OUTPUTS)
 
         try:
+            if is_unmanaged:
+                addresses = await self._list_state(stack.context)
+                return _StackResult(describe_unmanaged(addresses, self.stacks.suggest_entry(name)))
             run = await self._run(stack.context, effect)
         except (AgentRejected, MachineFailure) as error:
             if error.reason == EXCLUDED:  # Terragrunt's config excludes this stack
@@ -214,6 +231,15 @@ class StackSchedule:
             raise AgentRejected(cycle.message) from cycle
 
         links = self._graph.links[name]
+        for link in links:
+            reads_outputs = link.is_certain and link.outputs != frozenset()
+            if reads_outputs and self.stacks.is_unmanaged(link.upstream):
+                raise AgentRejected(
+                    f"this stack depends on {link.upstream}, which this change removes. Remove the "
+                    f"dependency too. If {link.upstream} is handed over to another repository, "
+                    "take it out of the list of stacks in an earlier pull request"
+                )
+
         effect = assess_upstreams(await asyncio.gather(*map(self._read_upstream, links)))
         unordered = (
             f"this stack may read the state of {link.upstream}, and that stack may read this "

@@ -20,6 +20,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.model.context import DispatchContext
+from foretell.model.destroy import DestroyEntry
 from foretell.model.plan import InvocationId
 from foretell.model.sides import Sides
 from foretell.system.planned_checkouts import PlannedCheckouts
@@ -62,10 +63,23 @@ class RepositoryStacks(Frozen):
         for candidate_name, candidate in self.stacks.items():
             if not candidate.is_target or candidate.is_removed:
                 continue
+            is_same_target = _identify_target(candidate) == _identify_target(removed)
+            if is_same_target and candidate.directory == removed.directory:
+                continue  # the same target with the base's config, which is never applied
             is_certain = candidate.interface.address == address and is_known(address)
             if is_certain or _may_inherit_state(candidate, removed):
                 heirs.append(StateUser(candidate_name, is_certain, is_target=True))
         return max(heirs, key=lambda heir: (heir.is_certain, heir.is_target), default=None)
+
+    def is_unmanaged(self, name: str) -> bool:
+        """Return whether a stack is removed, and its resources stay without a stack."""
+        stack = self.stacks[name]
+        return stack.is_removed and not stack.context.destroys and not self.find_heir(name)
+
+    def suggest_entry(self, name: str) -> DestroyEntry:
+        """Return the entry that would destroy a removed stack, and no other."""
+        locations = [stack.location for stack in self.stacks.values() if stack.is_target]
+        return DestroyEntry.for_stack(self.stacks[name].location, locations)
 
 
 async def read_stacks(contexts: Sequence[DispatchContext], tools: AgentTools) -> RepositoryStacks:
@@ -79,6 +93,7 @@ async def read_stacks(contexts: Sequence[DispatchContext], tools: AgentTools) ->
         targets = await add_unlisted_users(targets, trees, tools)
 
     stacks = [_check_state_is_unshared(target, targets) for target in targets]
+    stacks = [_check_state_is_requested(stack, targets) for stack in stacks]
     if _reads_other_stacks(stacks) and (trees := await _check_out(contexts[0], tools)):
         stacks += await _read_other_stacks(stacks, trees, tools)
     return _link_stacks(dict(zip(_make_names(stacks), stacks, strict=True)))
@@ -140,7 +155,7 @@ def _check_state_is_unshared(stack: TargetStack, targets: Sequence[TargetStack])
     others = targets if stack.has_new_address else ()
     sharing = [other for other in others if other.interface.address == address]
     users = [
-        f"{other.directory or '.'} in {other.context.side.environment['name']}"
+        _describe_target(other)
         for other in sharing
         if not other.is_removed and _identify_target(other) != _identify_target(stack)
     ]
@@ -155,6 +170,26 @@ def _check_state_is_unshared(stack: TargetStack, targets: Sequence[TargetStack])
         "workspace"
     )
     return replace(stack, problems=(*stack.problems, problem))
+
+
+def _check_state_is_requested(stack: TargetStack, targets: Sequence[TargetStack]) -> TargetStack:
+    """Return the stack, with a problem if destroying it would also empty another removed one."""
+    address = stack.interface.address
+    if not (stack.context.destroys and is_known(address)):
+        return stack
+
+    for other in targets:
+        if other.is_removed and not other.context.destroys and other.interface.address == address:
+            problem = (
+                f"this stack has the same state as {_describe_target(other)}, which the change "
+                "doesn't ask to destroy. Add both to `destroy`, or neither"
+            )
+            return replace(stack, problems=(*stack.problems, problem))
+    return stack
+
+
+def _describe_target(stack: TargetStack) -> str:
+    return f"{stack.directory or '.'} in {stack.location.environment}"
 
 
 def _identify_target(stack: TargetStack) -> tuple[object, ...]:

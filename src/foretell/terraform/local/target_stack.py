@@ -20,6 +20,7 @@ from foretell.engine.targets.template_inputs import digest_config
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.model.context import DispatchContext, Side
+from foretell.model.destroy import StackLocation
 from foretell.model.result import PLAN_KIND, Done, KindResult
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.graph.configuration import (
@@ -108,6 +109,11 @@ class TargetStack(Frozen):
     def is_removed(self) -> bool:
         """Whether only the base has this target."""
         return self.is_target and self.context.proposed is None
+
+    @property
+    def location(self) -> StackLocation:
+        side = self.context.side
+        return StackLocation(self.directory or "", side.environment["name"], side.resource["name"])
 
     @property
     def may_share_state(self) -> bool:

@@ -13,6 +13,7 @@ from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 
 _INSTANCE_KEY: Final = re.compile(r'\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
 """`[0]`, or `["eu"]` with any escapes."""
+_MODULE_PATH: Final = re.compile(r"\A(?:module\.[^.]++\.)++")
 
 
 def find_provisioned_changes(plan: ParsedPlan, *, has_removed_provisioner: bool) -> list[str]:
@@ -76,6 +77,15 @@ def remove_instance_keys(address: str) -> str:
     'module.a.b.c'
     """
     return _INSTANCE_KEY.sub("", address)
+
+
+def is_data_source(block: str) -> bool:
+    """Return whether an address without instance keys is that of a data source.
+
+    >>> is_data_source("module.a.data.b.c"), is_data_source("module.data.b.c")
+    (True, False)
+    """
+    return _MODULE_PATH.sub("", block).startswith("data.")
 
 
 def _refers_to_each(block: Any) -> bool:

@@ -104,9 +104,9 @@ class StackRun(Frozen):
 
 
 class StackOutcome(Frozen):
-    """A stack's plan, with the notes and diagnostics that result from its upstreams.
+    """A stack's plan, with the notes and diagnostics that result from other stacks.
 
-    Without a `run`, the stack is unaffected, or unknown if there are `diagnostics`.
+    Without a `run`, the stack has no changes, unless one of the `diagnostics` makes it unknown.
     """
 
     run: StackRun | None = None

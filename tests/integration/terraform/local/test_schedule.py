@@ -34,6 +34,10 @@ UNKNOWN = {"actions": ["update"], "before": "a", "after_unknown": True}
 UNPLANNED = "may change, but isn't planned together with this stack"
 
 
+async def list_state(_: DispatchContext) -> list[str]:
+    return []
+
+
 @dataclass
 class Change:
     """Two revisions of the stacks. `plans` has a stack's changed outputs, or else its error."""
@@ -50,7 +54,8 @@ class Change:
     async def plan(self, *, plans_all: bool = False) -> dict[str, str]:
         """Return `planned`, `unknown` or `error` for each affected stack, with the notes."""
         stacks = await read_stacks(list(map(self._make_context, self.targets)), self.tools)
-        schedule, summary = StackSchedule(stacks, self.tools, self._run, plans_all=plans_all), {}
+        schedule = StackSchedule(stacks, self.tools, self._run, list_state, plans_all=plans_all)
+        summary = {}
         for stack in reversed(self.targets):
             try:
                 outcome = await schedule.take_outcome(f"live/dev/{stack}")
@@ -70,6 +75,7 @@ class Change:
         base, head = (make_side(config, checkout=checkout) for checkout in checkouts)
         exists = (self.head.directory / "live/dev" / stack).exists()
         context = make_context("terraform", current=base, proposed=head if exists else None)
+        context = replace(context, destroys=not exists)
         return replace(context, invocation_id=InvocationId(stack), revisions=Revisions(*checkouts))
 
     async def _run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
@@ -148,7 +154,7 @@ async def test_the_reader_of_a_failed_stack_is_unknown(change: Change) -> None:
 async def test_the_next_attempt_plans_an_unavailable_upstream_again(change: Change) -> None:
     change.plans["network"] = AgentUnavailable("later")
     stacks = await read_stacks(list(map(change._make_context, STACKS)), change.tools)
-    schedule = StackSchedule(stacks, change.tools, change._run, plans_all=False)
+    schedule = StackSchedule(stacks, change.tools, change._run, list_state, plans_all=False)
     with pytest.raises(AgentUnavailable, match=f"depends on {NETWORK}"):
         await schedule.take_outcome(DATABASE)
     change.plans["network"] = {"subnet": CHANGED}
@@ -195,7 +201,9 @@ async def test_independent_upstreams_are_planned_at_the_same_time(change: Change
         return await change._run(context, effect)
 
     stacks = await read_stacks(list(map(change._make_context, STACKS)), change.tools)
-    await StackSchedule(stacks, change.tools, run, plans_all=False).take_outcome("live/dev/app")
+    await StackSchedule(stacks, change.tools, run, list_state, plans_all=False).take_outcome(
+        "live/dev/app"
+    )
     assert change.effects.keys() == {"dns", "network"}
 
 

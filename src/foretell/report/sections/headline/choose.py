@@ -59,7 +59,8 @@ def write_headline(
 
     claim = problems[0] if problems else describe_changes(groups, destinations)
     if claim is None:
-        return _locate(gaps[0], destinations) if gaps else _describe_empty_result(report)
+        claim = gaps[0] if gaps else _describe_unmanaged(report, destinations)
+        return _locate(claim, destinations) if claim else _describe_empty_result(report)
 
     claim, suffix = _separate_condition(claim, groups, destinations, is_problem=bool(problems))
     if not suffix and len(problems) > 1:
@@ -119,6 +120,23 @@ def _find_condition(rollup: TargetRollup) -> str:
         if is_unrecorded and invocation.evidence.compared.baseline is None:
             return "no deployed version is recorded"
     return ""
+
+
+def _describe_unmanaged(report: CommitReport, destinations: Destinations) -> Clause | None:
+    """Return the claim about the stacks that are removed, but keep their resources."""
+    stacks = [
+        rollup
+        for rollup in report.targets
+        if any(diagnostic.reason is Reason.UNMANAGED for diagnostic in rollup.diagnostics)
+    ]
+    if not stacks:
+        return None
+
+    (names, _), *others = destinations.group_applications(stacks)
+    ending = ", but not destroyed"
+    if others or len(names) != 1:
+        return Clause(f"{format_count(len(stacks), 'stack')} are removed{ending}")
+    return Clause(f"{names[0]} is removed", targets=stacks, preposition="from", ending=ending)
 
 
 def _describe_empty_result(report: CommitReport) -> Headline:

@@ -1,0 +1,378 @@
+"""A state is emptied only on request, and isn't taken over after a review alone."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.support.terraform.shop import GithubShop, Shop
+from tests.support.terraform.terragrunt_repository import INCLUDE
+
+LIST = 'discovery: {stacks: {paths: {"live/dev/*": [dev]}}}\n'
+GUESSES = 'discovery: {overrides: {"agent:terraform": {plan: {enabled: true}}}}\n'
+NO_DELETIONS = """\
+policies:
+  - name: guard
+    rules:
+      - planValidationOpa:
+          name: keep
+          rego: |
+            package guard
+            deny contains "no deletions" if input.plan.changes[_].action == "delete"
+"""
+ROOT = """\
+remote_state {
+  backend  = "local"
+  generate = { path = "backend.tf", if_exists = "overwrite" }
+  config   = { path = "STATES/${basename(get_terragrunt_dir())}" }
+}
+"""
+OUTPUT = 'output "id" { value = "the id" }\n'
+
+
+def resource(name: str, body: str = "") -> str:
+    return f'resource "terraform_data" "{name}" {{\n{body}\n}}\n'
+
+
+def backend(path: object) -> str:
+    return f'terraform {{\n  backend "local" {{ path = "{path}" }}\n}}\n'
+
+
+class Team:
+    """Starts without stacks. By default, `live/dev/NAME` has the state file `NAME`."""
+
+    def __init__(self, shop: Shop, github: GithubShop) -> None:
+        self.shop = shop
+        self.github = github
+        self.stacks = shop.stacks
+        self.states = shop.stacks.states
+        self.states.mkdir()
+        self.number = 0
+        self.stacks.git("rm", "-rq", "live", "modules")
+        self.stacks.write("foretell.yaml", LIST)
+        github.push()
+
+    def write(self, name: str, code: str = "", state: str = "") -> None:
+        code = backend(self.states / (state or name)) + (code or resource(name))
+        self.stacks.write(f"live/dev/{name}/main.tf", code)
+
+    def write_unit(self, name: str, code: str = "", config: str = "") -> None:
+        self.stacks.write("live/root.hcl", ROOT.replace("STATES", str(self.states)))
+        self.stacks.write(f"live/dev/{name}/terragrunt.hcl", INCLUDE + config)
+        self.stacks.write(f"live/dev/{name}/main.tf", code or resource(name))
+
+    def remove(self, *names: str, request: str = "") -> None:
+        self.stacks.git("rm", "-rq", *(f"live/dev/{name}" for name in names))
+        if request:
+            self.shop.append("foretell.yaml", f"destroy: [{request}]\n")
+
+    def deploy(self) -> None:
+        """Apply the work tree. Its inventory is pushed first, so that it applies to the plan."""
+        self.stacks.git("add", "--all")
+        self.stacks.git("commit", "--allow-empty", "-qm", "List", "foretell.yaml")
+        self.stacks.git("update-ref", "refs/remotes/origin/main", "HEAD")
+        self.merge()
+        self.shop.run("apply")
+
+    def propose(self, code: int = 0) -> str:
+        """Open and review a pull request with the work tree, and return its comment."""
+        self.number += 1
+        self.github.open(self.number, code=code)
+        return "".join(self.github.read(self.number))
+
+    def merge(self, method: str = "--no-ff") -> str:
+        comment = self.propose()
+        self.github.merge(self.number, method)
+        return comment
+
+    def approve_all(self) -> str:
+        """Run the apply job, approve whatever it offers, and run it again. Return both logs."""
+        log = self.shop.run("apply", None)
+        for number in range(1, self.number + 1):
+            self.github.react(number)
+        return log + self.shop.run("apply", None)
+
+    def read_report(self, number: int = 0) -> str:
+        comments = self.github.read(number or self.number)
+        return next(comment for comment in comments if "Foretell Apply" in comment)
+
+    def list_resources(self, state: str) -> list[str]:
+        resources = json.loads((self.states / state).read_text())["resources"]
+        return [entry["name"] for entry in resources if entry["mode"] == "managed"]
+
+
+@pytest.fixture
+def team(shop: Shop, github: GithubShop, real_tool, monkeypatch) -> Team:
+    monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
+    return Team(shop, github)
+
+
+def find_line(comment: str) -> str:
+    (line,) = re.findall(r"only if nothing else uses them, add `(.*?)`", comment)
+    return f"{line}\n"
+
+
+# Without a request.
+
+
+def test_a_removed_stack_keeps_its_resources(team: Team) -> None:
+    guarded = resource("db", "lifecycle { prevent_destroy = true }")
+    keyed = resource("user", 'for_each = toset(["canary-1", "canary-2"])')
+    team.write("db", guarded + keyed.replace('"canary-', '"${"can"}ary-') + OUTPUT)
+    team.stacks.apply(team.shop.tool, "dev", ["db"])
+    team.shop.append("foretell.yaml", NO_DELETIONS)
+    team.github.push()
+    team.stacks.git("clean", "-qfdx")
+
+    team.remove("db")
+    report = json.loads(team.shop.run("plan -o json", only_stdout=True))
+    comment = team.merge()
+    team.approve_all()
+
+    assert report["risk"] == "review"
+    assert "### Foretell: db is removed, but not destroyed" in comment
+    assert (
+        "**Warning**: this stack is removed, and no longer manages `terraform_data.db`, "
+        "`terraform_data.user` (2 instances). Nothing is destroyed."
+    ) in comment
+    assert find_line(comment) == "destroy: [live/dev/db]\n"
+    assert "| db / dev | Skipped | removed without a request" in team.read_report()
+    assert team.list_resources("db") == ["db", "user"]
+
+
+def test_a_stack_is_not_removed_while_another_one_reads_it(team: Team) -> None:
+    team.write("db", OUTPUT)
+    team.write("app", read_state(team.states / "db"))
+    team.github.push()
+
+    team.remove("db")
+
+    assert "depends on live/dev/db, which this change removes" in team.propose(code=1)
+
+
+def read_state(path: Path) -> str:
+    settings = f'backend = "local"\nconfig = {{ path = "{path}" }}'
+    data = f'data "terraform_remote_state" "a" {{\n{settings}\n}}'
+    return f"{data}\n" + resource("app", "input = data.terraform_remote_state.a.outputs.id")
+
+
+@pytest.mark.parametrize("state", ["unreadable", "missing"])
+def test_a_removed_stack_without_a_list_of_resources(team: Team, state: str) -> None:
+    team.write("db")
+    team.github.push()
+    if state == "unreadable":
+        (team.states / "db").write_text("canary")
+
+    team.remove("db")
+    output = team.shop.run("plan -o markdown")
+
+    assert ("in its state, which Foretell can't read" in output) is (state == "unreadable")
+    assert ("Foretell found no resources" in output) is (state == "missing")
+
+
+def test_a_rename_with_an_edit_leaves_the_old_copy_of_the_state_alone(team: Team) -> None:
+    team.write_unit("db")
+    team.deploy()
+
+    shutil.copy(team.states / "db", team.states / "orders")
+    team.remove("db")
+    team.write_unit("orders", resource("db") + "# Renamed.\n")
+    comment = team.merge()
+    team.approve_all()
+
+    assert "no longer manages `terraform_data.db`" in comment
+    assert team.list_resources("db") == team.list_resources("orders") == ["db"]
+
+
+def test_an_older_pull_request_does_not_destroy_what_a_newer_one_removes(team: Team) -> None:
+    team.stacks.write("foretell.yaml", LIST.replace("*", "db"))
+    team.write("db")
+    team.deploy()
+    team.write("db", resource("db", "input = 1"))
+    team.number += 1
+    team.github.open(team.number, is_planned=False)
+    team.github.merge(team.number)
+    team.shop.run("apply", 2)
+
+    team.stacks.write("foretell.yaml", LIST.replace("*", "other"))
+    team.write("other")
+    team.merge()
+    team.remove("db")
+    team.merge()
+    team.approve_all()
+
+    assert "this pull request doesn't destroy it" in team.read_report(2)
+    assert team.list_resources("db") == ["db"]
+
+
+def test_the_original_of_a_copy_with_an_unknown_address_is_not_destroyed(team: Team) -> None:
+    key = f'config = {{ path = "${{get_env("PLACE", "{team.states}")}}/db" }}'
+    config = re.sub(r"config .*", key, ROOT)
+    team.write_unit("db", config=config)
+    team.deploy()
+    team.write_unit("copy", resource("db"), config=config)
+    team.merge()
+
+    team.remove("db")
+    team.merge()
+    team.approve_all()
+
+    assert team.list_resources("db") == ["db"]
+
+
+# With a request.
+
+
+@pytest.mark.parametrize("inventory", [LIST, GUESSES], ids=["listed", "detected"])
+def test_the_line_of_the_warning_destroys_the_stack(team: Team, inventory: str) -> None:
+    team.stacks.write("foretell.yaml", inventory)
+    team.write("db")
+    team.write("dns")
+    team.deploy()
+    team.remove("db", "dns")
+    warning = next(line for line in team.propose().splitlines() if "live/dev/db" in line)
+
+    line = find_line(warning)
+    comment = team.github.plan_again(2, {"foretell.yaml": inventory + line})
+    team.github.merge(2, "--squash")
+    team.shop.run("apply", 2)
+    assert team.list_resources("db") == ["db"], "a review isn't enough"
+    team.approve_all()
+
+    assert "A review isn't enough to destroy db / dev" in comment
+    assert "the inventory or its rules change" not in comment
+    assert team.list_resources("db") == []
+    assert team.list_resources("dns") == ["dns"]
+
+
+@pytest.mark.parametrize("is_listed", [True, False], ids=["listed", "detected"])
+def test_one_environment_is_destroyed(team: Team, is_listed: bool) -> None:
+    listed = (
+        "discovery: {stacks: {backendFiles: ['{{ environment.name }}.tfbackend'], "
+        "paths: {db: [dev, staging, prod]}}}\n"
+    )
+    team.stacks.write("foretell.yaml", listed if is_listed else GUESSES)
+    team.stacks.write("db/main.tf", 'terraform {\n  backend "local" {}\n}\n' + resource("db"))
+    for name in ("dev", "staging", "prod"):
+        team.stacks.write(f"db/{name}.tfbackend", f'path = "{team.states / name}"\n')
+    team.deploy()
+
+    team.stacks.git("rm", "-q", "db/dev.tfbackend", "db/staging.tfbackend")
+    inventory = listed.replace("dev, staging, ", "") if is_listed else GUESSES
+    team.stacks.write("foretell.yaml", inventory + "destroy: [{path: db, environment: dev}]\n")
+    comment = team.merge()
+    team.approve_all()
+
+    assert find_line(comment) == "destroy: [{path: db, environment: staging}]\n"
+    assert list(map(team.list_resources, ("dev", "staging", "prod"))) == [[], ["db"], ["db"]]
+
+
+def write_dependent_units(team: Team) -> None:
+    team.write_unit("network", resource("network") + OUTPUT)
+    team.deploy()
+    team.write_unit("db", 'variable "id" {}\n' + resource("db") + OUTPUT, depend_on("network"))
+    team.deploy()
+
+
+def depend_on(name: str) -> str:
+    dependency = f'dependency "a" {{ config_path = "../{name}" }}\n'
+    return dependency + "inputs = { id = dependency.a.outputs.id }\n"
+
+
+def test_dependent_units_are_destroyed_in_reverse_order(team: Team) -> None:
+    write_dependent_units(team)
+
+    team.remove("network", "db", request="live/dev/network, live/dev/db")
+    team.merge()
+
+    assert re.findall(r"(\w+): Destruction complete", team.approve_all()) == ["db", "network"]
+
+
+def test_a_request_does_not_lift_prevent_destroy(team: Team) -> None:
+    team.write("db", resource("db", "lifecycle { prevent_destroy = true }"))
+    team.deploy()
+
+    team.remove("db", request="live/dev/db")
+
+    assert "cannot be destroyed" in team.propose(code=1)
+
+
+def test_an_entry_that_stays_behind_fails_only_the_return_of_its_stack(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+    team.remove("db", request="live/dev/db")
+    team.merge()
+    team.write("dns")
+    team.merge()
+
+    team.write("db")
+    comment = team.propose(code=1)
+    team.github.merge(team.number)  # despite the failed check
+    team.remove("db")
+    team.merge()
+    team.approve_all()
+
+    assert "`live/dev/db` matches a stack that this change adds. Remove the entry" in comment
+    assert team.list_resources("db") == ["db"]
+
+
+def test_a_destruction_is_skipped_if_the_tip_lacks_the_entry(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+    team.remove("db", request="live/dev/db")
+    team.merge()
+    team.shop.run("apply", 2)
+    team.github.react(2)
+
+    team.stacks.write("foretell.yaml", LIST)
+    team.merge()
+    team.approve_all()
+
+    assert "the destruction is skipped, because the branch no longer has" in team.read_report(2)
+    assert team.list_resources("db") == ["db"]
+
+
+def test_only_the_pull_request_with_the_request_destroys(team: Team) -> None:
+    team.write("db")
+    team.write("dns")
+    team.deploy()
+    team.remove("dns")
+    team.propose()  # its record has a base from before the next merge
+    team.remove("db", request="live/dev/db")
+    team.merge("--squash")
+    team.github.merge(2, "--squash")
+
+    team.shop.run("apply")
+    team.approve_all()
+
+    assert "| db / dev | Skipped |" in team.read_report(2)
+    assert "| db / dev | ✅ Applied | 0 added, 0 changed, 1 destroyed" in team.read_report(3)
+
+
+def test_a_pushed_request_is_not_offered_on_the_next_pull_request(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+    team.remove("db", request="live/dev/db")
+    team.github.push()
+
+    team.stacks.write("README.md", "")
+    team.merge("--squash")
+    team.approve_all()
+
+    assert team.list_resources("db") == ["db"]
+
+
+def test_a_shared_state_is_destroyed_only_if_both_stacks_are_requested(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+    team.write("copy", resource("db"), state="db")
+    team.github.push()
+
+    team.remove("db", "copy", request="live/dev/copy")
+    comment = team.merge()
+    team.approve_all()
+
+    assert "the same state as live/dev/db in dev, which the change doesn't ask" in comment
+    assert team.list_resources("db") == ["db"]
