@@ -190,7 +190,7 @@ def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str
             "that list."
         )
     if states == {StackState.HELD}:
-        steps.append("These stacks wait for those of another pull request. Finish its apply first.")
+        steps.append("If these stacks wait for the apply of another pull request, finish it first.")
     return [*steps, f"To continue, {_describe_rerun(job_url)}"]
 
 

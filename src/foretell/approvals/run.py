@@ -178,6 +178,10 @@ class ApplyRun:
         if skipped_by:
             return _StackResult(StackProgress(StackState.SKIPPED, f"by {skipped_by}"))
 
+        if held_for := merge.targets[stack.name].held_for:
+            detail = f"for {held_for}. Remove that dependency, or the entry in `destroy`"
+            return _StackResult(StackProgress(StackState.HELD, detail), keeps_outputs=True)
+
         permit = stack.permit
         failed = merge.find_failed_apply(stack.name)
         # A failed apply has used up the earlier approvals, so any in the permit are newer than it.

@@ -14,7 +14,7 @@ from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, load_revision, read_inventories
 from foretell.engine.in_memory import PlanRunner
 from foretell.errors import InvalidRequest
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.approvers import ApproverRule
@@ -25,8 +25,9 @@ from foretell.planning.destroy import match_destroy_requests
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
-from foretell.terraform.local.stacks import read_stacks
-from foretell.terraform.local.target_stack import TargetStack
+from foretell.terraform.local.stacks import RepositoryStacks, read_stacks
+from foretell.terraform.local.target_stack import StateUser
+from foretell.text.wording import join_names
 
 
 class MergedTarget(Frozen):
@@ -39,6 +40,7 @@ class MergedTarget(Frozen):
         problems: Why Foretell can't plan it as the team does. With any, the apply is refused.
         ambiguity_if_no_state: If auto-detection only guessed the stack, an explanation. The stack
             is then applied only if it already has a state.
+        held_for: If other stacks still read one that is to be destroyed, a phrase that names them.
     """
 
     context: DispatchContext
@@ -47,6 +49,7 @@ class MergedTarget(Frozen):
     rank: int | None = None
     problems: Sequence[str] = ()
     ambiguity_if_no_state: str = ""
+    held_for: str | None = None
 
     @property
     def is_removed(self) -> bool:
@@ -122,11 +125,23 @@ class MergedRepository(Frozen):
         unique_names = name_stacks([_locate(stacks.stacks[key].context) for key in graph.nodes])
         names = dict(zip(graph.nodes, unique_names, strict=True))
 
+        def label(user: StateUser) -> str:
+            if user.is_target:
+                return format_stack_name(names[user.name], self.origin.name)
+            return user.name
+
         targets = {}
         readers: dict[str, list[str]] = {name: [] for name in unique_names}
         for key, name in names.items():
-            sensitive = stacks.graph.list_sensitive_inputs(key)
-            targets[name] = _make_target(stacks.stacks[key], sensitive, inventory)
+            targets[name] = _make_target(stacks, key, inventory)
+            if targets[name].destroys and (users := stacks.list_remaining_readers(key)):
+                held_for = join_names(list(map(label, users)))
+                verb = "depend" if users[1:] else "depends"
+                if not all(user.is_certain for user in users):
+                    verb = "may depend"
+                targets[name] = replace(
+                    targets[name], held_for=f"{held_for}, which {verb} on its state"
+                )
             for link in graph.list_all_links(key):
                 readers[names[link.upstream]].append(name)
 
@@ -137,11 +152,8 @@ class MergedRepository(Frozen):
         heirs = {}
         for key, name in names.items():
             if heir := stacks.find_heir(key):
-                label = heir.name
-                if heir.is_target:
-                    label = format_stack_name(names[heir.name], self.origin.name)
                 verb = "now has" if heir.is_certain else "may now have"
-                heirs[name] = f"{label} {verb} its state"
+                heirs[name] = f"{label(heir)} {verb} its state"
 
         changed = frozenset(names[key] for key, node in graph.nodes.items() if node.is_changed)
         return ComparedStacks(
@@ -198,14 +210,13 @@ def _locate(context: DispatchContext) -> StackCoordinates:
     )
 
 
-def _make_target(
-    stack: TargetStack, sensitive_outputs: frozenset[str], inventory: LoadedInventory
-) -> MergedTarget:
+def _make_target(stacks: RepositoryStacks, key: str, inventory: LoadedInventory) -> MergedTarget:
+    stack = stacks.stacks[key]
     environment = str(stack.context.side.environment["name"])
     interface = stack.interface
     return MergedTarget(
         stack.context,
-        sensitive_outputs,
+        stacks.graph.list_sensitive_inputs(key),
         identity=StackIdentity(environment, interface.address, interface.backend_settings),
         rank=rank_environment(inventory, environment),
         problems=stack.problems,

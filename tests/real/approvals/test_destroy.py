@@ -290,6 +290,45 @@ def test_dependent_units_are_destroyed_in_reverse_order(team: Team) -> None:
     assert re.findall(r"(\w+): Destruction complete", team.approve_all()) == ["db", "network"]
 
 
+@pytest.mark.parametrize("is_listed", [True, False], ids=["listed", "unlisted"])
+def test_a_late_reader_holds_the_destruction(team: Team, is_listed: bool) -> None:
+    team.write("db", resource("db") + OUTPUT)
+    team.deploy()
+    team.remove("db", request="live/dev/db")
+    team.merge()
+    team.shop.run("apply", 2)
+
+    reader = "live/dev/app" if is_listed else "app"
+    code = backend(team.states / "app") + read_state(team.states / "db")
+    team.stacks.write(f"{reader}/main.tf", code)
+    team.merge()
+    team.approve_all()
+
+    name = "app / dev" if is_listed else "app"
+    assert f"| Waiting | for {name}, which depends on its state" in team.read_report(2)
+    assert team.list_resources("db") == ["db"]
+    assert not is_listed or team.list_resources("app") == ["app"]
+
+    team.stacks.write(f"{reader}/main.tf", backend(team.states / "app"))
+    team.merge()
+    team.approve_all()
+    assert team.list_resources("db") == []
+
+
+def test_a_held_unit_holds_its_upstream_too(team: Team) -> None:
+    write_dependent_units(team)
+    team.remove("network", "db", request="live/dev/network, live/dev/db")
+    team.merge()
+
+    team.write_unit("app", 'variable "id" {}', depend_on("db"))
+    team.github.push()
+    team.approve_all()
+
+    assert "| network / dev | Waiting | for app / dev, which depends on" in team.read_report()
+    assert team.list_resources("network") == ["network"]
+    assert team.list_resources("db") == ["db"]
+
+
 def test_a_request_does_not_lift_prevent_destroy(team: Team) -> None:
     team.write("db", resource("db", "lifecycle { prevent_destroy = true }"))
     team.deploy()

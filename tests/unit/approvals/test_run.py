@@ -103,6 +103,7 @@ class Target:
     name: str
     is_removed: bool = False
     destroys: bool = False
+    held_for: str | None = None
 
     @property
     def identity(self) -> StackIdentity:

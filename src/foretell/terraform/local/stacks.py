@@ -38,6 +38,7 @@ from foretell.terraform.local.target_stack import (
 from foretell.terraform.local.unlisted import add_unlisted_users, find_root_modules
 from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
+from foretell.text.paths import find_reachable
 
 
 class RepositoryStacks(Frozen):
@@ -74,7 +75,26 @@ class RepositoryStacks(Frozen):
     def is_unmanaged(self, name: str) -> bool:
         """Return whether a stack is removed, and its resources stay without a stack."""
         stack = self.stacks[name]
-        return stack.is_removed and not stack.context.destroys and not self.find_heir(name)
+        return stack.is_removed and not stack.destroys and not self.find_heir(name)
+
+    def list_remaining_readers(self, name: str) -> list[StateUser]:
+        """Return the head's root modules that read a stack, directly or through removed ones."""
+
+        def list_links(upstream: str) -> Iterator[tuple[str, StackLink]]:
+            for reader in self.stacks:
+                links = self.graph.list_all_links(reader)
+                yield from ((reader, link) for link in links if link.upstream == upstream)
+
+        def list_destroyed_readers(upstream: str) -> Iterator[str]:
+            return (one for one, _ in list_links(upstream) if self.stacks[one].destroys)
+
+        readers = {}
+        for upstream in sorted(find_reachable(name, list_destroyed_readers)):
+            for reader, link in list_links(upstream):
+                stack = self.stacks[reader]
+                if stack.is_in_head:
+                    readers[reader] = StateUser(reader, link.is_certain, stack.is_target)
+        return list(readers.values())
 
     def suggest_entry(self, name: str) -> DestroyEntry:
         """Return the entry that would destroy a removed stack, and no other."""
@@ -94,7 +114,9 @@ async def read_stacks(contexts: Sequence[DispatchContext], tools: AgentTools) ->
 
     stacks = [_check_state_is_unshared(target, targets) for target in targets]
     stacks = [_check_state_is_requested(stack, targets) for stack in stacks]
-    if _reads_other_stacks(stacks) and (trees := await _check_out(contexts[0], tools)):
+    # Any root module may still read a stack that is to be destroyed.
+    needs_others = _reads_other_stacks(stacks) or any(stack.destroys for stack in stacks)
+    if needs_others and (trees := await _check_out(contexts[0], tools)):
         stacks += await _read_other_stacks(stacks, trees, tools)
     return _link_stacks(dict(zip(_make_names(stacks), stacks, strict=True)))
 
@@ -175,11 +197,11 @@ def _check_state_is_unshared(stack: TargetStack, targets: Sequence[TargetStack])
 def _check_state_is_requested(stack: TargetStack, targets: Sequence[TargetStack]) -> TargetStack:
     """Return the stack, with a problem if destroying it would also empty another removed one."""
     address = stack.interface.address
-    if not (stack.context.destroys and is_known(address)):
+    if not (stack.destroys and is_known(address)):
         return stack
 
     for other in targets:
-        if other.is_removed and not other.context.destroys and other.interface.address == address:
+        if other.is_removed and not other.destroys and other.interface.address == address:
             problem = (
                 f"this stack has the same state as {_describe_target(other)}, which the change "
                 "doesn't ask to destroy. Add both to `destroy`, or neither"
@@ -276,6 +298,7 @@ def _read_other_stack(
         is_changed=base is None or head is None or base.files != head.files,
         unit=stacks.latest.unit,
         is_target=False,
+        is_deleted=head is None,
     )
 
 

@@ -54,7 +54,7 @@ _NAMES_VAR_FILE: Final = re.compile(r'tfvars(?:\.json)?\\?"|\bfileset\(')
 
 
 class StateUser(Frozen):
-    """A root module that may use the state of another stack, as after a rename.
+    """A root module that may use the state of another stack: as its own, or to read outputs.
 
     Attributes:
         name: A target's name in the graph, or else the module's directory.
@@ -85,6 +85,7 @@ class TargetStack(Frozen):
         unlisted_users: The root modules that aren't targets, but may use its state. Only set if
             `may_share_state`.
         loses_files: Whether the change deletes some of its code, which may have moved elsewhere.
+        is_deleted: For a stack that isn't a target, whether only the base has it.
     """
 
     context: DispatchContext
@@ -104,11 +105,21 @@ class TargetStack(Frozen):
     backend_files: tuple[str, ...] = ()
     unlisted_users: tuple[StateUser, ...] = ()
     loses_files: bool = False
+    is_deleted: bool = False
 
     @property
     def is_removed(self) -> bool:
         """Whether only the base has this target."""
         return self.is_target and self.context.proposed is None
+
+    @property
+    def is_in_head(self) -> bool:
+        return not (self.is_removed or self.is_deleted)
+
+    @property
+    def destroys(self) -> bool:
+        """Whether it's removed with a request to destroy it."""
+        return self.is_target and self.context.destroys
 
     @property
     def location(self) -> StackLocation:
