@@ -433,6 +433,15 @@ class Reason(StrEnum):
     None needed if another stack has taken over the resources. To [destroy
     them](../guides/terraform.md#destroy-a-stack), add the line from the message to the
     inventory."""
+    SHARED_STATE = "shared-state", Consequence.REVIEW | Consequence.WARNING
+    """A Terraform stack has the same state as another one. Or the stack is new or may have a new
+    backend, and its plan updates, replaces or deletes resources that the state already has. The
+    plan may then change another stack's resources, so a review doesn't approve it.
+
+    `this stack has the same state as live/prod/db in prod`
+
+    Give each stack its own backend key or workspace. If the state does belong to this stack,
+    [approve the plan after the merge](../guides/apply.md#approve-a-plan-after-the-merge)."""
     UNPINNED = "unpinned", Consequence.REVIEW | Consequence.INCOMPLETE_INPUT
     """Your change starts to use a version range, a tag or a branch. It can resolve to other content
     after the plan.

@@ -19,6 +19,7 @@ from foretell.engine.agent.errors import mask_errors
 from foretell.errors import AgentError, AgentRejected, ForetellError
 from foretell.frozen import Frozen, replace
 from foretell.model.context import DispatchContext
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.inventory import Policy
 from foretell.model.result import Done, KindResult
 from foretell.model.verdict import Verdict
@@ -35,7 +36,9 @@ from foretell.terraform.execution.review import UnapprovedPlan
 from foretell.terraform.execution.state import NO_STATE
 from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.local.side import PreparedSide, prepare_side, reject_forge_tokens
+from foretell.terraform.local.state_warnings import diagnose_shared_state, diagnose_takeover
 from foretell.terraform.plan.approval import StateBackend
+from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.stack_result import StackRun, add_stack_facts
@@ -78,7 +81,10 @@ class StackApplier(Frozen):
             return StackProgress(StackState.FAILED, error.message)
 
         if outcome.unapproved:
-            return _show_plan(outcome.unapproved, rules, prepared.format_apply_command())
+            shown = _show_plan(outcome.unapproved, rules, prepared.format_apply_command())
+            if warning := _diagnose_owner(target, outcome.unapproved.plan):
+                return replace(shown, notes=(warning.detail, *shown.notes))
+            return shown
         progress = describe_result(outcome.result, outcome.completed)
         return replace(progress, remaining=outcome.remaining)
 
@@ -155,6 +161,13 @@ def _make_masker(target: MergedTarget, prepared: PreparedSide, stack: Stack) -> 
     for name in stack.var_files:
         masker.add_input_file((stack.tree / name).read_text("utf-8", "replace"))
     return masker
+
+
+def _diagnose_owner(target: MergedTarget, plan: ParsedPlan) -> Diagnostic | None:
+    """Return the plan job's warning about the state again, for those who approve this plan."""
+    if target.shares_state_with:
+        return diagnose_shared_state(target.shares_state_with)
+    return diagnose_takeover(plan) if target.may_take_over else None
 
 
 def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules, apply_command: str) -> ShownPlan:

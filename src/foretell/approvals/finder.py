@@ -32,7 +32,7 @@ from foretell.approvals.decisions import (
 )
 from foretell.approvals.discussion import Discussion, find_overtakers, select_unfinished
 from foretell.approvals.protection import Protection, list_commits_before_merge
-from foretell.approvals.records import FailedApply, RecordSigner
+from foretell.approvals.records import FailedApply, PlanRecord, RecordSigner
 from foretell.approvals.schedule import (
     Graph,
     StackProgress,
@@ -394,7 +394,7 @@ class MergeFinder:
             requirements,
             contributors=contributors,
             cutoff=self.cutoff,
-            unreviewable=_list_unreviewable(targets),
+            unreviewable=_list_unreviewable(targets, record),
         )
 
         signer = self.make_signer(pull.number)
@@ -483,9 +483,14 @@ def _list_claimed(discussion: Discussion, merge: Merge | None) -> list[str]:
     return [*claimed, *(merge.targets if merge else ())]
 
 
-def _list_unreviewable(targets: Mapping[str, MergedTarget]) -> dict[str, str]:
+def _list_unreviewable(
+    targets: Mapping[str, MergedTarget], record: PlanRecord | None
+) -> dict[str, str]:
     """Return the stacks for which a review isn't enough, each with the reason."""
-    removed = (name for name, target in targets.items() if target.is_removed)
-    return dict.fromkeys(
-        removed, "it was removed with a request in `destroy`, so this plan destroys it"
-    )
+    reasons = {}
+    for name, target in targets.items():
+        if target.destroys:
+            reasons[name] = "it was removed with a request in `destroy`, so this plan destroys it"
+        elif target.shares_state_with or (record and name in record.shared_states):
+            reasons[name] = "a review isn't enough, because its state may be another stack's"
+    return reasons

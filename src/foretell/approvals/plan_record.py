@@ -60,6 +60,10 @@ _DESTROY_STEP: Final = (
     "A review isn't enough to destroy {stacks}. After the merge, a new comment shows the plan, and "
     f"asks for a {Vote.APPROVE}."
 )
+_SHARED_STATE_STEP: Final = (
+    "A review doesn't approve {stacks}, because of the warning about the state. After the merge, "
+    f"a new comment shows the plan, and asks for a {Vote.APPROVE}."
+)
 _REPLANNED_STEP: Final = (
     "There is no plan to approve for {stacks} yet. If the apply job can plan changes there after "
     f"the merge, a new comment shows them, and asks for a {Vote.APPROVE}."
@@ -92,6 +96,14 @@ class _PlannedStack(Frozen):
     @property
     def is_removed(self) -> bool:
         return self.target.change == "removed"
+
+    @property
+    def reasons(self) -> set[Reason]:
+        return {diagnostic.reason for diagnostic in self.invocation.evidence.diagnostics}
+
+    @property
+    def may_share_state(self) -> bool:
+        return Reason.SHARED_STATE in self.reasons
 
 
 async def sign_plans(
@@ -183,6 +195,7 @@ def _make_record(
         overridden_at=min(override_times, default=None),
         override_branch=conversation.target_branch if has_overrides else None,
         removals=removals,
+        shared_states=tuple(name for name, stack in stacks.items() if stack.may_share_state),
     )
 
 
@@ -260,10 +273,12 @@ def _choose_step(stack: _PlannedStack, plan: PlanDigests | None) -> str | None:
         return None
     if is_removed and not stack.destroys:
         return _SKIPPED_STEP
+    if plan is not None and is_removed:
+        return _DESTROY_STEP
     if plan is not None:
-        return _DESTROY_STEP if is_removed else None
+        return _SHARED_STATE_STEP if stack.may_share_state else None
 
-    reasons = {diagnostic.reason for diagnostic in stack.invocation.evidence.diagnostics}
+    reasons = stack.reasons
     if Reason.MISSING_SETTING in reasons:
         return _REFUSED_STEP
     # A removed stack has no upstreams, so the other stack is one that may take over its state.

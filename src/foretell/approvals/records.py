@@ -61,6 +61,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
         earlier_heads: The commits of those comments.
         override_branch: The target branch for which overrides were given. None if there are none.
         removals: For each stack that the pull request removes, whether it asks to destroy it.
+        shared_states: The stacks whose state may be another one's. A review doesn't approve them.
     """
 
     head: str
@@ -73,6 +74,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     earlier_heads: tuple[str, ...] = ()
     override_branch: str | None = None
     removals: Mapping[str, bool] = {}
+    shared_states: tuple[str, ...] = ()
 
 
 class Approval(msgspec.Struct, frozen=True, array_like=True):

@@ -11,6 +11,7 @@ A stack is *held* until the stacks before it are finished. If those only wait fo
 """
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
@@ -34,6 +35,7 @@ from foretell.approvals.schedule import (
 )
 from foretell.forges.pipeline import RepositoryClient
 from foretell.frozen import Frozen
+from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.text.wording import join_names
 
@@ -116,6 +118,7 @@ class ApplyRun:
         """Process the stacks concurrently, each after those that come before it in `graph`."""
         canceled = {name for name, merge in merge_by_stack.items() if merge.approvals.canceled_by}
         slots = asyncio.Semaphore(self.concurrency)
+        state_locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
         tasks: dict[str, asyncio.Task[None]] = {}
 
         async def process_in_turn(name: str, merge: Merge) -> None:
@@ -123,7 +126,9 @@ class ApplyRun:
             for predecessor in predecessors & tasks.keys():
                 await tasks[predecessor]
 
-            async with slots:
+            # Stacks with the same state take turns, because not every backend has locks.
+            address = merge.targets[name].identity.address
+            async with state_locks[address if is_known(address) else name], slots:
                 canceled_predecessors = sorted(canceled & predecessors)
                 if canceled_predecessors and name not in canceled:
                     await self._hold_after_cancellation(name, merge, canceled_predecessors)

@@ -41,6 +41,8 @@ class MergedTarget(Frozen):
         ambiguity_if_no_state: If auto-detection only guessed the stack, an explanation. The stack
             is then applied only if it already has a state.
         held_for: If other stacks still read one that is to be destroyed, a phrase that names them.
+        shares_state_with: The other stacks that certainly have the same state.
+        may_take_over: It's new or may have a new address, and isn't a removed stack that has moved.
     """
 
     context: DispatchContext
@@ -50,6 +52,8 @@ class MergedTarget(Frozen):
     problems: Sequence[str] = ()
     ambiguity_if_no_state: str = ""
     held_for: str | None = None
+    shares_state_with: Sequence[str] = ()
+    may_take_over: bool = False
 
     @property
     def is_removed(self) -> bool:
@@ -221,4 +225,6 @@ def _make_target(stacks: RepositoryStacks, key: str, inventory: LoadedInventory)
         rank=rank_environment(inventory, environment),
         problems=stack.problems,
         ambiguity_if_no_state=stack.ambiguity_if_no_state,
+        shares_state_with=stacks.list_sharing(key),
+        may_take_over=stack.has_new_address and not stacks.is_moved(key),
     )

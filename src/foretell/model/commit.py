@@ -222,7 +222,8 @@ class CommitReport:
     @property
     def needs_comment(self) -> bool:
         """Whether there is a change, a possible change, a warning or a failure to report."""
-        if self.has_unplanned_changes or self.entry_problems:
+        has_warnings = any(Consequence.WARNING in rollup.consequences for rollup in self.targets)
+        if self.has_unplanned_changes or self.entry_problems or has_warnings:
             return True
         return any(
             plan.message or needs_comment(plan.status, plan.reason, plan.summary)

@@ -313,6 +313,8 @@ class DispatchContext:
     """Render the unchanged charts and directories too (`foretell plan --all`)."""
     destroys: bool = False
     """Whether the change removes this Terraform stack, and asks to destroy its resources."""
+    is_base_config: bool = False
+    """Whether only the base's inventory defines this invocation. Its plan is never applied."""
     assumption: Assumption | None = None
     """A guess that the target depends on. The engine adds it to the agent's result."""
     record_diagnostics: tuple[Diagnostic, ...] = ()

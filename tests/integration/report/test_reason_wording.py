@@ -463,6 +463,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
 WITHOUT_SCENARIO = {
     Reason.NOT_EVALUATED: "it needs helmfile, which the fast tests don't install",
     Reason.UNPINNED: "it needs a registry",
+    Reason.SHARED_STATE: "it needs Terraform: see test_destroy.py",
     Reason.UNMANAGED: "it needs Terraform: see test_destroy.py",
     Reason.UNSEEN_EDIT: "it needs auto-detection: see test_unseen_edits.py",
     Reason.MISSING_VALUES: "it needs auto-detection: see test_unseen_edits.py",

@@ -207,9 +207,13 @@ def test_an_older_pull_request_does_not_destroy_what_a_newer_one_removes(team: T
     assert team.list_resources("db") == ["db"]
 
 
+def use_unknown_key(team: Team, state: str) -> str:
+    key = f'config = {{ path = "${{get_env("PLACE", "{team.states}")}}/{state}" }}'
+    return re.sub(r"config .*", key, ROOT)
+
+
 def test_the_original_of_a_copy_with_an_unknown_address_is_not_destroyed(team: Team) -> None:
-    key = f'config = {{ path = "${{get_env("PLACE", "{team.states}")}}/db" }}'
-    config = re.sub(r"config .*", key, ROOT)
+    config = use_unknown_key(team, "db")
     team.write_unit("db", config=config)
     team.deploy()
     team.write_unit("copy", resource("db"), config=config)
@@ -415,3 +419,116 @@ def test_a_shared_state_is_destroyed_only_if_both_stacks_are_requested(team: Tea
 
     assert "the same state as live/dev/db in dev, which the change doesn't ask" in comment
     assert team.list_resources("db") == ["db"]
+
+
+# The state of another stack.
+
+TAKEOVER = "The state may be another stack's"
+
+
+@pytest.mark.parametrize("code", [resource("cache"), resource("db", "input = 1")])
+def test_a_review_does_not_let_a_pasted_unit_take_over_a_state(team: Team, code: str) -> None:
+    config = use_unknown_key(team, "db")
+    team.write_unit("db", config=config)
+    team.deploy()
+    before = (team.states / "db").read_text()
+
+    team.write_unit("cache", code, config)
+    comment = team.merge()
+    team.shop.run("apply", 2)
+
+    assert TAKEOVER in comment
+    assert "A review doesn't approve cache / dev" in comment
+    assert TAKEOVER in team.github.read(2)[-1]
+    assert (team.states / "db").read_text() == before
+
+    team.approve_all()
+    assert (team.states / "db").read_text() != before
+
+
+def test_an_edit_of_an_unknown_key_may_take_over_a_state(team: Team) -> None:
+    def use_state(name: str) -> str:
+        return re.sub(
+            r"config .*", f'config = {{ path = run_cmd("echo", "{team.states / name}") }}', ROOT
+        )
+
+    team.write_unit("db")
+    team.write_unit("cache", config=use_state("cache"))
+    team.deploy()
+
+    team.write_unit("cache", config=use_state("db"))
+
+    assert TAKEOVER in team.propose()
+
+
+def test_a_review_covers_a_move_and_an_import(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+
+    team.remove("db")
+    team.write("orders", resource("db", "input = 1"), state="db")
+    imported = 'import {\n  to = terraform_data.dns\n  id = "zone"\n}\n'
+    team.write("dns", imported + resource("dns", "input = 1"))
+    comment = team.merge()
+
+    assert "Warning" not in comment
+    assert "2 applied, 1 skipped" in team.shop.run("apply")
+
+
+def share_a_state(team: Team) -> None:
+    team.write_unit("db")
+    team.deploy()
+    config = ROOT.replace("STATES/${basename(get_terragrunt_dir())}", str(team.states / "db"))
+    team.write_unit("cache", config=config)
+    team.github.push()
+
+
+def test_a_review_does_not_cover_stacks_that_already_share_a_state(team: Team) -> None:
+    share_a_state(team)
+    before = (team.states / "db").read_text()
+
+    team.shop.append("live/dev/db/main.tf", resource("more"))
+    team.shop.append("live/dev/cache/main.tf", resource("more"))
+    comment = team.merge()
+
+    assert "in cache: this stack has the same state as live/dev/db in dev" in comment
+    assert "in db: this stack has the same state as live/dev/cache in dev" in comment
+    assert "2 to approve" in team.shop.run("apply", 2)
+    assert (team.states / "db").read_text() == before
+
+
+def test_a_shared_state_is_reported_without_changes_and_can_be_separated(team: Team) -> None:
+    share_a_state(team)
+    team.shop.append("live/dev/db/main.tf", "# Edited.\n")
+    assert "the same state as live/dev/cache" in team.propose()
+
+    team.write_unit("cache")
+    comment = team.merge()
+    team.shop.run("apply")
+
+    assert "Warning" not in comment
+    assert list(map(team.list_resources, ("db", "cache"))) == [["db"], ["cache"]]
+
+
+def test_a_review_does_not_cover_a_state_that_is_shared_since(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+    team.write("db", resource("db", "input = 1"))
+    team.merge()
+
+    team.write("cache", state="db")
+    team.github.push()
+
+    assert "1 to approve" in team.shop.run("apply")
+    assert "the same state as live/dev/cache" in team.github.read(2)[-1]
+
+
+def test_a_stack_does_not_share_its_state_with_its_old_name(team: Team) -> None:
+    team.stacks.write("foretell.yaml", GUESSES)
+    team.write("db")
+    team.deploy()
+
+    team.stacks.write("foretell.yaml", LIST.replace("[dev]", "[dev/eu]"))
+    team.write("db", resource("db", "input = 1"))
+
+    assert "the same state" not in team.propose()

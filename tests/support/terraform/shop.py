@@ -63,7 +63,10 @@ class GithubShop:
         """Commit the work tree on a branch, plan it, and return to `main`."""
         stacks = self.shop.stacks
         stacks.git("switch", "-qc", f"pull-{number}")
-        pull = self.fake.add_pull("acme/shop", number, stacks.commit())
+        stacks.commit()
+        # With the same message and time, a squashed commit would have the same id.
+        stacks.git("commit", "--amend", "--allow-empty", f"--message=Pull request {number}")
+        pull = self.fake.add_pull("acme/shop", number, stacks.git("rev-parse", "HEAD"))
         write_event(self.event, pull.sha, number=number)
         if is_planned:
             self.shop.run("plan --local --comment", code)

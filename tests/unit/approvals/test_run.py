@@ -104,10 +104,11 @@ class Target:
     is_removed: bool = False
     destroys: bool = False
     held_for: str | None = None
+    shares_state_with: tuple[str, ...] = ()
 
     @property
     def identity(self) -> StackIdentity:
-        return StackIdentity(self.name, f"s3:states/{self.name}")
+        return StackIdentity(self.name, f"s3:states/{self.name.removesuffix(' copy')}")
 
     @property
     def rank(self) -> int | None:
@@ -688,3 +689,18 @@ async def test_a_refusal_mentions_that_a_failed_apply_left_no_progress(project: 
 
     assert await project.run_job(plan_stack) == {1: ["Needs approval"]}
     assert "unknown which changes the failed apply has completed" in thread.find("reacts").body
+
+
+async def test_stacks_with_the_same_state_never_run_at_once(project: Project) -> None:
+    await project.merge("db", "db copy", "dns")
+    events = []
+
+    async def apply_stack(target: Any, _: ApplyPermit) -> StackProgress:
+        events.append(f"start {target.name}")
+        await asyncio.sleep(0)
+        events.append(f"end {target.name}")
+        return APPLIED
+
+    await project.run_job(apply_stack, concurrency=3)
+
+    assert events.index("start dns") < events.index("end db") < events.index("start db copy")

@@ -43,7 +43,7 @@ def add_base_config_targets(
         is_already_planned = base_configs <= configs_by_target[key]
         if not is_already_planned and not _has_lost_its_files(base_target, changes):
             added.append(_mark_as_base_config(base_target))
-    return (*head_targets, *added)
+    return (*head_targets, *map(_mark_contexts, added))
 
 
 class _ConfigFingerprint(NamedTuple):
@@ -83,6 +83,14 @@ def _has_lost_its_files(target: PlannedTarget, changes: Changes) -> bool:
         any(map(is_deleted, list_required_paths(context.side)))
         for context in target.list_contexts()
     )
+
+
+def _mark_contexts(planned: PlannedTarget) -> PlannedTarget:
+    invocations = tuple(
+        replace(one, context=replace(one.context, is_base_config=True)) if one.context else one
+        for one in planned.invocations
+    )
+    return replace(planned, invocations=invocations)
 
 
 def _mark_as_base_config(planned: PlannedTarget) -> PlannedTarget:

@@ -26,6 +26,7 @@ from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
+from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.order import StackLink
 from foretell.terraform.graph.outputs import (
     PlannedOutputs,
@@ -38,10 +39,15 @@ from foretell.terraform.graph.outputs import (
 from foretell.terraform.graph.states import REMOTE_STATE, make_address
 from foretell.terraform.local.commands import locate_planned_state
 from foretell.terraform.local.stacks import RepositoryStacks
-from foretell.terraform.local.state_warnings import describe_unmanaged
+from foretell.terraform.local.state_warnings import (
+    describe_unmanaged,
+    diagnose_shared_state,
+    diagnose_takeover,
+)
 from foretell.terraform.local.target_stack import StateUser, TargetStack
 from foretell.terraform.plan.approval import builds_from_nothing
 from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.stack_result import StackOutcome, StackRun
 from foretell.terraform.terragrunt.copy import EXCLUDED
@@ -190,12 +196,26 @@ class StackSchedule:
         run = replace(run, secrets=run.secrets | facts.secrets)
         details = self._describe_outdated_reads(name, effect, facts.read_addresses)
         diagnostics = tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in details)
-        outcome = StackOutcome(run, effect.reasons, diagnostics)
+        warnings = await self._check_owner(name, run) if is_affected else ()
+        outcome = StackOutcome(run, effect.reasons, (*diagnostics, *warnings))
         if diagnostics:
             return _StackResult(outcome, _UNKNOWN_OUTPUTS)
 
         # An unaffected stack isn't applied, so its drift doesn't reach its readers.
         return _StackResult(outcome, facts.outputs if is_affected else _UNCHANGED_OUTPUTS)
+
+    async def _check_owner(self, name: str, run: StackRun) -> tuple[Diagnostic, ...]:
+        """Warn if the state that a plan has used is another stack's too, or may be."""
+        if others := self.stacks.list_sharing(name):
+            return (diagnose_shared_state(others),)
+
+        stack = self.stacks.stacks[name]
+        # If the files don't determine the address, only `init` shows that it changes.
+        has_new_backend = run.may_have_new_backend and not is_known(stack.interface.address)
+        if (stack.has_new_address or has_new_backend) and not self.stacks.is_moved(name):
+            warning = await self._tools.isolation.run(_diagnose_takeover, run.document)
+            return (warning,) if warning else ()
+        return ()
 
     async def _inspect(self, name: str, run: StackRun) -> _RunFacts:
         """Parse the plan, but only if the stack has readers or reads other states."""
@@ -307,11 +327,19 @@ def _diagnose_before_plan(
     return tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in effect.problems)
 
 
-def _has_no_state(document: bytes) -> bool:
+def _parse(document: bytes) -> ParsedPlan:
     try:
-        return builds_from_nothing(parse(document))
+        return parse(document)
     except InvalidRequest as error:
         raise AgentRejected(f"the plan can't be read: {error}") from error
+
+
+def _has_no_state(document: bytes) -> bool:
+    return builds_from_nothing(_parse(document))
+
+
+def _diagnose_takeover(document: bytes) -> Diagnostic | None:
+    return diagnose_takeover(_parse(document))
 
 
 def _inspect_run(
@@ -322,11 +350,7 @@ def _inspect_run(
     sensitive_outputs: frozenset[str],
     is_upstream: bool,
 ) -> _RunFacts:
-    try:
-        plan = parse(run.document)
-    except InvalidRequest as error:
-        raise AgentRejected(f"the plan can't be read: {error}") from error
-
+    plan = _parse(run.document)
     backend = run.installation.backend
     address = make_address(backend.type, dict(backend.settings), backend.workspace, module)
     secrets = find_read_secrets(plan, sensitive_outputs, run.previous_outputs, rules)

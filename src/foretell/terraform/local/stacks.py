@@ -64,9 +64,8 @@ class RepositoryStacks(Frozen):
         for candidate_name, candidate in self.stacks.items():
             if not candidate.is_target or candidate.is_removed:
                 continue
-            is_same_target = _identify_target(candidate) == _identify_target(removed)
-            if is_same_target and candidate.directory == removed.directory:
-                continue  # the same target with the base's config, which is never applied
+            if candidate.context.is_base_config and candidate.directory == removed.directory:
+                continue  # it's the removed stack itself
             is_certain = candidate.interface.address == address and is_known(address)
             if is_certain or _may_inherit_state(candidate, removed):
                 heirs.append(StateUser(candidate_name, is_certain, is_target=True))
@@ -76,6 +75,28 @@ class RepositoryStacks(Frozen):
         """Return whether a stack is removed, and its resources stay without a stack."""
         stack = self.stacks[name]
         return stack.is_removed and not stack.destroys and not self.find_heir(name)
+
+    def is_moved(self, name: str) -> bool:
+        """Return whether a stack certainly continues the state of one that the change removes."""
+        return any(other.is_removed for other in self._list_with_same_state(name))
+
+    def list_sharing(self, name: str) -> list[str]:
+        """Name the other targets that certainly have a stack's state after the change."""
+
+        def counts(stack: TargetStack) -> bool:
+            context = stack.context
+            has_reliable_address = not context.side.guesses.ambiguity
+            return stack.is_in_head and has_reliable_address and not context.is_base_config
+
+        others = self._list_with_same_state(name) if counts(self.stacks[name]) else []
+        return sorted(map(_describe_target, filter(counts, others)))
+
+    def _list_with_same_state(self, name: str) -> list[TargetStack]:
+        address = self.stacks[name].interface.address
+        others = (other for key, other in self.stacks.items() if key != name and other.is_target)
+        return [
+            other for other in others if is_known(address) and other.interface.address == address
+        ]
 
     def list_remaining_readers(self, name: str) -> list[StateUser]:
         """Return the head's root modules that read a stack, directly or through removed ones."""

@@ -8,6 +8,7 @@ from foretell.model.destroy import DestroyEntry
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason
 from foretell.terraform.plan.configuration import is_data_source, remove_instance_keys
+from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.stack_result import StackOutcome
 from foretell.text.wording import join_names
 
@@ -40,3 +41,25 @@ def describe_unmanaged(addresses: Sequence[str] | None, entry: DestroyEntry) -> 
         f"destroy them, only if nothing else uses them, add `destroy: [{entry}]` to the inventory"
     )
     return StackOutcome(diagnostics=(Diagnostic(Reason.UNMANAGED, detail),))
+
+
+def diagnose_shared_state(others: Sequence[str]) -> Diagnostic:
+    """Warn that a stack certainly has the same state as the named ones."""
+    detail = (
+        f"this stack has the same state as {join_names(others)}, so each can delete or overwrite "
+        "the other's resources. Give each its own backend key or workspace"
+    )
+    return Diagnostic(Reason.SHARED_STATE, detail)
+
+
+def diagnose_takeover(plan: ParsedPlan) -> Diagnostic | None:
+    """For a stack that may have a new state, warn if the plan changes what that state has."""
+    existing = (one for one in plan.changes if one.mode == "managed" and not one.is_imported)
+    if not any("update" in change.actions or change.is_destructive for change in existing):
+        return None
+
+    detail = (
+        "this stack is new or may have a new backend, but its plan changes resources that its "
+        "state already has. The state may be another stack's: check its key and workspace"
+    )
+    return Diagnostic(Reason.SHARED_STATE, detail)

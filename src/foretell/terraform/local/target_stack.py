@@ -79,7 +79,7 @@ class TargetStack(Frozen):
         problems: Why a plan would differ from the team's own, so that none is made.
         ambiguity_if_no_state: The diagnostic to report if the state turns out to be empty. It is
             set if discovery guessed the stack's settings and the change doesn't add the stack.
-        has_new_address: Whether the change adds the stack, or gives it another state.
+        has_new_address: Whether the change adds the stack, or may give it another state.
         inputs: The options that `interface` was read with, or None if the stack can't be read.
         backend_files: The config's `backendFiles`, relative to `directory`.
         unlisted_users: The root modules that aren't targets, but may use its state. Only set if
@@ -202,13 +202,16 @@ async def _compare_with_base(
     try:
         base = await _read_side(context, base_side, tools)
     except AgentRejected:
-        return target
+        return replace(target, has_new_address=True)
 
     interface = target.interface
     changed_files = await tools.isolation.run(
         _list_changed_files, base.stack, head.stack, interface.address
     )
     has_new_config = digest_config("", base_side) != digest_config("", context.side)
+    # Variables such as `TF_HTTP_ADDRESS` can fill in the unknown parts of an address.
+    has_new_env = base_side.agent_config.get("env") != context.side.agent_config.get("env")
+    target = replace(target, has_new_address=has_new_env and not is_known(interface.address))
     if not changed_files and head.inputs == base.inputs:
         variables = await list_job_variables(context, head.config, head.stack, tools)
         return replace(
@@ -221,7 +224,7 @@ async def _compare_with_base(
         interface=add_base_outputs(interface, base_interface),
         is_changed=True,
         changed_files=changed_files,
-        has_new_address=interface.changes_state(base_interface),
+        has_new_address=target.has_new_address or interface.changes_state(base_interface),
         loses_files=any(
             path.endswith(CONFIGURATION_SUFFIXES) and path not in head.stack.files
             for path in changed_files

@@ -102,6 +102,13 @@ class StackRun(Frozen):
     notes: tuple[str, ...] = ()
     warnings: NoRepr[tuple[str, ...]] = ()
 
+    @property
+    def may_have_new_backend(self) -> bool:
+        """Whether the base has its state in another location, or in an unknown one."""
+        if self.base.backend is None:
+            return self.base.is_unreadable
+        return self.base.backend.location != self.installation.backend.location
+
 
 class StackOutcome(Frozen):
     """A stack's plan, with the notes and diagnostics that result from other stacks.
