@@ -17,8 +17,8 @@ from foretell.model.digest import digest
 from foretell.system.tree import is_inside_any
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.outputs import list_saved_outputs
-from foretell.terraform.graph.states import REMOTE_STATE
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StackSetup, StateBackend
+from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.terraform.stack import digest_directory
 

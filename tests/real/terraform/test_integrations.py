@@ -244,3 +244,35 @@ def test_each_stack_is_planned_with_its_own_version(
         for file in saved.glob("*.json")
     }
     assert versions == {"billing": "1.9.1", "shop": "1.11.5"}
+
+
+READER = """\
+data "terraform_remote_state" "other" {
+  backend = "local"
+  config  = { path = "STATE" }
+}
+resource "terraform_data" "app" { input = data.terraform_remote_state.other.outputs.network }
+"""
+
+
+def test_a_saved_plan_lacks_the_outputs_of_other_states(
+    shop: StackRepository, tool: Path, plan: Plan, saved: Path, tmp_path: Path
+) -> None:
+    outputs = {
+        "network": {"value": "the-shared-network", "type": "string"},
+        "unused": {"value": "canary plain words", "type": "string", "sensitive": True},
+    }
+    state = tmp_path / "other.tfstate"
+    state.write_text(json.dumps({"version": 4, "serial": 1, "lineage": "a", "outputs": outputs}))
+    shop.write("foretell.yaml", STACKS % ("", "prod"))
+    shop.write("infra/setup.tf", format_backend(shop))
+    shop.commit()
+    reader = READER.replace("STATE", str(state))
+    shop.write("infra/main.tf", reader + 'module "child" { source = "./child" }')
+    shop.write("infra/child/main.tf", reader)
+
+    plan("--terraform-json", str(saved))
+
+    text = (saved / "infra+prod+infra.foretell.json").read_text()
+    assert_absent("canary", text)
+    assert "the-shared-network" in text

@@ -9,7 +9,8 @@ import yaml
 
 from foretell.cli.app import run
 from foretell.terraform.graph.configuration import parse_module
-from foretell.terraform.graph.states import REMOTE_STATE, format_override, make_address
+from foretell.terraform.graph.states import format_override, make_address
+from foretell.terraform.plan.plan import REMOTE_STATE
 from tests.support.everyday.sources import claim
 from tests.support.terraform.stack_plans import NEW_PASSWORD, Plan, summarize
 from tests.support.terraform.stack_repository import NETWORK_MODULE, PASSWORD, StackRepository

@@ -40,9 +40,10 @@ from foretell.terraform.graph.expressions import (
     is_known,
     list_items,
 )
-from foretell.terraform.graph.states import REMOTE_STATE, make_address, make_tree_path
+from foretell.terraform.graph.states import make_address, make_tree_path
 from foretell.terraform.graph.syntax import HclBlock, get_text
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
+from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.text.paths import join
 
 _OUTPUT_NAME: Final = r'(?:\.([\w-]++)|\["([\w-]++)"\])?'

@@ -23,8 +23,8 @@ from foretell.secrets.rotation import find_rotated_secrets
 from foretell.secrets.sensitivity import normalize_flags
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.order import StackLink
-from foretell.terraform.graph.states import REMOTE_STATE, make_address
-from foretell.terraform.plan.plan import ParsedPlan, list_resources
+from foretell.terraform.graph.states import make_address
+from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan, list_resources
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.text.exact_json import dumps

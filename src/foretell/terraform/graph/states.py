@@ -17,8 +17,8 @@ from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, convert_to_
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_expression
 from foretell.terraform.hcl import format_literal
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
+from foretell.terraform.plan.plan import REMOTE_STATE
 
-REMOTE_STATE: Final = "terraform_remote_state"
 TREE: Final = "/<repository>"
 """Stands for the top of the repository in absolute paths, which differs between checkouts."""
 _PREFIXED_KEY: Final = (

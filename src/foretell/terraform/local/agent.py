@@ -40,7 +40,6 @@ from foretell.system.git.versions import GitSource
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.quiet import get_log
 from foretell.terraform.graph.outputs import UpstreamEffect
-from foretell.terraform.graph.states import REMOTE_STATE
 from foretell.terraform.isolation import NOT_ISOLATED
 from foretell.terraform.local.commands import PlanEnvironment
 from foretell.terraform.local.config import CONFIG, TerraformConfig, protect_vars
@@ -66,6 +65,7 @@ from foretell.terraform.local.target_stack import (
     compare_inputs,
     read_target_stack,
 )
+from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.stack_result import StackOutcome, StackRun
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.terraform.stack import Stack

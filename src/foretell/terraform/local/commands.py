@@ -37,7 +37,7 @@ from foretell.terraform.driver import (
 )
 from foretell.terraform.graph.configuration import parse_module
 from foretell.terraform.graph.outputs import PlannedOutputs, list_read_outputs
-from foretell.terraform.graph.states import REMOTE_STATE, format_override
+from foretell.terraform.graph.states import format_override
 from foretell.terraform.hcl import format_backend_config
 from foretell.terraform.installation import (
     list_module_directories,
@@ -48,6 +48,7 @@ from foretell.terraform.installation import (
 from foretell.terraform.local.running_plans import DIRECTORY_VARIABLE, WorkingDirectory
 from foretell.terraform.plan.approval import StackSetup, StateBackend
 from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import StackRun
 from foretell.terraform.stack import DATA_DIR, read_module_files

@@ -36,7 +36,7 @@ from foretell.terraform.graph.outputs import (
     list_read_states,
     read_planned_outputs,
 )
-from foretell.terraform.graph.states import REMOTE_STATE, make_address
+from foretell.terraform.graph.states import make_address
 from foretell.terraform.local.commands import locate_planned_state
 from foretell.terraform.local.stacks import RepositoryStacks
 from foretell.terraform.local.state_warnings import (
@@ -47,7 +47,7 @@ from foretell.terraform.local.state_warnings import (
 from foretell.terraform.local.target_stack import StateUser, TargetStack
 from foretell.terraform.plan.approval import builds_from_nothing
 from foretell.terraform.plan.parse import parse
-from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.stack_result import StackOutcome, StackRun
 from foretell.terraform.terragrunt.copy import EXCLUDED

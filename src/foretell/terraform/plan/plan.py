@@ -13,6 +13,7 @@ from foretell.text.nested import get_map, get_maps
 
 Json = Any
 
+REMOTE_STATE: Final = "terraform_remote_state"
 NO_OP: Final = ("no-op",)
 REPLACE_ACTIONS: Final = frozenset({("delete", "create"), ("create", "delete")})
 FORGET_AND_CREATE_ACTIONS: Final = frozenset({("create", "forget"), ("forget", "create")})

@@ -11,6 +11,9 @@ four steps:
 3. Mask the secrets and their copies.
 4. Add a note to each secret that changes. Otherwise, its masked old and new values would be equal.
 
+Some parts may hold secrets that nothing marks, and no report shows them. They are hidden as a
+whole. That happens after step 3, so that their harmless values stay readable elsewhere.
+
 The input plan is never modified, because the plan hash and the policy rules need its real values.
 """
 
@@ -35,9 +38,17 @@ from foretell.secrets.sensitivity import (
     truncate_sensitive_path,
 )
 from foretell.terraform.plan.parse import parse_document
-from foretell.terraform.plan.plan import ParsedPlan, list_resources
+from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan, list_resources
 from foretell.terraform.plan.sensitive_flags import PlanFlagsBuilder
-from foretell.text.nested import find_strings, get_map, get_maps
+from foretell.text.nested import (
+    MISSING,
+    FieldPath,
+    find_strings,
+    get_at,
+    get_map,
+    get_maps,
+    replace_at,
+)
 
 _OMITTED_SECTIONS: Final = frozenset({"provider_schemas"})
 """Left out of the masked plan: schemas take hundreds of kilobytes and contain no values."""
@@ -104,6 +115,7 @@ def redact_and_list_secrets(
     omitted = _OMITTED_SECTIONS if for_policies else _OMITTED_SECTIONS | _POLICY_SECTIONS
     document = _omit_sections(plan.document, omitted)
     masked = secrets.mask_value(document, flagged.flags)
+    masked = replace_at(masked, dict.fromkeys(_find_read_outputs(masked), MISSING))
 
     annotated: dict[str, Any] = {
         name: _annotate_section(secrets, document[name], masked[name], flagged.flags[name])
@@ -254,6 +266,20 @@ def _select_other_sections(document: Mapping[str, Any]) -> dict[str, Any]:
     if planned_values_repeat_changes:
         omitted.add("planned_values")
     return _omit_sections(document, omitted)
+
+
+def _find_read_outputs(
+    document: Mapping[str, Any], module: FieldPath = ("prior_state", "values", "root_module")
+) -> Iterator[FieldPath]:
+    """Yield where the prior state has the outputs of other states, which lose their marks there."""
+    resources = get_map(get_at(document, module)).get("resources")
+    for index, resource in enumerate(resources if isinstance(resources, list) else ()):
+        if get_map(resource).get("type") == REMOTE_STATE:
+            yield *module, "resources", index, "values", "outputs"
+
+    children = get_map(get_at(document, module)).get("child_modules")
+    for index in range(len(children) if isinstance(children, list) else 0):
+        yield from _find_read_outputs(document, (*module, "child_modules", index))
 
 
 def _omit_sections(document: Mapping[str, Any], omitted: Collection[str]) -> dict[str, Any]:
