@@ -276,3 +276,46 @@ def test_a_saved_plan_lacks_the_outputs_of_other_states(
     text = (saved / "infra+prod+infra.foretell.json").read_text()
     assert_absent("canary", text)
     assert "the-shared-network" in text
+
+
+GENERATED_PROVIDER = """\
+locals { id = run_cmd("--terragrunt-quiet", "printf", "%s%s", "can", "ary for the role") }
+generate "provider" {
+  path      = "provider.tf"
+  if_exists = "overwrite"
+  contents  = <<EOF
+provider "aws" {
+  region                      = "us-east-1"
+  access_key                  = "a"
+  secret_key                  = "b"
+  skip_credentials_validation = true
+  skip_requesting_account_id  = true
+  endpoints { sqs = "http://localhost/${replace(local.id, " ", "")}" }
+  ignore_tags { keys = ["${local.id}", "0.0.0.0/0"] }
+}
+EOF
+}
+"""
+
+
+def test_a_generated_provider_is_masked_without_blinding_checkov(
+    shop: StackRepository, tool: Path, plan: Plan, saved: Path, real_tool: RealTool, monkeypatch
+) -> None:
+    monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
+    monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(install_providers(["aws"])))
+    shop.write("foretell.yaml", STACKS % ("TF_CLI_CONFIG_FILE", "prod"))
+    shop.write("infra/terragrunt.hcl", GENERATED_PROVIDER)
+    shop.write("infra/setup.tf", format_requirements(["aws"]) + format_backend(shop))
+    shop.commit()
+    provider, start, group = SECURITY_GROUP.partition("resource ")
+    by_hand = provider.replace("{", '{\n  alias = "other"\n  retry_mode = "adaptive"', 1)
+    shop.write("infra/main.tf", by_hand + start + group)
+
+    plan("--terraform-json", str(saved))
+
+    text = (saved / "infra+prod+infra.foretell.json").read_text()
+    assert_absent("canary", text)
+    providers = json.loads(text)["configuration"]["provider_config"]
+    assert providers["aws"]["expressions"]["region"] == {"constant_value": "us-east-1"}
+    assert providers["aws.other"]["expressions"]["retry_mode"] == {"constant_value": "adaptive"}
+    assert "CKV_AWS_24" in scan(saved, real_tool("checkov")).stdout

@@ -86,7 +86,8 @@ class StackPlanner(Frozen):
             run = replace(run, notes=tuple(notes))
             if unit:
                 await isolation.run(unit.check_paths, run.document)
-                run = replace(run, secrets=unit.read_secrets())
+                providers = await isolation.run(unit.list_generated_providers)
+                run = replace(run, secrets=unit.read_secrets(), generated_providers=providers)
         return run
 
     async def list_state(

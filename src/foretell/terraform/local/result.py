@@ -104,7 +104,11 @@ async def _make_result(
     plan_key = prepared.config.plan_key
     key = choose_plan_key(plan_key, tools.secret_key, context)
     rules = MaskingRules(get_name_patterns(context.compare), prepared.secrets | run.secrets)
-    rules = replace(rules, references=prepared.secrets | run.references)
+    rules = replace(
+        rules,
+        references=prepared.secrets | run.references,
+        generated_providers=run.generated_providers,
+    )
     file_scope = None if plan_key is None else stack.scope
     # A server never compares revisions for Terraform, so this mode means a local plan.
     is_local = context.mode is ComparisonMode.REVISIONS

@@ -20,11 +20,12 @@ The input plan is never modified, because the plan hash and the policy rules nee
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.secrets.change_notes import annotate_changes
-from foretell.secrets.masking import Secrets
+from foretell.secrets.masking import MASKED_VALUE, Secrets
 from foretell.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
 from foretell.secrets.randomness import find_tokens
 from foretell.secrets.readable import looks_non_secret
@@ -43,6 +44,7 @@ from foretell.terraform.plan.sensitive_flags import PlanFlagsBuilder
 from foretell.text.nested import (
     MISSING,
     FieldPath,
+    find_scalars,
     find_strings,
     get_at,
     get_map,
@@ -78,6 +80,8 @@ class MaskingRules(Frozen):
             inventory's secret references resolve to. None means all of `secrets`. Never include a
             value that the author of a change can choose: they could hide `cluster-admin` from a
             rule by making it a secret.
+        generated_providers: Globs for the providers that Terragrunt has written into a file, such
+            as `aws.replica`. It may have filled in secrets, so their strings are masked.
     """
 
     names: SecretNames = DEFAULT_NAMES
@@ -86,6 +90,7 @@ class MaskingRules(Frozen):
     paths: tuple[str, ...] = ()
     schemas: NoRepr[Mapping[str, Any] | None] = None
     references: NoRepr[frozenset[str] | None] = None
+    generated_providers: tuple[str, ...] = ()
 
 
 DEFAULT_RULES: Final = MaskingRules()
@@ -116,6 +121,8 @@ def redact_and_list_secrets(
     document = _omit_sections(plan.document, omitted)
     masked = secrets.mask_value(document, flagged.flags)
     masked = replace_at(masked, dict.fromkeys(_find_read_outputs(masked), MISSING))
+    constants = _find_provider_constants(masked, rules.generated_providers)
+    masked = replace_at(masked, dict.fromkeys(constants, MASKED_VALUE))
 
     annotated: dict[str, Any] = {
         name: _annotate_section(secrets, document[name], masked[name], flagged.flags[name])
@@ -280,6 +287,20 @@ def _find_read_outputs(
     children = get_map(get_at(document, module)).get("child_modules")
     for index in range(len(children) if isinstance(children, list) else 0):
         yield from _find_read_outputs(document, (*module, "child_modules", index))
+
+
+def _find_provider_constants(
+    document: Mapping[str, Any], patterns: Collection[str]
+) -> Iterator[FieldPath]:
+    """Yield the string constants in the blocks of some providers, except for the region."""
+    section = "configuration", "provider_config"
+    for key, provider in get_map(document, *section).items():
+        name = key.rpartition(":")[2]  # a key in a module is `module.a:aws.replica`
+        if not any(fnmatchcase(name, pattern) for pattern in patterns):
+            continue
+        for path, value in find_scalars(get_map(provider, "expressions")):
+            if isinstance(value, str) and "constant_value" in path and path[0] != "region":
+                yield *section, key, "expressions", *path
 
 
 def _omit_sections(document: Mapping[str, Any], omitted: Collection[str]) -> dict[str, Any]:

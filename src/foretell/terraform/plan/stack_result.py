@@ -89,6 +89,7 @@ class StackRun(Frozen):
         secrets: The `references`, plus the secret values from upstreams and Terragrunt.
         references: The values of the variables and secret references that Terraform received.
         previous_outputs: The outputs of other stacks as the last apply read them.
+        generated_providers: As in `MaskingRules`.
     """
 
     exit_code: int
@@ -99,6 +100,7 @@ class StackRun(Frozen):
     secrets: NoRepr[frozenset[str]] = frozenset()
     references: NoRepr[frozenset[str]] = frozenset()
     previous_outputs: tuple[ReadOutput, ...] = ()
+    generated_providers: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     warnings: NoRepr[tuple[str, ...]] = ()
 

@@ -37,14 +37,15 @@ from foretell.system.isolation.confinement import Confinement
 from foretell.system.tree import safe_join
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.driver import Terraform
+from foretell.terraform.graph.expressions import is_known, may_be_equal
 from foretell.terraform.graph.outputs import PlannedOutputs
-from foretell.terraform.graph.syntax import HclBlock, parse_file
+from foretell.terraform.graph.syntax import HclBlock, get_text, parse_file
 from foretell.terraform.graph.unit_dependencies import find_read_outputs
 from foretell.terraform.graph.units import UNIT_FILE, Unit
 from foretell.terraform.installation import LOCK_FILE
 from foretell.terraform.plan.approval import LOCAL_BACKEND, StackSetup, StateBackend
 from foretell.terraform.plan.parse import parse
-from foretell.terraform.stack import DATA_DIR, Stack, digest_directory
+from foretell.terraform.stack import DATA_DIR, Stack, digest_directory, read_module_files
 from foretell.terraform.terragrunt import wrapper
 from foretell.text.nested import find_strings, get_map
 from foretell.text.wording import join_names
@@ -209,6 +210,17 @@ class UnitCopy(Frozen):
                 if name not in self.unit.public_inputs and not is_predicted:
                     secrets.update(find_strings([value]))
         return frozenset(secrets - {""})
+
+    def list_generated_providers(self) -> tuple[str, ...]:
+        """Return a glob for each `provider` block in a generated file. Call this after `init`."""
+        providers: set[str] = set()
+        for path in self.unit.generated_files:
+            directory, pattern = posixpath.split(path)
+            module = self.module / (directory if is_known(directory) else "")
+            for name, text in read_module_files(self.tree, str(module)).items():
+                if may_be_equal(pattern, name):
+                    providers.update(_list_providers(name, text))
+        return tuple(sorted(providers))
 
     def locate_backend(self, backend: StateBackend) -> StateBackend:
         """If the state is a file below `root`, make its path relative to the unit's directory."""
@@ -464,6 +476,27 @@ def _install_wrapper(copy: UnitCopy, tmp: Path, unit_tools: UnitTools) -> None:
         "has_apply_hooks": bool(copy.unit.apply_hooks),
     }
     (copy.home / wrapper.CONFIG_FILE).write_text(json.dumps(config))
+
+
+def _list_providers(name: str, text: str) -> list[str]:
+    r"""Return the keys of a file's providers, or `*` if it may have any.
+
+    >>> _list_providers("a.tf", 'provider "aws" {}\nprovider "aws" { alias = "us" }')
+    ['aws', 'aws.us']
+    >>> _list_providers("a.tf.json", '{"provider": {"aws": {}}}')
+    ['*']
+    """
+    file = None if name.endswith(".json") else parse_file(text)
+    if file is None:
+        return ["*"] if "provider" in text else []
+
+    keys = []
+    for block in file.blocks:
+        if block.type == "provider":
+            alias = block.attributes.get("alias")
+            suffix = "." + get_text(alias).strip('"') if alias else ""
+            keys.append("".join(block.labels) + suffix)
+    return keys
 
 
 def _is_removed_option(variable: str) -> bool:
