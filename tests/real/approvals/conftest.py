@@ -17,6 +17,7 @@ from tests.support.forges.gitea_server import GiteaJob
 from tests.support.services.github import serve_github
 from tests.support.terraform.shop import KEY, GithubShop, Shop, serve
 from tests.support.terraform.stack_repository import StackRepository
+from tests.support.terraform.team import Team
 
 
 @pytest.fixture
@@ -68,3 +69,9 @@ def github(shop: Shop, tmp_path: Path) -> Iterator[GithubShop]:
         github = GithubShop(shop, fake, event)
         github.push()
         yield github
+
+
+@pytest.fixture
+def team(shop: Shop, github: GithubShop, real_tool, monkeypatch) -> Team:
+    monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
+    return Team(shop, github)

@@ -59,7 +59,7 @@ class GithubShop:
     fake: FakeGithub
     event: Path
 
-    def open(self, number: int, *, is_planned: bool = True, code: int = 0) -> None:
+    def open(self, number: int, *, is_planned: bool = True, code: int | None = 0) -> None:
         """Commit the work tree on a branch, plan it, and return to `main`."""
         stacks = self.shop.stacks
         stacks.git("switch", "-qc", f"pull-{number}")
