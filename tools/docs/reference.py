@@ -245,6 +245,7 @@ def format_reasons() -> Iterator[str]:
     sections = {
         "Reasons for an Unknown result": [x.reason for x in examples if x.hides_objects],
         "Reasons for an assumption": [x.reason for x in examples if x.is_assumption],
+        "Reasons for a warning": [x.reason for x in examples if x.is_warning],
         "Reasons for a note": [x.reason for x in examples if x.is_note],
     }
     yield from format_consequences()
