@@ -344,7 +344,7 @@ class PlanDocument(Document, kw_only=True):
 
 @derive(
     CommitReport,
-    omit="base is_whole approvers",
+    omit="base is_whole approvers destroyed",
     first="format_version headline conclusion risk files",
 )
 class CommitDocument(Document, kw_only=True):
