@@ -3,14 +3,15 @@
 A *request* is an entry that the change adds. An entry that the base has too was left behind by an
 earlier change:
 
-                   The change removes the stack    It adds the stack    Otherwise
+                   The change removes the stack    It adds the stack    The stack stays
     request        destroyed                       error                error
     left behind    not destroyed                   error                no effect
 
-A stack that came back under an old entry couldn't be requested again, so that is an error too.
+A stack under an old entry couldn't be requested later, which is why these are errors. So is a
+request that matches no stack.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
 from contextlib import suppress
 
 from foretell.discovery.target import Tool
@@ -71,7 +72,7 @@ def match_destroy_requests(
     marked = list(map(mark, all_inputs))
     left_behind = [entry for entry in head.destroy if entry in base.destroy]
     messages = (
-        *_describe_unmatched(requests, removed, in_base),
+        *_describe_wrong_requests(requests, removed, remaining=in_head - removed),
         *_describe_returning(left_behind, added=in_head - in_base),
     )
     problems = tuple(EntryProblem(message, fails=True, key="destroy") for message in messages)
@@ -105,30 +106,35 @@ def _locate_stacks(target: RevisionTarget) -> list[StackLocation]:
     return stacks
 
 
-def _describe_unmatched(
-    requests: Sequence[DestroyEntry],
-    removed: Collection[StackLocation],
-    in_base: Collection[StackLocation],
+def _describe_wrong_requests(
+    requests: Sequence[DestroyEntry], removed: Set[StackLocation], *, remaining: Set[StackLocation]
 ) -> Iterator[str]:
+    def suggest(stacks: Iterable[StackLocation]) -> str:
+        entries = (DestroyEntry.for_stack(stack, removed | remaining) for stack in stacks)
+        return join_names(sorted(f"`{entry}`" for entry in entries))
+
+    unrequested = [stack for stack in removed if not any(one.matches(stack) for one in requests)]
     for request in requests:
-        if any(map(request.matches, removed)):
+        matches_remaining = any(map(request.matches, remaining))
+        if matched := list(filter(request.matches, removed)):
+            if matches_remaining:
+                yield f"`{request}` also matches a stack that stays. Use {suggest(matched)} instead"
             continue
 
-        unrequested = (
-            stack for stack in removed if not any(entry.matches(stack) for entry in requests)
-        )
-        entries = sorted(f"`{DestroyEntry.for_stack(stack, in_base)}`" for stack in unrequested)
-        if any(map(request.matches, in_base)):
-            fix = "Also delete the stack's own files and its place in the inventory"
-        elif entries:
-            fix = f"Name one of those ({join_names(entries)})"
+        if matches_remaining:
+            fix = "Delete the stack's own files too, or remove the entry"
+        elif unrequested:
+            fix = f"Correct the entry: the change removes {suggest(unrequested)}"
         else:
-            fix = "Add it in the change that deletes the files of a stack which Foretell plans"
-        yield f"`{request}` matches no stack that this change removes. {fix}, or remove the entry"
+            fix = (
+                "Correct or remove the entry. If the removal is already merged, revert it, and "
+                "remove the stack again together with this entry"
+            )
+        yield f"`{request}` matches no stack that this change removes. {fix}"
 
 
 def _describe_returning(
-    left_behind: Sequence[DestroyEntry], *, added: Collection[StackLocation]
+    left_behind: Sequence[DestroyEntry], *, added: Set[StackLocation]
 ) -> Iterator[str]:
     for entry in left_behind:
         if any(map(entry.matches, added)):

@@ -68,15 +68,11 @@ def test_respelling_an_old_entry_requests_nothing(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("inventory", "deletions", "fix"),
     [
-        (f"{LIST}destroy: [db]", {}, "Also delete the stack's own files"),
-        (
-            "discovery: {stacks: {paths: {}}}\ndestroy: [db]",
-            {},
-            "Also delete the stack's own files",
-        ),
-        (f"{LIST}destroy: [bd]", {}, "Add it in the change that deletes the files"),
+        (f"{LIST}destroy: [db]", {}, "Delete the stack's own files too"),
+        ("discovery: {stacks: {paths: {}}}\ndestroy: [db]", {}, "Delete the stack's own files too"),
+        (f"{LIST}destroy: [bd]", {}, "already merged, revert it"),
         (f"{LIST}destroy: [.]", {"db": None}, "`{path: db, environment: prod/eu}`"),
-        (f"{LIST}destroy: [{{path: db, environment: eu}}]", {"db": None}, "Name one of those"),
+        (f"{LIST}destroy: [{{path: db, environment: eu}}]", {"db": None}, "Correct the entry"),
     ],
     ids=["still there", "only unlisted", "no stack", "a parent", "another environment"],
 )
@@ -89,6 +85,21 @@ def test_a_request_without_a_removed_stack_is_an_error(
     assert problem.fails
     assert fix in problem.message
     assert list_destroyed(change) == []
+
+
+def test_a_request_names_the_environment_if_another_stays(tmp_path: Path) -> None:
+    def list_environments(names: str) -> str:
+        options = "backendFiles: ['{{ environment.name }}.tfbackend']"
+        return f"discovery: {{stacks: {{{options}, paths: {{db: [{names}]}}}}}}\n"
+
+    for name in ("base", "head"):
+        write_files(tmp_path / name, {f"db/{one}.tfbackend": f'key = "{one}"' for one in "ab"})
+    edits = {"db/b.tfbackend": None, "foretell.yaml": f"{list_environments('a')}destroy: [db]"}
+
+    (problem,) = read(tmp_path, list_environments("a, b"), edits).destroy_problems
+
+    assert problem.fails
+    assert problem.message.endswith("Use `{path: db, environment: b}` instead")
 
 
 def test_a_pattern_is_refused() -> None:
