@@ -13,7 +13,7 @@ from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 
 _INSTANCE_KEY: Final = re.compile(r'\[(?:\d+|"(?:[^"\\]|\\.)*")\]')
 """`[0]`, or `["eu"]` with any escapes."""
-_MODULE_PATH: Final = re.compile(r"\A(?:module\.[^.]++\.)++")
+_MODULE_PATH: Final = re.compile(r"\A(?>module\.[^.]++\.)++")
 
 
 def find_provisioned_changes(plan: ParsedPlan, *, has_removed_provisioner: bool) -> list[str]:
