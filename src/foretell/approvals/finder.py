@@ -32,10 +32,11 @@ from foretell.approvals.decisions import (
 )
 from foretell.approvals.discussion import Discussion, find_overtakers, select_unfinished
 from foretell.approvals.protection import Protection, list_commits_before_merge
-from foretell.approvals.records import FailedApply, PlanRecord, RecordSigner
+from foretell.approvals.records import FailedApply, RecordSigner
 from foretell.approvals.schedule import (
     Graph,
     StackProgress,
+    StackState,
     format_stack_name,
     list_reachable,
 )
@@ -44,7 +45,7 @@ from foretell.approvals.stacks import ComparedStacks, MergedRepository, MergedTa
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.model.approvers import ApproverRule, TeamMembers
 from foretell.model.pull_request_history import CommentReaction, MergedPullRequest
 from foretell.planning.approvers import check_environments
@@ -55,6 +56,7 @@ from foretell.system.git.changes import (
     read_parents,
 )
 
+_APPLIED_STATES: Final = (StackState.APPLIED, StackState.UP_TO_DATE)
 _WINDOW: Final = 30
 """A run stops looking back after this many pull requests in a row that have no recorded work left.
 
@@ -380,6 +382,9 @@ class MergeFinder:
         if discussion.progress:
             finished.update(discussion.progress.finished)
         targets = {name: at_tip.targets[name] for name in names - finished.keys()}
+        doubted = _list_doubted_states(discussions[discussions.index(discussion) :])
+        for name in doubted & targets.keys():
+            targets[name] = replace(targets[name], may_take_over=True)
 
         commits = await retry_request(partial(self.history.list_commits, pull.number))
         contributors = await find_contributors(commits, self.repository.root)
@@ -394,7 +399,7 @@ class MergeFinder:
             requirements,
             contributors=contributors,
             cutoff=self.cutoff,
-            unreviewable=_list_unreviewable(targets, record),
+            unreviewable=_list_unreviewable(targets, doubted),
         )
 
         signer = self.make_signer(pull.number)
@@ -483,14 +488,29 @@ def _list_claimed(discussion: Discussion, merge: Merge | None) -> list[str]:
     return [*claimed, *(merge.targets if merge else ())]
 
 
+def _list_doubted_states(newest_first: Sequence[Discussion]) -> set[str]:
+    """Return the stacks whose state a plan has doubted, and that weren't applied since.
+
+    Only the pull request that adds a stack gets the warning, but a later one may claim the stack.
+    """
+    doubted = set[str]()
+    for discussion in reversed(newest_first):
+        if record := discussion.head_record:
+            doubted.update(record.shared_states)
+        if progress := discussion.progress:
+            finished = progress.finished.items()
+            doubted -= {name for name, one in finished if one.state in _APPLIED_STATES}
+    return doubted
+
+
 def _list_unreviewable(
-    targets: Mapping[str, MergedTarget], record: PlanRecord | None
+    targets: Mapping[str, MergedTarget], doubted: Collection[str]
 ) -> dict[str, str]:
     """Return the stacks for which a review isn't enough, each with the reason."""
     reasons = {}
     for name, target in targets.items():
         if target.destroys:
             reasons[name] = "it was removed with a request in `destroy`, so this plan destroys it"
-        elif target.shares_state_with or (record and name in record.shared_states):
+        elif target.shares_state_with or name in doubted:
             reasons[name] = "a review isn't enough, because its state may be another stack's"
     return reasons

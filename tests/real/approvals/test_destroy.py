@@ -360,6 +360,21 @@ def test_a_review_does_not_let_a_pasted_unit_take_over_a_state(team: Team, code:
     assert (team.states / "db").read_text() != before
 
 
+def test_a_later_review_does_not_cover_a_takeover_that_waits(team: Team) -> None:
+    config = use_unknown_key(team, "db")
+    team.write_unit("db", config=config)
+    team.deploy()
+    team.write_unit("cache", config=config)
+    team.merge()
+
+    team.write_unit("cache", resource("cache", "input = 1"), config)
+    team.merge()
+    team.shop.run("apply", 2)
+
+    assert team.list_resources("db") == ["db"]
+    assert TAKEOVER in team.github.read(3)[-1]
+
+
 def test_an_edit_of_an_unknown_key_may_take_over_a_state(team: Team) -> None:
     def use_state(name: str) -> str:
         return re.sub(
