@@ -436,9 +436,9 @@ class MergeFinder:
             return at_merge.removals
 
         record = discussion.head_record
-        own = (await self._compare(parents[0], commit)).removals
-        own.update(record.removals if record else {})
-        return {name: own[name] for name in at_merge.removals if name in own}
+        proven = (await self._compare(parents[0], commit)).removals
+        proven.update(record.removals if record else {})
+        return {name: proven[name] for name in at_merge.removals if name in proven}
 
     async def _compare(self, base: str, head: str) -> ComparedStacks:
         """Compare two commits. If an inventory is invalid, return the tip's stacks as unchanged.

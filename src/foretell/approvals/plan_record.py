@@ -268,21 +268,20 @@ def _choose_step(stack: _PlannedStack, plan: PlanDigests | None) -> str | None:
 
     This predicts the decisions of `StackApplier.apply`, and of `skips.py`.
     """
-    is_removed = stack.is_removed
     if plan == NO_CHANGES:
         return None
-    if is_removed and not stack.destroys:
+    if stack.is_removed and not stack.destroys:
         return _SKIPPED_STEP
-    if plan is not None and is_removed:
-        return _DESTROY_STEP
     if plan is not None:
+        if stack.destroys:
+            return _DESTROY_STEP
         return _SHARED_STATE_STEP if stack.may_share_state else None
 
     reasons = stack.reasons
     if Reason.MISSING_SETTING in reasons:
         return _REFUSED_STEP
     # A removed stack has no upstreams, so the other stack is one that may take over its state.
-    if Reason.UNSUPPORTED in reasons or (is_removed and Reason.OTHER_STACK in reasons):
+    if Reason.UNSUPPORTED in reasons or (stack.is_removed and Reason.OTHER_STACK in reasons):
         return _SKIPPED_STEP
     return _REPLANNED_STEP
 
@@ -320,7 +319,7 @@ def _find_stacks(report: CommitReport) -> dict[str, _PlannedStack]:
             for invocation in target.invocations:
                 if invocation.agent.type != TerraformAgent.type:
                     continue
-                stacks.append(_PlannedStack(target, invocation, invocation.id in report.destroyed))
+                stacks.append(_PlannedStack(target, invocation, invocation.id in report.to_destroy))
                 coordinates.append(
                     StackCoordinates(
                         deployment_slug=plan.deployment_slug,

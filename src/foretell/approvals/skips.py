@@ -43,15 +43,17 @@ def _explain_skip(
 ) -> str | None:
     if name in at_tip.heirs:
         return f"removed, but {at_tip.heirs[name]}"
-    if name in removals and not removals[name]:
-        return "removed without a request in `destroy`, so its resources stay"
 
     target = at_tip.targets.get(name)
-    if name in removals and not (target and target.destroys):
-        is_back = target is not None and not target.is_removed
-        cause = "has the stack again" if is_back else "no longer has its entry in `destroy`"
-        return f"the destruction is skipped, because the branch {cause}"
-    if name not in removals and target and target.is_removed:
+    if name in removals:
+        is_requested = removals[name]
+        if not is_requested:
+            return "removed without a request in `destroy`, so its resources stay"
+        if not (target and target.destroys):
+            is_back = target is not None and not target.is_removed
+            cause = "has the stack again" if is_back else "no longer has its entry in `destroy`"
+            return f"the destruction is skipped, because the branch {cause}"
+    elif target and target.is_removed:
         return "the branch no longer has it, and this pull request doesn't destroy it"
 
     if name in claims:

@@ -4,7 +4,7 @@ Start at `MergedRepository.compare`. A stack is identified by its name, such as 
 which the plan job derives in the same way (`name_stacks`).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from foretell.approvals.protection import StackIdentity
@@ -14,7 +14,7 @@ from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, load_revision, read_inventories
 from foretell.engine.in_memory import PlanRunner
 from foretell.errors import InvalidRequest
-from foretell.frozen import Frozen, replace
+from foretell.frozen import Frozen
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.approvers import ApproverRule
@@ -137,15 +137,7 @@ class MergedRepository(Frozen):
         targets = {}
         readers: dict[str, list[str]] = {name: [] for name in unique_names}
         for key, name in names.items():
-            targets[name] = _make_target(stacks, key, inventory)
-            if targets[name].destroys and (users := stacks.list_remaining_readers(key)):
-                held_for = join_names(list(map(label, users)))
-                verb = "depend" if users[1:] else "depends"
-                if not all(user.is_certain for user in users):
-                    verb = "may depend"
-                targets[name] = replace(
-                    targets[name], held_for=f"{held_for}, which {verb} on its state"
-                )
+            targets[name] = _make_target(stacks, key, inventory, label)
             for link in graph.list_all_links(key):
                 readers[names[link.upstream]].append(name)
 
@@ -214,8 +206,14 @@ def _locate(context: DispatchContext) -> StackCoordinates:
     )
 
 
-def _make_target(stacks: RepositoryStacks, key: str, inventory: LoadedInventory) -> MergedTarget:
+def _make_target(
+    stacks: RepositoryStacks,
+    key: str,
+    inventory: LoadedInventory,
+    label: Callable[[StateUser], str],
+) -> MergedTarget:
     stack = stacks.stacks[key]
+    readers = stacks.list_remaining_readers(key) if stack.destroys else ()
     environment = str(stack.context.side.environment["name"])
     interface = stack.interface
     return MergedTarget(
@@ -225,6 +223,15 @@ def _make_target(stacks: RepositoryStacks, key: str, inventory: LoadedInventory)
         rank=rank_environment(inventory, environment),
         problems=stack.problems,
         ambiguity_if_no_state=stack.ambiguity_if_no_state,
+        held_for=_describe_readers(readers, label) if readers else None,
         shares_state_with=stacks.list_sharing(key),
         may_take_over=stack.has_new_address and not stacks.is_moved(key),
     )
+
+
+def _describe_readers(readers: Sequence[StateUser], label: Callable[[StateUser], str]) -> str:
+    """Return a phrase such as "app / prod, which depends on its state"."""
+    verb = "depend" if readers[1:] else "depends"
+    if not all(reader.is_certain for reader in readers):
+        verb = "may depend"
+    return f"{join_names(list(map(label, readers)))}, which {verb} on its state"

@@ -59,7 +59,7 @@ class TerragruntUnits:
 def _list_revisions(directory: str, files: RepositoryFiles) -> set[int]:
     """Return the indexes of the revisions that deploy a directory, with or without Terragrunt.
 
-    Deleting `vpc/terragrunt.hcl` doesn't destroy anything if `vpc/main.tf` has its own backend.
+    Deleting `vpc/terragrunt.hcl` doesn't remove the stack if `vpc/main.tf` has its own backend.
     """
     suffixes = (*UNIT_FILES, ".tf") if _has_state(directory, files) else UNIT_FILES
     paths = (path for path in files.list_children(directory) if path.endswith(suffixes))

@@ -75,7 +75,7 @@ class PlanInputs:
         searches_policies: Only search for admission policies: see `planning/peer_policies.py`.
         policy_peers: The deployments in which that search has found some, by `Target.key`.
         shown_files: The changed files that some target shows: see `planning/unseen_edits.py`.
-        destroyed: The `Target.key` of each removed stack to destroy: see `planning/destroy.py`.
+        to_destroy: The `Target.key` of each removed stack to destroy: see `planning/destroy.py`.
     """
 
     deployment: Deployment
@@ -95,7 +95,7 @@ class PlanInputs:
     searches_policies: bool = False
     policy_peers: Mapping[tuple[str, str], tuple[str, ...]] = field(default_factory=dict)
     shown_files: tuple[str, ...] = ()
-    destroyed: frozenset[tuple[str, str]] = frozenset()
+    to_destroy: frozenset[tuple[str, str]] = frozenset()
 
     @property
     def is_trusted(self) -> bool:

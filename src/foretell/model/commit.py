@@ -86,7 +86,7 @@ class CommitReport:
             include the hashes that are withheld from the results of blocked targets.
         has_guessed_stacks: Whether auto-detection has chosen the Terraform stacks.
         approvers: In CI, the approval rules of both the base and the head.
-        destroyed: The removed Terraform stacks that the change asks to destroy.
+        to_destroy: The removed Terraform stacks that the change asks to destroy.
     """
 
     tag: str
@@ -105,7 +105,7 @@ class CommitReport:
     approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)
     entry_problems: tuple[EntryProblem, ...] = ()
     has_guessed_stacks: bool = field(default=False, compare=False)
-    destroyed: frozenset[InvocationId] = field(default=frozenset(), compare=False)
+    to_destroy: frozenset[InvocationId] = field(default=frozenset(), compare=False)
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":

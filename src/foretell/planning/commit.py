@@ -131,7 +131,7 @@ async def conclude_commit(
         approvals=approvals,
         lists_files=True,
         has_guessed_stacks=change.is_discovered and not change.discovery.stacks,
-        destroyed=frozenset(planner.destroyed),
+        to_destroy=frozenset(planner.to_destroy),
     )
 
     # A server assesses the risk again whenever it reads the report, as an override can change it.

@@ -33,7 +33,7 @@ from foretell.text.wording import join_names
 
 
 class MatchedRequests(Frozen):
-    """The inputs of a change with their `destroyed` stacks, and the wrong entries."""
+    """The inputs of a change with their stacks `to_destroy`, and the wrong entries."""
 
     all_inputs: Sequence[PlanInputs]
     problems: tuple[EntryProblem, ...] = ()
@@ -57,17 +57,17 @@ def match_destroy_requests(
         for target in new_targets.values():
             in_head.update(_locate_stacks(target))
 
-        destroyed = set()
+        to_destroy = set()
         for key, target in old_targets.items():
             stacks = _locate_stacks(target)
             in_base.update(stacks)
             if stacks and key not in new_targets:
                 removed.update(stacks)
                 if all(any(entry.matches(stack) for entry in requests) for stack in stacks):
-                    destroyed.add(key)
+                    to_destroy.add(key)
 
         base_configs = tuple(map(mark, inputs.base_configs))
-        return replace(inputs, destroyed=frozenset(destroyed), base_configs=base_configs)
+        return replace(inputs, to_destroy=frozenset(to_destroy), base_configs=base_configs)
 
     marked = list(map(mark, all_inputs))
     left_behind = [entry for entry in head.destroy if entry in base.destroy]

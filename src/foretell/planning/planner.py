@@ -30,7 +30,7 @@ class Planner:
         invocations: Collects each call of an agent for a target, over all calls of `plan`. The
             copy from `only_affected` shares it.
         results: Collects the results in the same way. Unlike reports, they have the whole objects.
-        destroyed: Collects the invocations that plan to destroy a Terraform stack.
+        to_destroy: Collects the invocations that plan to destroy a Terraform stack.
     """
 
     runner: PlanRunner
@@ -40,7 +40,7 @@ class Planner:
     progress: ProgressCallback = ignore_progress
     invocations: dict[InvocationId, Invocation] = field(default_factory=dict, repr=False)
     results: dict[ResultId, KindResult] = field(default_factory=dict, repr=False)
-    destroyed: set[InvocationId] = field(default_factory=set, repr=False)
+    to_destroy: set[InvocationId] = field(default_factory=set, repr=False)
 
     @property
     def isolation(self) -> Isolation:
@@ -57,7 +57,7 @@ class Planner:
         prepared = await asyncio.gather(*map(self.prepare, all_inputs))
         await self.runner.introduce_peers(prepared, peers)
         contexts = (context for plan in prepared for context in plan.list_contexts())
-        self.destroyed.update(context.invocation_id for context in contexts if context.destroys)
+        self.to_destroy.update(context.invocation_id for context in contexts if context.destroys)
 
         names = {inputs.deployment.name for inputs in all_inputs}
         progress = sum_progress(self.progress, len(names))

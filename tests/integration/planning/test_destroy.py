@@ -37,7 +37,7 @@ def read(root: Path, inventory: str, edits: Files) -> PlannedChange:
 
 
 def list_destroyed(change: PlannedChange) -> list[str]:
-    return sorted(name for inputs in change.all_inputs for _, name in inputs.destroyed)
+    return sorted(name for inputs in change.all_inputs for _, name in inputs.to_destroy)
 
 
 @pytest.mark.parametrize(

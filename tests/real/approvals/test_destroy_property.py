@@ -7,6 +7,7 @@ import os
 import random
 import shutil
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 import yaml
@@ -93,7 +94,7 @@ class History:
             file.parent.name: os.path.basename(file.read_text().split('"')[3]) for file in files
         }
 
-    def read_inventory(self) -> dict:
+    def read_inventory(self) -> dict[str, Any]:
         return dict(yaml.safe_load((self.root / "foretell.yaml").read_text()))
 
     def edit_inventory(self, *, add: str = "", drop: str = "", request: str = "") -> None:

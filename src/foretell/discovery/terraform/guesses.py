@@ -161,7 +161,7 @@ class VariantGuesser:
         return None
 
     def _has_environment_files(self, directory: str) -> bool:
-        """Check all revisions, so that adding a first `qa.tfvars` destroys no workspace."""
+        """Check all revisions, so that adding a first `qa.tfvars` removes no workspace."""
         return any(file.environment for file in self._files_by_module.get(directory, ()))
 
 

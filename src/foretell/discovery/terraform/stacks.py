@@ -9,7 +9,7 @@ This *stack list* declares two stacks:
 
 If the inventory has a list, only its directories are planned. Otherwise, stacks are detected from
 `atlantis.yaml` and file names. Each revision is read with its own list, so a pull request can add
-a stack. But editing the list can't destroy or rename a stack (`_carry_over_stacks`), or give it an
+a stack. But editing the list can't remove or rename a stack (`_carry_over_stacks`), or give it an
 environment's credentials (`may_use_credentials`).
 """
 
@@ -205,12 +205,12 @@ def _carry_over_stacks(
 ) -> tuple[list[FoundStack], list[FoundStack]]:
     """Return the stacks to plan at the base and at the head, given one directory's listed ones.
 
-    An edit of `discovery.stacks` or `atlantis.yaml` must not destroy or rename a stack. A stack
-    that only the base revision has is planned for destruction, and policy rules and credentials
-    select a stack by its environment. Suppose a pull request removes `prod` from `db: [dev, prod]`:
+    An edit of `discovery.stacks` or `atlantis.yaml` must not remove or rename a stack. No rule
+    judges a removed stack, and policy rules and credentials select a stack by its environment.
+    Suppose a pull request removes `prod` from `db: [dev, prod]`:
 
     - If it lists the same state as `sandbox`, that stack keeps the name `prod`.
-    - If it deletes `db/prod.tfvars`, the only file specific to `prod`, the stack is destroyed.
+    - If it deletes `db/prod.tfvars`, the only file specific to `prod`, the stack is removed.
     - Otherwise, the stack is still planned in both revisions.
     """
     old_names = {stack.names for stack in old_stacks}
@@ -228,7 +228,7 @@ def _carry_over_stacks(
             head_stacks[head_stacks.index(renamed)] = replace(renamed, names=old.names)
             continue
 
-        # Unlisting a whole directory destroys nothing, even if files are deleted too.
+        # Unlisting a whole directory removes no stack, even if files are deleted too.
         if new_stacks and _are_deleted(_list_exclusive_files(old, old_stacks), base, head):
             continue
 

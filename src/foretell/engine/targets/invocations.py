@@ -136,7 +136,7 @@ class InvocationBuilder:
             compare=self._compare,
             revisions=revisions,
             plans_all=self._plan.request.plans_all,
-            destroys=pair.target.key in inputs.destroyed,
+            destroys=pair.target.key in inputs.to_destroy,
             assumption=inputs.assumptions.get(pair.target.resource.identifier),
             record_diagnostics=record_diagnostics,
             amendments=inputs.amendments.get(pair.target.key, ()),

@@ -344,7 +344,7 @@ class PlanDocument(Document, kw_only=True):
 
 @derive(
     CommitReport,
-    omit="base is_whole approvers destroyed",
+    omit="base is_whole approvers to_destroy",
     first="format_version headline conclusion risk files",
 )
 class CommitDocument(Document, kw_only=True):

@@ -106,7 +106,7 @@ class StackGraph:
     def list_predecessors(self) -> dict[str, list[str]]:
         """Return the stacks to apply before each stack, in an order in which all can be applied.
 
-        A removed stack is destroyed before its upstreams change. Raises InvalidRequest for a cycle.
+        A removed stack comes before its upstreams. Raises InvalidRequest for a cycle.
         """
         before: dict[str, list[str]] = {name: [] for name in self.nodes}
         for name, links in self.links.items():

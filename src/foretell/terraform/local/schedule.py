@@ -237,7 +237,7 @@ class StackSchedule:
 
     async def _wait_for_upstreams(self, name: str) -> UpstreamEffect:
         """Plan the stack's upstreams, and return their effect on it."""
-        if self._graph.nodes[name].is_removed:  # it is destroyed before its upstreams change
+        if self._graph.nodes[name].is_removed:  # it comes before its upstreams
             return UpstreamEffect()
         if error := self.stacks.stacks[name].error:
             raise AgentRejected(error)

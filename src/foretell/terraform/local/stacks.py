@@ -99,7 +99,7 @@ class RepositoryStacks(Frozen):
         ]
 
     def list_remaining_readers(self, name: str) -> list[StateUser]:
-        """Return the head's root modules that read a stack, directly or through removed ones."""
+        """Return the head's root modules that read a stack, even through destroyed ones."""
 
         def list_links(upstream: str) -> Iterator[tuple[str, StackLink]]:
             for reader in self.stacks:
