@@ -253,6 +253,18 @@ data "terraform_remote_state" "other" {
 }
 resource "terraform_data" "app" { input = data.terraform_remote_state.other.outputs.network }
 """
+CHECK = """\
+check "network" {
+  data "terraform_remote_state" "checked" {
+    backend = "local"
+    config  = { path = "STATE" }
+  }
+  assert {
+    condition     = data.terraform_remote_state.checked.outputs.network != ""
+    error_message = "There is no network."
+  }
+}
+"""
 
 
 def test_a_saved_plan_lacks_the_outputs_of_other_states(
@@ -270,8 +282,9 @@ def test_a_saved_plan_lacks_the_outputs_of_other_states(
     reader = READER.replace("STATE", str(state))
     shop.write("infra/main.tf", reader + 'module "child" { source = "./child" }')
     shop.write("infra/child/main.tf", reader)
+    shop.write("infra/check.tf", CHECK.replace("STATE", str(state)))
 
-    plan("--terraform-json", str(saved))
+    plan("--terraform-json", str(saved), secrets=["canary"])
 
     text = (saved / "infra+prod+infra.foretell.json").read_text()
     assert_absent("canary", text)
@@ -298,13 +311,25 @@ EOF
 """
 
 
+@pytest.mark.parametrize(
+    "config",
+    [
+        GENERATED_PROVIDER,
+        'locals { common = read_terragrunt_config("../common.hcl") }\n'
+        "generate = local.common.generate\n",
+        GENERATED_PROVIDER.replace('"provider.tf"', '"${get_terragrunt_dir()}/provider.tf"'),
+    ],
+    ids=["block", "attribute", "absolute path"],
+)
+@pytest.mark.usefixtures("tool")
 def test_a_generated_provider_is_masked_without_blinding_checkov(
-    shop: StackRepository, tool: Path, plan: Plan, saved: Path, real_tool: RealTool, monkeypatch
+    shop: StackRepository, plan: Plan, saved: Path, real_tool: RealTool, monkeypatch, config: str
 ) -> None:
     monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
     monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(install_providers(["aws"])))
     shop.write("foretell.yaml", STACKS % ("TF_CLI_CONFIG_FILE", "prod"))
-    shop.write("infra/terragrunt.hcl", GENERATED_PROVIDER)
+    shop.write("common.hcl", GENERATED_PROVIDER)
+    shop.write("infra/terragrunt.hcl", config)
     shop.write("infra/setup.tf", format_requirements(["aws"]) + format_backend(shop))
     shop.commit()
     provider, start, group = SECURITY_GROUP.partition("resource ")

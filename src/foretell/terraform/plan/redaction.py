@@ -275,18 +275,29 @@ def _select_other_sections(document: Mapping[str, Any]) -> dict[str, Any]:
     return _omit_sections(document, omitted)
 
 
-def _find_read_outputs(
-    document: Mapping[str, Any], module: FieldPath = ("prior_state", "values", "root_module")
-) -> Iterator[FieldPath]:
-    """Yield where the prior state has the outputs of other states, which lose their marks there."""
-    resources = get_map(get_at(document, module)).get("resources")
-    for index, resource in enumerate(resources if isinstance(resources, list) else ()):
-        if get_map(resource).get("type") == REMOTE_STATE:
-            yield *module, "resources", index, "values", "outputs"
+def _find_read_outputs(document: Mapping[str, Any]) -> Iterator[FieldPath]:
+    """Yield where a plan has the outputs of other states, which lose their marks there."""
 
-    children = get_map(get_at(document, module)).get("child_modules")
-    for index in range(len(children) if isinstance(children, list) else 0):
-        yield from _find_read_outputs(document, (*module, "child_modules", index))
+    def search_module(module: FieldPath) -> Iterator[FieldPath]:
+        for resource in _find_items(document, (*module, "resources")):
+            if get_at(document, (*resource, "type")) == REMOTE_STATE:
+                yield *resource, "values", "outputs"
+        for child in _find_items(document, (*module, "child_modules")):
+            yield from search_module(child)
+
+    yield from search_module(("prior_state", "values", "root_module"))
+
+    # A data source in a `check` block is read again during the apply, so it's also a change.
+    yield from search_module(("planned_values", "root_module"))
+    for change in _find_items(document, ("resource_changes",)):
+        if get_at(document, (*change, "type")) == REMOTE_STATE:
+            yield from ((*change, "change", side, "outputs") for side in ("before", "after"))
+
+
+def _find_items(document: Mapping[str, Any], path: FieldPath) -> list[FieldPath]:
+    """Return the path of each item of the list at `path`, or none for any other value."""
+    items = get_at(document, path)
+    return [(*path, index) for index in range(len(items))] if isinstance(items, list) else []
 
 
 def _find_provider_constants(

@@ -37,7 +37,7 @@ from foretell.system.isolation.confinement import Confinement
 from foretell.system.tree import safe_join
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.driver import Terraform
-from foretell.terraform.graph.expressions import is_known, may_be_equal
+from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_file
 from foretell.terraform.graph.unit_dependencies import find_read_outputs
@@ -211,15 +211,19 @@ class UnitCopy(Frozen):
                     secrets.update(find_strings([value]))
         return frozenset(secrets - {""})
 
-    def list_generated_providers(self) -> tuple[str, ...]:
-        """Return a glob for each `provider` block in a generated file. Call this after `init`."""
+    def list_generated_providers(self, checkout: Path) -> tuple[str, ...]:
+        """Return a glob for each `provider` block that isn't from a file in `checkout`.
+
+        Call this after `init`. It compares texts, because a config can generate files in many ways.
+        """
+        committed: set[str] = set()
+        for directory in (self.unit.directory, *self.unit.sources):
+            committed.update(read_module_files(checkout, directory).values())
+
         providers: set[str] = set()
-        for path in self.unit.generated_files:
-            directory, pattern = posixpath.split(path)
-            module = self.module / (directory if is_known(directory) else "")
-            for name, text in read_module_files(self.tree, str(module)).items():
-                if may_be_equal(pattern, name):
-                    providers.update(_list_providers(name, text))
+        for name, text in read_module_files(self.tree, str(self.module)).items():
+            if text not in committed and name.endswith(CONFIGURATION_SUFFIXES):
+                providers.update(_list_providers(name, text))
         return tuple(sorted(providers))
 
     def locate_backend(self, backend: StateBackend) -> StateBackend:
