@@ -280,10 +280,10 @@ def _choose_step(stack: _PlannedStack, plan: PlanDigests | None) -> str | None:
     reasons = stack.reasons
     if Reason.MISSING_SETTING in reasons:
         return _REFUSED_STEP
-    # A removed stack has no upstreams, so the other stack is one that may take over its state.
-    if Reason.UNSUPPORTED in reasons or (stack.is_removed and Reason.OTHER_STACK in reasons):
-        return _SKIPPED_STEP
-    return _REPLANNED_STEP
+    if stack.destroys:
+        # A removed stack has no upstreams, so the other stack is one that may take over its state.
+        return _SKIPPED_STEP if Reason.OTHER_STACK in reasons else _DESTROY_STEP
+    return _SKIPPED_STEP if Reason.UNSUPPORTED in reasons else _REPLANNED_STEP
 
 
 async def _describe_void_reviews(record: PlanRecord, conversation: Conversation) -> str:

@@ -56,8 +56,9 @@ class Planner:
         """
         prepared = await asyncio.gather(*map(self.prepare, all_inputs))
         await self.runner.introduce_peers(prepared, peers)
-        contexts = (context for plan in prepared for context in plan.list_contexts())
-        self.to_destroy.update(context.invocation_id for context in contexts if context.destroys)
+        for plan in prepared:
+            requested = (one for one in plan.targets if one.target.key in plan.inputs.to_destroy)
+            self.to_destroy.update(run.id for target in requested for run in target.invocations)
 
         names = {inputs.deployment.name for inputs in all_inputs}
         progress = sum_progress(self.progress, len(names))
