@@ -72,7 +72,7 @@ def match_destroy_requests(
     marked = list(map(mark, all_inputs))
     left_behind = [entry for entry in head.destroy if entry in base.destroy]
     messages = (
-        *_describe_wrong_requests(requests, removed, remaining=in_head - removed),
+        *_describe_wrong_requests(requests, in_base, removed=removed, remaining=in_head - removed),
         *_describe_returning(left_behind, added=in_head - in_base),
     )
     problems = tuple(EntryProblem(message, fails=True, key="destroy") for message in messages)
@@ -107,7 +107,11 @@ def _locate_stacks(target: RevisionTarget) -> list[StackLocation]:
 
 
 def _describe_wrong_requests(
-    requests: Sequence[DestroyEntry], removed: Set[StackLocation], *, remaining: Set[StackLocation]
+    requests: Sequence[DestroyEntry],
+    in_base: Set[StackLocation],
+    *,
+    removed: Set[StackLocation],
+    remaining: Set[StackLocation],
 ) -> Iterator[str]:
     def suggest(stacks: Iterable[StackLocation]) -> str:
         entries = (DestroyEntry.for_stack(stack, removed | remaining) for stack in stacks)
@@ -121,10 +125,12 @@ def _describe_wrong_requests(
                 yield f"`{request}` also matches a stack that stays. Use {suggest(matched)} instead"
             continue
 
-        if matches_remaining:
-            fix = "Delete the stack's own files too, or remove the entry"
-        elif unrequested:
+        if unrequested:
             fix = f"Correct the entry: the change removes {suggest(unrequested)}"
+        elif matches_remaining:
+            fix = "Remove the entry, or else both the stack's own files and its place in the list"
+        elif any(map(request.matches, in_base)):
+            fix = "This one is moved. Remove the entry, or add the new directory in another change"
         else:
             fix = (
                 "Correct or remove the entry. If the removal is already merged, revert it, and "

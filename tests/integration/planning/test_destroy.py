@@ -68,8 +68,8 @@ def test_respelling_an_old_entry_requests_nothing(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("inventory", "deletions", "fix"),
     [
-        (f"{LIST}destroy: [db]", {}, "Delete the stack's own files too"),
-        ("discovery: {stacks: {paths: {}}}\ndestroy: [db]", {}, "Delete the stack's own files too"),
+        (f"{LIST}destroy: [db]", {}, "both the stack's own files"),
+        ("discovery: {stacks: {paths: {}}}\ndestroy: [db]", {}, "both the stack's own files"),
         (f"{LIST}destroy: [bd]", {}, "already merged, revert it"),
         (f"{LIST}destroy: [.]", {"db": None}, "`{path: db, environment: prod/eu}`"),
         (f"{LIST}destroy: [{{path: db, environment: eu}}]", {"db": None}, "Correct the entry"),

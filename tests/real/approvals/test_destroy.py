@@ -390,6 +390,28 @@ def test_an_edit_of_an_unknown_key_may_take_over_a_state(team: Team) -> None:
     assert TAKEOVER in team.propose()
 
 
+def test_a_request_in_the_first_inventory_is_announced(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+    team.stacks.git("rm", "-q", "foretell.yaml")
+    team.github.push()
+
+    team.remove("db")
+    team.stacks.write("foretell.yaml", f"{LIST}destroy: [live/dev/db]\n")
+
+    assert "A review isn't enough to destroy db / dev" in team.propose()
+
+
+def test_a_move_is_not_destroyed_on_request(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+
+    team.remove("db", request="live/dev/db")
+    team.write("orders", resource("db"), state="db")
+
+    assert "This one is moved" in team.propose(code=1)
+
+
 def test_a_review_covers_a_move_and_an_import(team: Team) -> None:
     team.write("db")
     team.deploy()

@@ -38,7 +38,8 @@ def describe_unmanaged(addresses: Sequence[str] | None, entry: DestroyEntry) -> 
 
     detail = (
         f"this stack is removed, and no longer manages {resources}. Nothing is destroyed. To "
-        f"destroy them, only if nothing else uses them, add `destroy: [{entry}]` to the inventory"
+        f"destroy them, only if nothing else uses them, add `destroy: [{entry}]` to the inventory, "
+        "or extend that list"
     )
     return StackOutcome(diagnostics=(Diagnostic(Reason.UNMANAGED, detail),))
 
