@@ -20,7 +20,6 @@ _WARNINGS: Final = {
     "argocd.not_deleted": "cannot delete the temporary Application {application}: {error}",
     "network.not_restricted": "{reason}",
     "plan.crashed": "internal error at:\n{stack_trace}",
-    "report.refused": "GitHub refused the {what}: {error}",
     "terraform_cloud.not_canceled": "cannot cancel the run {run}: {hint}",
 }
 """The message for each event name. The placeholders are fields of the event."""

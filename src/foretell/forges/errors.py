@@ -15,6 +15,10 @@ class CredentialsRejected(Forbidden):
     """Status 401. Unlike a missing permission, this can be temporary."""
 
 
+class CredentialsRecentlyRejected(Unavailable):
+    """Status 401, while it may still be a brief failure of the forge."""
+
+
 def make_status_error(response: Response, message: str) -> ForetellError:
     """Return the error for a response's HTTP status. The caller must handle rate limits first."""
     match response.status:

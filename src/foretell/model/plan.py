@@ -24,6 +24,7 @@ from urllib.parse import quote
 
 from foretell.errors import IllegalTransition
 from foretell.frozen import replace
+from foretell.model.delivery import ReportDelivery
 
 WorkspaceId = NewType("WorkspaceId", str)  # a tenant of the server, not a Terraform workspace
 DeploymentId = NewType("DeploymentId", str)  # an application or Terraform module
@@ -202,6 +203,7 @@ class Plan:
         shown_as: For a refresh with an unchanged result, the earlier plan that GitHub links to.
         unread_files: For the webhook's plans, the unread files that may be deployment input.
         outage: The temporary problem because of which the server will repeat this plan.
+        delivery: None until a worker has tried to report the plan on GitHub.
     """
 
     id: PlanId
@@ -222,6 +224,7 @@ class Plan:
     shown_as: PlanId | None = None
     unread_files: tuple[UnreadFile, ...] = ()
     outage: str | None = None
+    delivery: ReportDelivery | None = None
 
     @property
     def is_interrupted_refresh(self) -> bool:

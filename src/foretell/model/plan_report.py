@@ -5,6 +5,7 @@ from datetime import datetime
 
 from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion, choose_conclusion
+from foretell.model.delivery import ReportDelivery
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
 from foretell.model.push import PushChanges
 from foretell.model.rollup import TargetRollup
@@ -30,6 +31,7 @@ class PlanReport:
         url: The plan's web page, if the server has a public URL.
         is_outdated: Whether a record, the inventory or a policy has changed since its request.
         waits: While a server computes the plan, what its targets are waiting for.
+        delivery: Set only in a report from the API, because it changes after the plan has ended.
     """
 
     id: PlanId
@@ -53,6 +55,7 @@ class PlanReport:
     url: str = ""
     is_outdated: bool = False
     waits: tuple[Wait, ...] = field(default=(), compare=False)
+    delivery: ReportDelivery | None = None
 
     def __post_init__(self) -> None:
         # A failed plan's unsettled targets still have the status `computing`, so mark them stopped.

@@ -28,7 +28,7 @@ from foretell.model.digest import digest_with_key
 from foretell.policy.opa import Opa
 from foretell.server.metrics import create_series, record_github_failure
 from foretell.server.plans.repository_planner import RepositoryPlanner
-from foretell.server.reporting.reporter import make_reporters
+from foretell.server.reporting.reporter import make_reporter
 from foretell.server.store.postgres import Store, open_database, open_store
 from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue
@@ -121,7 +121,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 store=store,
                 agents=agents,
                 validator=validator,
-                reporters=make_reporters(settings, store, github, key),
+                reporter=make_reporter(settings, store, github, key),
                 selectors=Selectors(isolation),
                 secrets=tools.secrets,
                 clock=store.clock,

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from foretell.engine.agent.interface import Agent
 from foretell.errors import Problem
+from foretell.model.delivery import DeliveryStatus, ReportDelivery
 from foretell.model.plan import JsonObject, Plan
 from foretell.model.plan_report import PlanReport
 from foretell.model.verdict import Rule, Verdict, VerdictStatus
@@ -64,12 +65,13 @@ class RecordingReporter:
         self._errors = list(errors)
         self.calls: list[tuple[Plan, PlanReport]] = []
 
-    async def report(self, plan: Plan, report: PlanReport) -> None:
+    async def report(self, plan: Plan, report: PlanReport) -> ReportDelivery:
         """Record the report, or raise the next error."""
         if self._errors:
             raise self._errors.pop(0)
         self.calls.append((plan, report))
+        return ReportDelivery(DeliveryStatus.POSTED)
 
-    async def report_head(self, head: Head) -> None:
+    async def report_head(self, head: Head) -> dict[str, ReportDelivery]:
         """Fail: tests of the webhook's reports use the real reporter."""
         raise AssertionError(f"{head} is from the webhook")

@@ -75,7 +75,7 @@ class EngineHarness:
     connection: psycopg.AsyncConnection[Any]
     agents: FakeAgents = field(default_factory=lambda: FakeAgents(ScriptedAgent()))
     validator: Validator = field(default_factory=ScriptedValidator)
-    reporters: list[Reporter] = field(default_factory=list)
+    reporter: Reporter | None = None
     selectors: Selectors = field(default_factory=lambda: Selectors(ThreadIsolation()))
     limits: PlanLimits = field(default_factory=PlanLimits)
     clock: ManualClock = field(default_factory=ManualClock)
@@ -113,7 +113,7 @@ class EngineHarness:
             self.store,
             self.agents,
             self.validator,
-            self.reporters,
+            self.reporter,
             self.selectors,
             SecretResolver({}, None),
             self.clock,

@@ -133,7 +133,7 @@ class PolicyHarness:
             self.store,
             FakeAgents(ConfigDrivenAgent()),
             self.validator,
-            [],
+            None,
             Selectors(ThreadIsolation()),
             SecretResolver({}, []),
             self.clock,

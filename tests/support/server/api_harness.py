@@ -248,7 +248,7 @@ async def run_worker(api: ApiHarness, **overrides: Any) -> AsyncIterator[None]:
         api.store,
         SingleAgentRegistry(api.agent),
         FakeValidator(),
-        [],
+        None,
         Selectors(ThreadIsolation()),
         SecretResolver({}, []),
         api.clock,

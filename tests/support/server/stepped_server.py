@@ -15,6 +15,7 @@ from uuid import UUID
 
 import httpx
 import pytest
+from fastapi import FastAPI
 
 from foretell.errors import RateLimited, Unavailable
 from foretell.forges.github.forge import GithubForge
@@ -87,6 +88,7 @@ class SteppedServer:
     engine: EngineHarness
     tasks: Tasks
     github: FakeGithub
+    app: FastAPI
     client: httpx.AsyncClient
 
     @property
@@ -94,6 +96,10 @@ class SteppedServer:
         agent = self.tasks.agents.find("scripted")
         assert isinstance(agent, ScriptedAgent)
         return agent
+
+    @property
+    def token(self) -> str:
+        return self.client.headers["Authorization"].removeprefix("Bearer ")
 
     async def call(self, method: str, path: str, body: JsonObject | None = None) -> Any:
         """Send a request to a path in the workspace, and return the response's JSON."""
@@ -216,13 +222,14 @@ async def open_stepped_server(
                 engine.tasks,
                 agents=FakeAgents(agent or ScriptedAgent()),
                 validator=ListValidator(),
-                reporters=[GithubReporter(engine.store, github_client, options)],
+                reporter=GithubReporter(engine.store, github_client, options),
                 forge=GithubForge(github_client),
                 limits=PlanLimits(deployment_running=100),
                 pull_request_filters=PullRequestFilters(forks=Forks.ON_REQUEST, labels=("plan",)),
             )
-            async with await _make_api_client(tasks) as client:
-                yield SteppedServer(engine, tasks, github, client)
+            app = _make_app(tasks)
+            async with await _make_api_client(app, tasks) as client:
+                yield SteppedServer(engine, tasks, github, app, client)
 
 
 async def _save_inventory(engine: EngineHarness) -> None:
@@ -233,7 +240,7 @@ async def _save_inventory(engine: EngineHarness) -> None:
         await engine.save_inventory()
 
 
-async def _make_api_client(tasks: Tasks) -> httpx.AsyncClient:
+def _make_app(tasks: Tasks) -> FastAPI:
     services = Services(
         store=tasks.store,
         selectors=tasks.selectors,
@@ -246,9 +253,13 @@ async def _make_api_client(tasks: Tasks) -> httpx.AsyncClient:
         isolation=tasks.isolation,
         github_host="github.com",
     )
-    token, _ = await create_token(tasks.store, tasks.clock, Grant("root", Role.ADMIN, None))
     app = create_app(services)
     add_pages(app)
+    return app
+
+
+async def _make_api_client(app: FastAPI, tasks: Tasks) -> httpx.AsyncClient:
+    token, _ = await create_token(tasks.store, tasks.clock, Grant("root", Role.ADMIN, None))
     return httpx.AsyncClient(
         transport=httpx.ASGITransport(app),
         base_url="http://foretell.test",

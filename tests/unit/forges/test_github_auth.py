@@ -185,6 +185,17 @@ async def test_status_401_is_permanent_only_if_it_lasts(token: str, path: str) -
             fake.revoke_tokens()
 
 
+async def test_status_401_is_counted_as_a_refusal_from_the_start() -> None:
+    fake = make_fake_github(ManualClock())
+    fake.faults.append(Fault(status=401, times=100))
+    failures: list[Exception] = []
+    async with open_client(fake) as github:
+        github.on_failure = failures.append
+        with pytest.raises(Unavailable):
+            await github.get(REPO, "pulls/7")
+    assert [isinstance(failure, Forbidden) for failure in failures] == [True]
+
+
 async def test_a_refused_key_is_an_authentication_error() -> None:
     clock = ManualClock()
     fake = make_fake_github(clock)

@@ -26,6 +26,8 @@ from foretell.cli.options import (
 )
 from foretell.cli.plan.modes import PlanMode, select_mode
 from foretell.frozen import Frozen
+from foretell.model.conclusion import EXIT_BLOCKED, EXIT_ERROR
+from foretell.model.delivery import DeliveryStatus, ReportDelivery
 from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
@@ -105,7 +107,11 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     ] = "",
     pr: Annotated[
         int | None,
-        typer.Option(min=1, metavar="NUMBER", help="With --repo: the pull request to comment on."),
+        typer.Option(
+            min=1,
+            metavar="NUMBER",
+            help="With --repo: the pull request to comment on. Fails if that doesn't work.",
+        ),
     ] = None,
     server: ServerOption = DEFAULT_SERVER,
     token: TokenOption = "",
@@ -294,6 +300,26 @@ def _plan_on_server(server: Server, options: "RemotePlanOptions", printer: _Repo
     command = f"foretell show {stored.id} -w {options.workspace} -d {options.deployment}"
     typer.echo(f"\n{intro}: {command}", err=True)
 
-    if report.is_computing and not options.wait:
-        return 0
-    return printer.choose_exit_code(report)
+    exit_code = 0 if report.is_computing and not options.wait else printer.choose_exit_code(report)
+    if stored.delivery and not _show_delivery(stored.delivery, has_waited=options.wait):
+        return exit_code if exit_code == EXIT_BLOCKED else EXIT_ERROR
+    return exit_code
+
+
+def _show_delivery(delivery: ReportDelivery, *, has_waited: bool) -> bool:
+    """Print what became of the comment and the checks. Return False if they're missing."""
+    from foretell.cli.log import print_note
+
+    match delivery.status:
+        case DeliveryStatus.POSTED if delivery.url:
+            print_note(f"Comment: {delivery.url}")
+        case DeliveryStatus.SKIPPED:
+            print_note(f"Not posted on GitHub: {delivery.message}")
+        case DeliveryStatus.FAILED:
+            print_note(f"foretell: cannot post the plan on GitHub: {delivery.message}")
+            return False
+        case DeliveryStatus.PENDING if has_waited:
+            cause = delivery.message or "no worker has reported it. Check the server's log"
+            print_note(f"foretell: the plan isn't on GitHub yet: {cause}")
+            return False
+    return True

@@ -1,20 +1,27 @@
 """`foretell plan --workspace`: request a plan from a server, and wait for its report."""
 
+import asyncio
+from contextlib import suppress
 from typing import Any
 
 from foretell.cli.client import ApiClient, DeploymentRef, open_client
 from foretell.cli.options import Server
 from foretell.cli.stored_plan import apply_context_lines
 from foretell.errors import InvalidRequest
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.model.commit import CommitReport
+from foretell.model.delivery import DeliveryStatus
 from foretell.model.plan import CommitRef
 from foretell.model.plan_report import PlanReport
 from foretell.planning.options import ProgressCallback
+from foretell.report.document.schema import DiffMode
 from foretell.system.ids import new_id
 
 FIRST_WAIT_SECONDS = 5
 """How long the first request waits. Plans with fast agents finish within this time."""
+DELIVERY_TIMEOUT_SECONDS = 60
+"""How long to wait for the comment and the checks, after the plan has ended."""
+_DELIVERY_POLL_SECONDS = 0.5
 
 
 class RemotePlanOptions(Frozen):
@@ -64,6 +71,9 @@ async def plan_remotely(
             await _wait_for_plan(client, deployment, plan, progress)
             report = await client.read_plan(deployment, plan.id)
 
+        if options.wait:
+            (plan,) = report.plans
+            report = replace(report, plans=(await _wait_for_delivery(client, deployment, plan),))
         return await apply_context_lines(client, deployment, report, options.context_lines)
 
 
@@ -77,6 +87,19 @@ async def _wait_for_plan(
         if event.name == "target":
             settled_ids.add(event.id)
             progress(report.deployment_name, len(settled_ids), unknown_total, "")
+
+
+async def _wait_for_delivery(
+    client: ApiClient, deployment: DeploymentRef, plan: PlanReport
+) -> PlanReport:
+    """Return the plan with its newest `delivery`, which is pending only after the timeout."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(DELIVERY_TIMEOUT_SECONDS):
+            while plan.delivery and plan.delivery.status is DeliveryStatus.PENDING:
+                await asyncio.sleep(_DELIVERY_POLL_SECONDS)
+                (newer,) = (await client.read_plan(deployment, plan.id, DiffMode.NONE)).plans
+                plan = replace(plan, delivery=newer.delivery)
+    return plan
 
 
 def make_github_ref(repo: str, sha: str, pr: int | None) -> CommitRef | None:

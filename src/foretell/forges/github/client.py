@@ -15,9 +15,12 @@ from foretell.errors import (
     ForetellError,
     NotFound,
     RateLimited,
-    Unavailable,
 )
-from foretell.forges.errors import CredentialsRejected, make_status_error
+from foretell.forges.errors import (
+    CredentialsRecentlyRejected,
+    CredentialsRejected,
+    make_status_error,
+)
 from foretell.forges.github.auth import (
     NEXT_PAGE_LINK,
     AppAuth,
@@ -177,21 +180,25 @@ class Github:
             )
 
         scope = self._make_rate_limit_key(repository, is_write=is_write)
+        with self._apply_auth_grace_period(scope), self._notify_of_failure():
+            token = await self._auth.get_token(repository)
+            response = await send(token)
+            if response.status == 401 and self._auth.invalidate_token(repository, token):
+                response = await send(await self._auth.get_token(repository))
+            if response.status in _REDIRECT_STATUSES:
+                # Don't follow it: the new name may belong to another workspace (tenant).
+                raise NotFound(
+                    f"the repository {repository.owner}/{repository.name} was renamed or moved: "
+                    "put its new name in the inventory"
+                )
+            if 200 <= response.status < 300:
+                return response
+            raise await self._make_error(method, repository, full_path, response)
+
+    @contextmanager
+    def _notify_of_failure(self) -> Iterator[None]:
         try:
-            with self._apply_auth_grace_period(scope):
-                token = await self._auth.get_token(repository)
-                response = await send(token)
-                if response.status == 401 and self._auth.invalidate_token(repository, token):
-                    response = await send(await self._auth.get_token(repository))
-                if response.status in _REDIRECT_STATUSES:
-                    # Don't follow it: the new name may belong to another workspace (tenant).
-                    raise NotFound(
-                        f"the repository {repository.owner}/{repository.name} was renamed or "
-                        "moved: put its new name in the inventory"
-                    )
-                if 200 <= response.status < 300:
-                    return response
-                raise await self._make_error(method, repository, full_path, response)
+            yield
         except ForetellError as error:
             if self.on_failure:
                 self.on_failure(error)
@@ -206,7 +213,7 @@ class Github:
             now = self._clock.now()
             rejected_since = self._rejected_since.setdefault(scope, now)
             if now - rejected_since < self.auth_grace_period:
-                raise Unavailable(error.message) from error
+                raise CredentialsRecentlyRejected(error.message) from error
             raise
         self._rejected_since.pop(scope, None)
 
@@ -231,7 +238,7 @@ class Github:
         self, method: str, repository: GithubRepository, path: str, response: Response
     ) -> ForetellError:
         """Return the error for a failed response. A rate limit also pauses further requests."""
-        reason = _describe_error(response)
+        reason = self._http.mask(_describe_error(response))
         message = f"{self._forge_name} refused {method} {path} (status {response.status}): {reason}"
         delay = parse_retry_delay(response, self._clock.now())
         if delay is None:

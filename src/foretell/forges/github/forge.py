@@ -202,6 +202,7 @@ class HeadCommit(Frozen):
 
     `pr_number` is None for a commit without a pull request. `is_superseded` is true if the pull
     request has a newer head than `commit`. With a `pr_number`, that head is `newer_head`.
+    `pull_url` is the pull request's web page.
     """
 
     repository: GithubRepository
@@ -210,6 +211,7 @@ class HeadCommit(Frozen):
     is_superseded: bool = False
     is_closed: bool = False
     newer_head: str | None = None
+    pull_url: str | None = None
 
 
 async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> HeadCommit:
@@ -233,7 +235,7 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
 
     is_head_or_merge = head_sha.startswith(planned_sha) or merge_sha.startswith(planned_sha)
     if is_head_or_merge or reported_sha == head_sha:
-        return HeadCommit(repository, ref.pr_number, head_sha, is_closed=pull["state"] == "closed")
+        return _make_head_commit(repository, pull)
     return HeadCommit(
         repository, ref.pr_number, planned_sha, is_superseded=True, newer_head=head_sha
     )
@@ -251,14 +253,19 @@ async def _find_head_by_commit(
     candidates = [pull for pull in pulls if pull["head"]["sha"].startswith(sha.lower())]
     if candidates:
         newest = max(candidates, key=lambda pull: (pull["state"] == "open", pull["number"]))
-        return HeadCommit(
-            repository,
-            newest["number"],
-            newest["head"]["sha"],
-            is_closed=newest["state"] == "closed",
-        )
+        return _make_head_commit(repository, newest)
 
     # If the commit is in an open pull request but isn't its head, mark it as superseded so that
     # nothing is reported on it. Such a commit may exist only in a fork.
     is_in_open_pull = any(pull["state"] == "open" for pull in pulls)
     return HeadCommit(repository, None, sha.lower(), is_superseded=is_in_open_pull)
+
+
+def _make_head_commit(repository: GithubRepository, pull: Any) -> HeadCommit:
+    return HeadCommit(
+        repository,
+        pull["number"],
+        pull["head"]["sha"],
+        is_closed=pull["state"] == "closed",
+        pull_url=pull["html_url"],
+    )

@@ -42,7 +42,6 @@ from foretell.report.document.schema import (
     ResultContentDocument,
     TargetChangeDocument,
     TargetDocument,
-    TerraformPlanDocument,
     VersionRefDocument,
 )
 from foretell.report.layout import ReportLayout
@@ -95,10 +94,13 @@ def encode(document: Any) -> bytes:
         return msgspec.json.encode(replace_surrogates(msgspec.to_builtins(document)))
 
 
-def add_terraform_plans(body: bytes, plans: list[TerraformPlanDocument] | None) -> bytes:
-    """Return an encoded plan with `terraformPlans`. Its other fields aren't decoded."""
-    fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
-    return encode({**fields, "terraformPlans": plans})
+def add_field(body: bytes, name: str, value: object) -> bytes:
+    """Return an encoded document with a field that it lacks. The others aren't decoded.
+
+    >>> add_field(b'{"id":1}', "url", None)
+    b'{"id":1,"url":null}'
+    """
+    return body.removesuffix(b"}") + b"," + encode({name: value}).removeprefix(b"{")
 
 
 # Plans

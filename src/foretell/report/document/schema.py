@@ -28,6 +28,7 @@ from foretell.model.change import Effect, Impact, ResourceChange
 from foretell.model.changed_file import ChangedFile
 from foretell.model.commit import CommitReport, EntryProblem, Risk
 from foretell.model.conclusion import Conclusion
+from foretell.model.delivery import ReportDelivery
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
@@ -316,7 +317,7 @@ class PlanDocument(Document, kw_only=True):
     first. `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`. `terraformPlans`
     lists the unfinished TerraformPlans whose hash matches a result. It's null if the server can't
     read the cluster. `outdated` is set if a deployed version, the inventory or a policy has
-    changed since the plan was requested.
+    changed since the plan was requested. On a server, a plan with `github` has `delivery`.
 
     In the API, a completed plan has the report's first line as `headline`, the check's
     `conclusion` and the `risk`. The plan of a whole repository also has `changedFiles`. The output
@@ -327,6 +328,7 @@ class PlanDocument(Document, kw_only=True):
     version: VersionRefDocument
     is_outdated: Omittable[bool] = field(name="outdated", default=UNSET)
     waits: Omittable[tuple[Wait, ...]] = field(name="waiting", default=UNSET)
+    delivery: Omittable[ReportDelivery] = UNSET
     push: PushChangesDocument | None = field(name="lastPush", default=None)
     summary: SummaryDocument | None
     images: tuple[str, ...] = ()

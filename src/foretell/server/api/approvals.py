@@ -27,7 +27,7 @@ from foretell.operator.client.client import KubernetesClient, connect
 from foretell.operator.client.config import load_context
 from foretell.operator.client.plans import list_plans
 from foretell.operator.decisions.crd import StoredPlan, sort_for_review
-from foretell.report.document.encoding import add_terraform_plans
+from foretell.report.document.encoding import add_field
 from foretell.report.document.schema import TerraformPlanDocument
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.api.services import get_services
@@ -109,7 +109,7 @@ async def link_terraform_plans(
     plans = await reader.find_matching(access, hashes)
     page_url = f"{get_services(request).public_url}/approvals/{access.workspace.slug}"
     links = None if plans is None else [_make_plan_link(page_url, plan) for plan in plans]
-    return add_etag(add_terraform_plans(document.body, links))
+    return add_etag(add_field(document.body, "terraformPlans", links))
 
 
 def _make_plan_link(page_url: str, stored_plan: StoredPlan) -> TerraformPlanDocument:

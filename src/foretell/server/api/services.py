@@ -15,10 +15,11 @@ from foretell.model.inventory import Deployment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import Plan, PlanStatus
 from foretell.policy.validator import Validator
-from foretell.report.document.encoding import encode_report
+from foretell.report.document.encoding import add_field, encode_report
 from foretell.report.document.schema import DiffMode
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.auth.dependencies import Access
+from foretell.server.plans.delivery import get_delivery
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.steps.submit import Submission, submit
@@ -111,7 +112,18 @@ def _explain_new_plan(plan: Plan) -> str:
 
 
 async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> ETaggedDocument:
-    """Return the plan as JSON.
+    """Return the plan as JSON."""
+    return add_delivery(await _read_json(services, plan, mode), plan)
+
+
+def add_delivery(body: bytes, plan: Plan) -> ETaggedDocument:
+    """Return a plan's JSON with `delivery`, which can still change after the rest is stored."""
+    delivery = get_delivery(plan)
+    return add_etag(add_field(body, "delivery", delivery) if delivery else body)
+
+
+async def _read_json(services: Services, plan: Plan, mode: DiffMode) -> bytes:
+    """Return the stored JSON if possible.
 
     A completed plan's JSON is stored in two forms: with full diffs, and without diffs. In all other
     cases it's encoded now, as it is if the plan has become outdated, or if a migration has
@@ -122,14 +134,14 @@ async def read_plan_document(services: Services, plan: Plan, mode: DiffMode) -> 
         if is_stored and not plan.is_outdated:
             body = await tx.get_report_json(plan.id, is_brief=mode is DiffMode.NONE)
             if body:
-                return add_etag(body)
+                return body
 
         # The JSON of a computing plan has no targets, so don't load them on every poll.
         report = await tx.get_report(plan.id, omits_running_targets=True)
         if report is None:
             raise NotFound(f"plan {plan.id!r} not found, or expired")
         commit = await load_commit_report(tx, plan, report)
-    return add_etag(await asyncio.to_thread(encode_report, report, mode, commit))
+    return await asyncio.to_thread(encode_report, report, mode, commit)
 
 
 async def wait_for_plan(services: Services, plan: Plan, seconds: float) -> Plan:

@@ -15,12 +15,14 @@ from foretell.forges.github.checks import SUPERSEDED_CHECK
 from foretell.forges.github.client import Github
 from foretell.frozen import Frozen
 from foretell.model.conclusion import Conclusion
+from foretell.model.delivery import ReportDelivery
 from foretell.model.plan_report import OUTDATED_NOTE
 from foretell.model.pull_request import PullRequest
 from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import list_server_steps
 from foretell.server.plans.commit_report import HeadReport, choose_check, load_head_report
+from foretell.server.plans.delivery import mark_posted
 from foretell.server.reporting.plan_checks import NamedCheck
 from foretell.server.reporting.plan_writer import (
     FOOTER,
@@ -41,16 +43,18 @@ class HeadReporter(Frozen):
     options: ReporterOptions
     head: Head
 
-    async def report(self) -> None:
-        """Write the comments and the check. Raises Unavailable or RateLimited for a retry."""
+    async def report(self) -> dict[str, ReportDelivery]:
+        """Write the comments and the check, and return the outcome by `PullRequest.key`."""
         async with self._open_writer(pr_number=None) as writer:
             async with self.store.begin() as tx:
                 states = await tx.list_pull_requests_of_head(self.head)
                 open_checks = await tx.list_open_checks(writer.location)
 
             reports_by_check = defaultdict(list)
+            comments = {}
             for pull in (state.pull_request for state in states):
-                if report := await self._report_pull_request(pull):
+                if reported := await self._report_pull_request(pull):
+                    report, comments[pull.key] = reported
                     check = identify_head_check(
                         self.options.prefix, self.head.workspace_id, pull.base, pull.default_branch
                     )
@@ -65,16 +69,25 @@ class HeadReporter(Frozen):
                 if previous.external_id not in written_ids:  # no open pull request needs it
                     await writer.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
 
-    async def _report_pull_request(self, pull: PullRequest) -> HeadReport | None:
+        return {key: writer.channel.conclude(comment) for key, comment in comments.items()}
+
+    async def _report_pull_request(
+        self, pull: PullRequest
+    ) -> tuple[HeadReport, ReportDelivery] | None:
         """Write a pull request's comment, and return its report. None if it has just moved on."""
         if pull.is_merge_group:
-            return await self._load_report(pull)
+            report = await self._load_report(pull)
+            return (report, mark_posted()) if report else None
 
         # Read under the comment's lease, so that an earlier head never replaces a newer one.
         async with self._open_writer(pull.number) as writer:
-            if report := await self._load_report(pull):
-                await _write_comment(writer, report)
-        return report
+            report = await self._load_report(pull)
+            if report is None:
+                return None
+            comment_id = await _write_comment(writer, report)
+
+        url = f"https://{pull.host}/{pull.owner}/{pull.repo}/pull/{pull.number}"
+        return report, writer.channel.conclude(mark_posted(url, comment_id))
 
     async def _load_report(self, pull: PullRequest) -> HeadReport | None:
         async with self.store.begin() as tx:
@@ -92,20 +105,21 @@ class HeadReporter(Frozen):
         return open_plan_writer(channel, HeadOwner(), self.options.signing_key)
 
 
-async def _write_comment(writer: PlanWriter, report: HeadReport) -> None:
+async def _write_comment(writer: PlanWriter, report: HeadReport) -> int | None:
     if commit := report.report:
         steps = list_server_steps(commit)
         outdated_note = f"{OUTDATED_NOTE} Comment `foretell plan` to update it."
-        await writer.write_comment(
+        return await writer.write_comment(
             partial(format_commit_comment, commit, footer=FOOTER, next_steps=steps),
             force=not (commit.is_computing or report.is_refresh),
             may_create=report.needs_comment,
             notes=[outdated_note] if report.is_outdated else [],
         )
-    elif report.notice and report.notice.conclusion is Conclusion.SUCCESS:
+    if report.notice and report.notice.conclusion is Conclusion.SUCCESS:
         # The deployment that the comment is about has been deleted.
         text = f"### Foretell: {report.notice.title}"
-        await writer.write_comment(lambda _: text, force=False, may_create=False)
+        return await writer.write_comment(lambda _: text, force=False, may_create=False)
+    return None
 
 
 def _make_head_check(reports: Sequence[HeadReport]) -> CheckContent:

@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TypeVar
 
-import structlog
+import msgspec
 
-from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, RateLimited
+from foretell.errors import Conflict, Forbidden, ForetellError, InvalidRequest, NotFound
 from foretell.forges.comment import CommentWriter, ReportLocation, make_marker
 from foretell.forges.errors import CredentialsRejected
 from foretell.forges.github.auth import GithubRepository
@@ -30,12 +30,15 @@ from foretell.forges.github.checks import (
 from foretell.forges.github.client import Github
 from foretell.forges.github.comment import GithubComments
 from foretell.frozen import Frozen, NoRepr, replace
+from foretell.model.delivery import ReportDelivery
 from foretell.model.digest import digest
 from foretell.model.plan import Plan, make_page_path
 from foretell.model.plan_report import PlanReport
 from foretell.report.markdown.check import CheckContent
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
+from foretell.server.plans.delivery import describe_failure
 from foretell.server.reporting.plan_checks import NamedCheck
+from foretell.server.steps.report import LeaseTaken
 from foretell.server.store.postgres import Store
 from foretell.server.store.reports import HeadOwner, Lease
 from foretell.system.ids import new_id
@@ -44,10 +47,7 @@ FOOTER = "*See the plans in Foretell for more.*"
 _LEASE_TIMEOUT = timedelta(minutes=3)
 """A lease ends after this time unless it's renewed. Long enough for one request and its retries."""
 _LEASE_RETRY_DELAY = timedelta(seconds=5)
-_CREDENTIALS_RETRY_DELAY = timedelta(minutes=5)
 _PERMANENT_ERRORS = (InvalidRequest, NotFound, Forbidden, Conflict)
-"""These are logged, and the rest of the report continues."""
-_log = structlog.get_logger()
 T = TypeVar("T")
 
 
@@ -75,15 +75,36 @@ class ReporterOptions:
 
 
 class ReportChannel(Frozen):
-    """The pull request or commit to report on, with access to GitHub and to its stored state."""
+    """The pull request or commit to report on, with access to GitHub and to its stored state.
+
+    Attributes:
+        refusals: Collects the errors of the requests that GitHub has refused for good.
+    """
 
     store: Store
     github: Github
     location: ReportLocation
+    refusals: list[ForetellError] = msgspec.field(default_factory=list)
 
     @property
     def repository(self) -> GithubRepository:
         return GithubRepository(self.location.owner, self.location.repo)
+
+    async def attempt(self, request: Awaitable[T]) -> T | None:
+        """Return the result, or None after a refusal, so that the rest of the report goes on."""
+        try:
+            return await request
+        except CredentialsRejected:
+            raise  # an admin will fix these, and a dropped report would leave a stale check
+        except _PERMANENT_ERRORS as error:
+            self.refusals.append(error)
+            return None
+
+    def conclude(self, delivery: ReportDelivery) -> ReportDelivery:
+        """Return `delivery`, or a failure with its URL if GitHub has refused a request."""
+        if self.refusals:
+            return replace(describe_failure(self.refusals[0]), url=delivery.url)
+        return delivery
 
     async def write_check(self, previous: PublishedCheck, name: str, check: CheckContent) -> None:
         """Write a check that the caller has claimed, and store its new state."""
@@ -93,9 +114,7 @@ class ReportChannel(Frozen):
             previous, name=previous.name or name, digest=UNCONFIRMED
         )
         try:
-            written = await suppress_permanent_errors(
-                writer.write(previous, name, check), f"check {name}"
-            )
+            written = await self.attempt(writer.write(previous, name, check))
         finally:
             if written is not None and written != previous:
                 async with self.store.begin() as tx:
@@ -106,12 +125,12 @@ class ReportChannel(Frozen):
 async def open_plan_writer(
     channel: ReportChannel, plan: Plan | HeadOwner, signing_key: bytes
 ) -> AsyncIterator["PlanWriter"]:
-    """Yield a writer that holds the lease. Raises RateLimited if another worker has the lease."""
+    """Yield a writer that holds the lease. Raises LeaseTaken if another worker has the lease."""
     writer_id = new_id()
     async with channel.store.begin() as tx:
         lease = await tx.acquire_lease(channel.location, plan, writer_id, _LEASE_TIMEOUT)
     if lease is None:
-        raise RateLimited("another worker is updating this pull request", _LEASE_RETRY_DELAY)
+        raise LeaseTaken("another worker is updating this pull request", _LEASE_RETRY_DELAY)
 
     try:
         yield PlanWriter(channel, plan, lease, writer_id, signing_key=signing_key)
@@ -144,20 +163,23 @@ class PlanWriter(Frozen):
         force: bool,
         may_create: bool = True,
         notes: Sequence[str] = (),
-    ) -> None:
+    ) -> int | None:
         """Write `format_text(max_length)` as the comment, unless a newer plan has claimed it.
 
         Args:
             force: Write even an unchanged text, because the comment may have been deleted.
             may_create: If false, only update an existing comment.
             notes: Lines of Markdown to highlight above the text.
+
+        Returns:
+            The comment's id, if it now has that text.
         """
         pr_number = self.location.pr_number
         if pr_number is None or not self.lease.is_newest:
-            return
+            return None
         comment_may_exist = bool(self.lease.comment_digest)
         if not comment_may_exist and not may_create:
-            return
+            return None
 
         marker = make_marker(self.location, self.signing_key)
         preface = "".join(f"> [!NOTE]\n> {note}\n\n" for note in notes)
@@ -167,20 +189,19 @@ class PlanWriter(Frozen):
 
         body_digest = digest("comment1", format_body(COMMENT_LIMIT))
         if body_digest == self.lease.comment_digest and not force:
-            return
+            return self.lease.comment_id
         is_still_newest = await self._renew_lease()
         if not is_still_newest:
-            return
+            return None
 
         # Record the attempt, so that later reports write the comment if GitHub's reply is lost.
         await self._save_comment(self.lease.comment_id, UNCONFIRMED)
         comments = GithubComments(self.channel.github, self.channel.repository, pr_number)
         writer = CommentWriter(comments, marker, may_create=may_create)
-        comment_id = await suppress_permanent_errors(
-            writer.write(self.lease.comment_id, format_body), "comment"
-        )
+        comment_id = await self.channel.attempt(writer.write(self.lease.comment_id, format_body))
         if comment_id is not None:
             await self._save_comment(comment_id, body_digest)
+        return comment_id
 
     async def _save_comment(self, comment_id: int | None, body_digest: str) -> None:
         async with self.store.begin() as tx:
@@ -220,27 +241,16 @@ class PlanWriter(Frozen):
             abandoned = await tx.list_abandoned_checks(
                 self.location, self.plan, is_plan_superseded=is_plan_superseded
             )
+        channel = replace(self.channel, refusals=[])  # these don't fail the new plan's delivery
         for previous in abandoned:
-            await self.channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
+            await channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
 
     async def keep_lease(self) -> None:
-        """Renew a `HeadOwner`'s lease. Raises RateLimited if another worker has taken it."""
+        """Renew a `HeadOwner`'s lease. Raises LeaseTaken if another worker has taken it."""
         if not await self._renew_lease():
-            raise RateLimited("another worker is updating this commit", _LEASE_RETRY_DELAY)
+            raise LeaseTaken("another worker is updating this commit", _LEASE_RETRY_DELAY)
 
     async def _renew_lease(self) -> bool:
         """Renew the lease, and return whether this plan is still the newest one to report."""
         async with self.store.begin() as tx:
             return await tx.renew_lease(self.location, self.plan.id, self.writer_id, _LEASE_TIMEOUT)
-
-
-async def suppress_permanent_errors(request: Awaitable[T], subject: str) -> T | None:
-    """Return the result. On a permanent error, log that `subject` was refused and return None."""
-    try:
-        return await request
-    except _PERMANENT_ERRORS as error:
-        _log.warning("report.refused", what=subject, error=error.message)
-        if isinstance(error, CredentialsRejected):
-            # An admin will fix these. Dropping the report would leave a stale check for good.
-            raise RateLimited(error.message, _CREDENTIALS_RETRY_DELAY) from error
-        return None

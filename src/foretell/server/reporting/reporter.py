@@ -14,24 +14,32 @@ report of a requested plan takes these steps:
 `head_reporter.py` shows the webhook's plans.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from functools import partial
-
-import structlog
 
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.client import Github
 from foretell.forges.github.forge import HeadCommit, find_head
 from foretell.frozen import replace
 from foretell.model.conclusion import Conclusion
+from foretell.model.delivery import ReportDelivery
 from foretell.model.digest import derive_key
-from foretell.model.plan import DeploymentId, Plan, PlanReason, PlanStatus
+from foretell.model.plan import CommitRef, DeploymentId, Plan, PlanReason, PlanStatus
 from foretell.model.plan_report import OUTDATED_NOTE, PlanReport
 from foretell.report.markdown.check import make_commit_check
 from foretell.report.markdown.comment import describe_earlier_plans, format_comment
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import list_server_steps
+from foretell.server.plans.delivery import (
+    NEWER_COMMIT,
+    NEWER_PLAN,
+    NO_CREDENTIALS,
+    NO_PULL_REQUEST,
+    PENDING,
+    is_reportable,
+    mark_posted,
+)
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.plans.scoped_plans import ScopedReports, group_visible_plans
 from foretell.server.reporting.head_reporter import HeadReporter
@@ -42,7 +50,6 @@ from foretell.server.reporting.plan_writer import (
     ReportChannel,
     ReporterOptions,
     open_plan_writer,
-    suppress_permanent_errors,
 )
 from foretell.server.steps.report import Reporter
 from foretell.server.store.postgres import Store
@@ -53,87 +60,87 @@ from foretell.system.settings import Settings
 _PlansWithReports = Sequence[tuple[Plan, PlanReport]]
 """The visible plans of one pull request, newest first."""
 
-_UNVERIFIED_REPOSITORY_MESSAGE = (
-    "the server that received the plan request didn't verify that the repository belongs to the "
-    "workspace: set the GitHub credentials on all servers"
-)
 _OTHER_VERSION_NOTE = "This version isn't the pull request's commit, so it affects no check."
 _UNRESOLVED_VERSION_NOTE = "This plan ended before its commit was known, so it affects no check."
-_log = structlog.get_logger()
 
 
 class GithubReporter:
-    """The `Reporter` for GitHub. It ignores plans without a commit on GitHub."""
+    """The `Reporter` for GitHub."""
 
     def __init__(self, store: Store, github: Github, options: ReporterOptions) -> None:
         self._store = store
         self._github = github
         self._options = options
 
-    async def report(self, plan: Plan, report: PlanReport) -> None:
-        """Write the comment and the checks of a plan, and of its commit's other requested plans.
+    async def report(self, plan: Plan, report: PlanReport) -> ReportDelivery:
+        """Write the comment and the checks of a plan, and of its commit's other requested plans."""
+        ref = plan.request.github
+        if ref is None or not is_reportable(plan):
+            return NO_CREDENTIALS
 
-        Raises Unavailable or RateLimited if the caller should retry. If GitHub rejects a
-        request permanently, the worker logs `report.refused`.
-        """
-        with structlog.contextvars.bound_contextvars(plan=plan.id):
-            head = await self._find_head(plan)
-            if head is None or plan.request.github is None:
-                return
+        head = await self._find_head(plan, ref)
+        async with self._store.begin() as tx:
+            await tx.save_newer_head(plan.id, head.newer_head)
+
+        location = ReportLocation(
+            scope_id=plan.deployment_id,
+            owner=head.repository.owner,
+            repo=head.repository.name,
+            pr_number=head.pr_number,
+            commit=head.commit,
+        )
+        if plan.request.webhook.is_detached:
+            return await self._report_detached(plan, report, head, location)
+
+        is_superseded = plan.reason is PlanReason.SUPERSEDED
+        requested: Sequence[Plan] = [plan]
+        if not is_superseded:
             async with self._store.begin() as tx:
-                await tx.save_newer_head(plan.id, head.newer_head)
+                requested = await tx.list_requested_plans(location, ref.sha)
 
-            location = ReportLocation(
-                scope_id=plan.deployment_id,
-                owner=head.repository.owner,
-                repo=head.repository.name,
-                pr_number=head.pr_number,
-                commit=head.commit,
-            )
-            if plan.request.webhook.is_detached:
-                if not head.is_superseded:
-                    await self._report_detached(plan, report, location)
-                return
+        plans_by_pull = group_visible_plans(requested or [plan], default_number=head.pr_number)
+        plans = plans_by_pull.pop(head.pr_number, [plan])
+        channel = ReportChannel(self._store, self._github, location)
+        async with open_plan_writer(channel, plans[0], self._options.signing_key) as writer:
+            # Pull requests share a commit's checks, so write those as the newest plan of all.
+            check_writer = replace(writer, plan=requested[0] if requested else plan)
+            await writer.cancel_checks(is_plan_superseded=is_superseded or head.is_superseded)
+            if head.is_superseded:
+                await check_writer.complete_other_checks((), has_all_targets=False)
+                return NEWER_COMMIT
+            if is_superseded or not (pairs := await self._load_reports(plans, report)):
+                return NEWER_PLAN
 
-            is_superseded = plan.reason is PlanReason.SUPERSEDED
-            requested: Sequence[Plan] = [plan]
-            if not is_superseded:
-                async with self._store.begin() as tx:
-                    requested = await tx.list_requested_plans(location, plan.request.github.sha)
+            comment_id = await self._write_comment(writer, pairs, is_closed=head.is_closed)
+            async with self._lock_commit(channel):
+                prevailing = await self._list_prevailing_checks(
+                    writer, plans_by_pull.values(), is_closed=head.is_closed
+                )
+                await self._write_checks(check_writer, pairs, prevailing)
 
-            plans_by_pull = group_visible_plans(requested or [plan], default_number=head.pr_number)
-            plans = plans_by_pull.pop(head.pr_number, [plan])
-            channel = ReportChannel(self._store, self._github, location)
-            async with open_plan_writer(channel, plans[0], self._options.signing_key) as writer:
-                # Pull requests share a commit's checks, so write those as the newest plan of all.
-                check_writer = replace(writer, plan=requested[0] if requested else plan)
-                is_replaced = is_superseded or head.is_superseded
-                await writer.cancel_checks(is_plan_superseded=is_replaced)
-                if head.is_superseded:
-                    await check_writer.complete_other_checks((), has_all_targets=False)
-                if is_replaced or not (pairs := await self._load_reports(plans, report)):
-                    return
-
-                await self._write_comment(writer, pairs, is_closed=head.is_closed)
-                async with self._lock_commit(channel):
-                    prevailing = await self._list_prevailing_checks(
-                        writer, plans_by_pull.values(), is_closed=head.is_closed
-                    )
-                    await self._write_checks(check_writer, pairs, prevailing)
+        if all(shown.id != plan.id for shown in plans):
+            return NEWER_PLAN
+        return _describe_delivery(channel, head, comment_id)
 
     async def _report_detached(
-        self, plan: Plan, report: PlanReport, location: ReportLocation
-    ) -> None:
+        self, plan: Plan, report: PlanReport, head: HeadCommit, location: ReportLocation
+    ) -> ReportDelivery:
         """Show the plan of another version in a separate comment, without any check."""
+        if head.is_superseded:
+            return NEWER_COMMIT
         if plan.status is PlanStatus.COMPUTING and not plan.fanned_out_at:
-            return  # it may still be attached
+            return PENDING  # it may still be attached
+        if head.pr_number is None:
+            return NO_PULL_REQUEST
 
         scope_id = DeploymentId(derive_id(plan.deployment_id, "other versions"))
         channel = ReportChannel(self._store, self._github, replace(location, scope_id=scope_id))
         report = replace(report, url=self._options.make_url(report))
         note = _OTHER_VERSION_NOTE if plan.fanned_out_at else _UNRESOLVED_VERSION_NOTE
         async with open_plan_writer(channel, plan, self._options.signing_key) as writer:
-            await writer.write_comment(partial(format_comment, report), force=False, notes=[note])
+            format_text = partial(format_comment, report)
+            comment_id = await writer.write_comment(format_text, force=False, notes=[note])
+        return _describe_delivery(channel, head, comment_id)
 
     def _lock_commit(self, channel: ReportChannel) -> AbstractAsyncContextManager[object]:
         """Hold the commit's lease, so that another pull request's result can't be overwritten."""
@@ -156,7 +163,7 @@ class GithubReporter:
 
     async def _write_comment(
         self, writer: PlanWriter, pairs: _PlansWithReports, *, is_closed: bool
-    ) -> None:
+    ) -> int | None:
         reports = ScopedReports([report for _, report in pairs])
         oldest, _ = pairs[-1]  # if a plan has all targets and changed files, it's this one
         merged = reports.merge()
@@ -174,7 +181,7 @@ class GithubReporter:
         if not is_closed and any(report.is_outdated for report in deciding):
             notes.insert(0, f"{OUTDATED_NOTE} Request a new plan.")
         is_final = not (commit.is_computing or is_closed)
-        await writer.write_comment(format_text, force=is_final, notes=notes)
+        return await writer.write_comment(format_text, force=is_final, notes=notes)
 
     async def _list_prevailing_checks(
         self, writer: PlanWriter, other_pulls: Iterable[Sequence[Plan]], *, is_closed: bool
@@ -184,8 +191,10 @@ class GithubReporter:
         A failure always does, or an author could replace a denial by opening a second pull request.
         """
         prevailing = {}
+        channel = replace(writer.channel, refusals=[])  # they belong to the other plans' delivery
         for plans in other_pulls:
-            head = await self._find_head(plans[0])
+            ref = plans[0].request.github
+            head = await channel.attempt(self._find_head(plans[0], ref)) if ref else None
             if head is None or head.is_superseded or head.is_closed:
                 continue
             checks = await self._collect_checks(writer, await self._load_reports(plans))
@@ -237,34 +246,33 @@ class GithubReporter:
         # One check for all targets, because a file that none reads can block the commit.
         return [checks.make_combined(make_commit_check(commit))]
 
-    async def report_head(self, head: Head) -> None:
-        """Write the webhook's check and comments. Raises the same errors as `report`."""
-        await HeadReporter(self._store, self._github, self._options, head).report()
+    async def report_head(self, head: Head) -> Mapping[str, ReportDelivery]:
+        """Write the webhook's check and comments."""
+        return await HeadReporter(self._store, self._github, self._options, head).report()
 
-    async def _find_head(self, plan: Plan) -> HeadCommit | None:
-        """Return the commit to report on, or None if the plan can't be reported on GitHub."""
-        ref = plan.request.github
-        if ref is None:
-            return None
-        # The count is None if the server didn't verify that the workspace owns the repository.
-        if plan.request.webhook.other_deployment_count is None:
-            _log.warning("report.refused", what="repository", error=_UNVERIFIED_REPOSITORY_MESSAGE)
-            return None
+    async def _find_head(self, plan: Plan, ref: CommitRef) -> HeadCommit:
         async with self._store.begin() as tx:
             reported_sha = await tx.get_reported_commit(plan)
-        return await suppress_permanent_errors(find_head(self._github, ref, reported_sha), "head")
+        return await find_head(self._github, ref, reported_sha)
 
 
-def make_reporters(
+def _describe_delivery(
+    channel: ReportChannel, head: HeadCommit, comment_id: int | None
+) -> ReportDelivery:
+    lacks_comment = head.pr_number is not None and comment_id is None
+    return channel.conclude(NEWER_PLAN if lacks_comment else mark_posted(head.pull_url, comment_id))
+
+
+def make_reporter(
     settings: Settings, store: Store, github: Github | None, installation_key: bytes
-) -> list[Reporter]:
-    """Return the configured reporters."""
+) -> Reporter | None:
+    """Return the reporter, or None without credentials for GitHub."""
     if github is None:
-        return []
+        return None
     options = ReporterOptions(
         prefix=settings.github_check_prefix,
         checks_limit=settings.github_checks_limit,
         public_url=settings.public_url,
         signing_key=derive_key(installation_key, "github marker"),
     )
-    return [GithubReporter(store, github, options)]
+    return GithubReporter(store, github, options)

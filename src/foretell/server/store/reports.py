@@ -21,8 +21,12 @@ from foretell.forges.comment import ReportLocation
 from foretell.forges.github.checks import PublishedCheck
 from foretell.frozen import Frozen, asdict, get_fields
 from foretell.model.conclusion import Conclusion
+from foretell.model.delivery import ReportDelivery
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
+from foretell.server.store.adapters import Json
+from foretell.server.store.codec import dump
 from foretell.server.store.queue import Job, Step
+from foretell.server.store.rows import decode_plan
 from foretell.server.store.session import Session
 
 REPORT_RETENTION = timedelta(days=90)
@@ -150,6 +154,16 @@ class Reports(Session):
     async def save_newer_head(self, plan_id: PlanId, sha: str | None) -> None:
         """Store the pull request's head for the home page, or None if the plan is for the head."""
         await self.execute("save_newer_head", {"plan_id": plan_id, "sha": sha})
+
+    async def save_delivery(self, plan: Plan, delivery: ReportDelivery) -> None:
+        """Store the outcome of reporting `plan`, unless the plan's status has changed since."""
+        params = {"plan_id": plan.id, "status": plan.status, "delivery": Json(dump(delivery))}
+        await self.execute("save_delivery", params)
+
+    async def list_plans_of_head(self, head: Head) -> Sequence[Plan]:
+        """Return the webhook's plans of a commit, for all of its pull requests."""
+        params = {**asdict(head), "key_prefix": f"{head.host}/{head.owner}/{head.repo}#"}
+        return [decode_plan(row) for row in await self.fetch_rows("plans_of_head", params)]
 
     async def list_reported_plans(self, head: Head, pr_number: int) -> Sequence[PlanId]:
         """Return each deployment's newest requested plan of a pull request's head."""

@@ -12,6 +12,7 @@ from typing import Any
 from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.context import AgentRef, DispatchContext
+from foretell.model.delivery import ReportDelivery
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.invocation import Invocation, Status
@@ -48,6 +49,7 @@ def decode_plan(row: Row) -> Plan:
         shown_as=row["shown_as"],
         outage=row["outage"],
         unread_files=decode_all(UnreadFile, row["unread_files"]),
+        delivery=None if row["delivery"] is None else decode(ReportDelivery, row["delivery"]),
     )
 
 

@@ -36,6 +36,7 @@ from foretell.server.api.routes.overrides import require_person
 from foretell.server.api.services import Services, get_services
 from foretell.server.auth.dependencies import Access
 from foretell.server.plans.commit_report import list_current_plans
+from foretell.server.plans.delivery import get_delivery
 from foretell.server.plans.retry import make_retry_key
 from foretell.server.plans.unread_files import find_uncovered_files
 from foretell.server.steps.override import OverrideRequest, override
@@ -214,6 +215,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
             can_override=current is not None or not newer_plan,
             uncovered_files=find_uncovered_files(head_plans) if current else (),
             outdated_note=OUTDATED_NOTE if plan.is_outdated else None,
+            delivery=get_delivery(plan),
             approvals=terraform_plans,
             empty_reason=empty_reason,
             retry_of=plan.request.retry_of,

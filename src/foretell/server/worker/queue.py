@@ -23,6 +23,7 @@ import structlog
 from msgspec import field
 from pgqueuer.domain.models import Job as DequeuedJob
 
+from foretell.errors import Unavailable
 from foretell.frozen import Frozen
 from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue, PostgresQueueDriver
@@ -273,13 +274,15 @@ class _Session:
         error = asyncio.CancelledError() if task.cancelled() else task.exception()
         if error:
             delay = self._options.compute_retry_delay(job.attempts)
+            # An outage isn't a bug, so its message is enough.
+            cause = {"error": str(error)} if isinstance(error, Unavailable) else {"exc_info": error}
             _log.warning(
                 "job.failed",
                 step=job.entrypoint,
                 id=_read_payload(job),
                 attempts=job.attempts + 1,
                 again_in=delay.total_seconds(),
-                exc_info=error,
+                **cause,
             )
             await self._driver.requeue_failed(self._worker_id, job.id, delay)
 

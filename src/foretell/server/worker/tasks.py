@@ -5,7 +5,7 @@
 `foretell.server.steps` describes the steps.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from datetime import timedelta
 
 from msgspec import field
@@ -53,7 +53,7 @@ class Tasks(Frozen):
 
     Attributes:
         validator: Evaluates the rules of policies.
-        reporters: Publish a plan's state, for example as a pull request comment.
+        reporter: Publishes plans on GitHub. None without credentials.
         isolation: The sandbox for functions that process untrusted input.
         forge: The host of the pull requests, such as GitHub. None if none is configured.
         repository_owners: Maps `OWNER/NAME` or `OWNER/*` to the slug of the workspace that owns it.
@@ -63,7 +63,7 @@ class Tasks(Frozen):
     store: Store
     agents: Agents
     validator: Validator
-    reporters: Sequence[Reporter]
+    reporter: Reporter | None
     selectors: Selectors
     secrets: SecretResolver
     clock: Clock
@@ -129,8 +129,8 @@ class Tasks(Frozen):
         )
 
     async def report(self, id: str) -> None:
-        """Send a plan's current state to the reporters, such as the pull request comment."""
-        await report(self.store, self.reporters, id)
+        """Show a plan's current state on GitHub."""
+        await report(self.store, self.reporter, id)
 
     async def refresh(self, id: str) -> None:
         """Pass the changes of a workspace's records and inventory on to its open pull requests."""

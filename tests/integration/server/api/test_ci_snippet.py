@@ -5,11 +5,13 @@ import json
 import os
 import re
 import shutil
+from pathlib import Path
 from typing import Any
 
 import pytest
 from fastapi import FastAPI
 
+from foretell.model.delivery import DeliveryStatus, ReportDelivery
 from foretell.system.http_server import serve_app
 from foretell.text.yaml import load_documents
 from tests.support.paths import ROOT
@@ -35,7 +37,12 @@ def load_workflow() -> dict[str, Any]:
 
 @pytest.mark.slow
 @pytest.mark.skipif(not (shutil.which("curl") and shutil.which("jq")), reason="needs curl and jq")
-async def test_the_documented_workflow_plans_without_a_stored_secret(idle_api: ApiHarness) -> None:
+@pytest.mark.parametrize(("status", "code"), [("posted", 0), ("skipped", 0), ("failed", 1)])
+async def test_the_documented_workflow_waits_for_the_comment_without_a_stored_secret(
+    idle_api: ApiHarness, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, status: str, code: int
+) -> None:
+    deliveries = (ReportDelivery(DeliveryStatus(one)) for one in ("pending", "pending", status))
+    monkeypatch.setattr("foretell.server.api.services.get_delivery", lambda _: next(deliveries))
     github = FastAPI()
 
     @github.get("/token")
@@ -44,6 +51,7 @@ async def test_the_documented_workflow_plans_without_a_stored_secret(idle_api: A
 
     job = load_workflow()["jobs"]["plan"]
     (step,) = job["steps"]
+    script = "sleep() { :; }\n" + step["run"]
     async with (
         serve_app(idle_api.app, "127.0.0.1", 0) as address,
         serve_app(github, "127.0.0.1", 0) as runner,
@@ -57,13 +65,12 @@ async def test_the_documented_workflow_plans_without_a_stored_secret(idle_api: A
         }
         assert job["env"].keys() == {"FORETELL_URL"}
         shell = await asyncio.create_subprocess_exec(  # noqa: TID251
-            *("bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]),
+            *("bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", script),
+            cwd=tmp_path,
             env={**os.environ, **environment},
             stdout=asyncio.subprocess.PIPE,
         )
         stdout, _ = await shell.communicate()
-    assert shell.returncode == 0
-    mask, _, body = stdout.decode().partition("\n")
-    assert mask.startswith("::add-mask::ey")
-    github_ref = json.loads(body)["github"]
+    assert (shell.returncode, json.loads(stdout)["status"]) == (code, status)
+    github_ref = json.loads((tmp_path / "plan.json").read_text())["github"]
     assert github_ref == {"owner": "acme", "repo": "shop", "sha": SHA, "prNumber": 7}

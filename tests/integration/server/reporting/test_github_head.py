@@ -128,7 +128,7 @@ async def head(database: str) -> AsyncIterator[HeadHarness]:
             await harness.add_deployment(slug)
         async with open_client(harness.github) as client:
             harness.forge = GithubForge(client)
-            harness.reporters = [GithubReporter(store, client, ReporterOptions(signing_key=b"key"))]
+            harness.reporter = GithubReporter(store, client, ReporterOptions(signing_key=b"key"))
             yield harness
 
 
@@ -190,9 +190,8 @@ async def test_an_unknown_result_of_an_untouched_deployment_creates_no_comment(
 async def test_a_comment_is_updated_after_a_lost_response(head: HeadHarness) -> None:
     head.outcomes = {"web": CHANGED}
     head.github.faults.append(Fault("POST", "/comments", 0, after=True))
-    with pytest.raises(ExceptionGroup) as raised:
+    with pytest.raises(Unavailable):
         await head.process(head.pull.event("opened"))
-    assert raised.group_contains(Unavailable)
     head.outcomes = {}
     await head.process(head.pull.push(1))
     (comment,) = head.comments

@@ -13,6 +13,7 @@ from datetime import timedelta
 
 import structlog
 
+from foretell.model.delivery import DeliveryStatus, ReportDelivery
 from foretell.model.plan import Plan
 from foretell.model.plan_report import PlanReport
 from foretell.model.result import Pending
@@ -37,12 +38,13 @@ class SignalingReporter:
         self._reported_ids: set[str] = set()
         self.all_reported = asyncio.Event()
 
-    async def report(self, plan: Plan, report: PlanReport) -> None:
+    async def report(self, plan: Plan, report: PlanReport) -> ReportDelivery:
         self._reported_ids.add(plan.id)
         if len(self._reported_ids) >= self._plan_count:
             self.all_reported.set()
+        return ReportDelivery(DeliveryStatus.POSTED)
 
-    async def report_head(self, head: Head) -> None:
+    async def report_head(self, head: Head) -> dict[str, ReportDelivery]:
         raise AssertionError(f"{head} is from the webhook")
 
 
@@ -51,7 +53,7 @@ async def run_worker(
 ) -> None:
     """Run a worker until every plan is reported."""
     harness.agents = FakeAgents(ScriptedAgent(Pending({"run": 1}, timedelta(0)), CHANGED))
-    harness.reporters = [reporter]
+    harness.reporter = reporter
     store = FaultyStore(harness.store, hook)
     harness.store = store
     queue = Queue(PostgresQueue(harness.dsn), harness.tasks.get_handlers(), OPTIONS)

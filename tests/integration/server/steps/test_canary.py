@@ -84,7 +84,7 @@ async def test_the_worker_logs_no_secret(
     agent.script[:] = [Pending({"run": 1}, 0 * MINUTE)]
     plan = await harness.submit()
     reporter = SignalingReporter()
-    harness.reporters = [reporter]
+    harness.reporter = reporter
     queue = Queue(PostgresQueue(harness.dsn), harness.tasks.get_handlers())
     running = asyncio.create_task(queue.run())
     async with asyncio.timeout(TIMEOUT):

@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.errors import RateLimited, Unavailable
+from foretell.errors import RateLimited
 from foretell.model.plan import CommitRef, PlanRequest, PlanStatus
 from foretell.model.result import Pending
 from foretell.server.store.queue import Step
@@ -23,7 +23,7 @@ async def list_report_delays(harness: EngineHarness) -> list[float]:
 
 async def test_a_new_plan_and_its_report_job_are_saved_together(harness: EngineHarness) -> None:
     reporter = RecordingReporter()
-    harness.reporters.append(reporter)
+    harness.reporter = reporter
     await harness.save_inventory()
     await harness.submit(GITHUB_REQUEST)
     assert await list_report_delays(harness) == [0]
@@ -39,17 +39,16 @@ async def test_a_plan_without_github_gets_no_report_jobs(harness: EngineHarness)
     assert await list_report_delays(harness) == []
 
 
-async def test_a_plan_without_a_reporter_is_logged(harness: EngineHarness) -> None:
+async def test_a_plan_without_a_reporter_is_logged_once(harness: EngineHarness) -> None:
     await harness.save_inventory()
     plan = await harness.submit(GITHUB_REQUEST)
     with capture_logs() as lines:
         await harness.run_jobs(Step.REPORT)
-        assert lines == []
         await harness.run_jobs(Step.FAN_OUT)
         await harness.run_jobs(Step.INVOKE)
         await harness.run_jobs(Step.SETTLE)
         await harness.run_jobs(Step.REPORT)
-    assert [line["plan"] for line in lines if line["event"] == "report.no_credentials"] == [plan.id]
+    assert [line["plans"] for line in lines if line["event"] == "report.failed"] == [[plan.id]]
 
 
 async def test_a_plan_without_github_logs_no_missing_credentials(harness: EngineHarness) -> None:
@@ -102,22 +101,10 @@ async def test_a_rate_limited_reporter_is_called_again_after_its_delay(
     harness: EngineHarness,
 ) -> None:
     reporter = RecordingReporter(RateLimited("later", timedelta(seconds=42)))
-    harness.reporters.append(reporter)
+    harness.reporter = reporter
     await harness.save_inventory()
     plan = await harness.submit(GITHUB_REQUEST)
     await harness.run_jobs(Step.REPORT)
     assert QueuedJob(Step.REPORT, plan.id, 42.0) in await harness.list_jobs()
     await harness.run_jobs(Step.REPORT)
     assert len(reporter.calls) == 1
-
-
-async def test_a_failing_reporter_does_not_affect_the_others(harness: EngineHarness) -> None:
-    broken, limited = Unavailable("away"), RateLimited("later", timedelta(seconds=42))
-    other = RecordingReporter()
-    harness.reporters += [RecordingReporter(broken), RecordingReporter(limited), other]
-    await harness.save_inventory()
-    plan = await harness.submit(GITHUB_REQUEST)
-    with pytest.raises(ExceptionGroup) as caught:
-        await harness.tasks.report(plan.id)
-    assert caught.value.exceptions == (broken,)
-    assert len(other.calls) == 1

@@ -114,33 +114,30 @@ async def test_a_stopped_plan_is_never_completed(harness: EngineHarness) -> None
     assert (await harness.get_invocation(plan)).status is Status.COMPLETED
 
 
-async def test_reporters_get_the_completed_plan(harness: EngineHarness) -> None:
+async def test_the_reporter_gets_the_completed_plan(harness: EngineHarness) -> None:
     reporter = RecordingReporter()
-    harness.reporters = [reporter]
+    harness.reporter = reporter
     harness.agents = FakeAgents(ScriptedAgent(UNCHANGED))
     await harness.save_inventory()
     plan, report = await harness.run_plan()
     assert reporter.calls == [(plan, report)]
 
 
-async def test_a_failing_reporter_is_retried_and_stops_no_other(
-    harness: EngineHarness,
-) -> None:
-    failing, healthy = RecordingReporter(ValueError("502")), RecordingReporter()
-    harness.reporters = [failing, healthy]
+async def test_a_failing_reporter_is_retried(harness: EngineHarness) -> None:
+    harness.reporter = failing = RecordingReporter(ValueError("502"))
     await harness.save_inventory()
     plan = await harness.fan_out()
     await harness.run_jobs(Step.INVOKE)
     await harness.run_jobs(Step.SETTLE)
-    with pytest.raises(ExceptionGroup):
+    with pytest.raises(ValueError, match="502"):
         await harness.tasks.report(plan.id)
-    assert (len(failing.calls), len(healthy.calls)) == (0, 1)
+    assert not failing.calls
     assert (await harness.get_plan(plan.id)).status is PlanStatus.COMPLETED
     await harness.tasks.report(plan.id)
     assert len(failing.calls) == 1
 
 
-async def test_reporting_without_reporters_does_nothing(harness: EngineHarness) -> None:
+async def test_reporting_without_a_reporter_does_nothing(harness: EngineHarness) -> None:
     await harness.save_inventory()
     plan, _ = await harness.run_plan()
     await harness.tasks.report(plan.id)

@@ -134,7 +134,7 @@ async def run_plans(
         harness,
         clock=SystemClock(),  # type: ignore[arg-type]
         agents=FakeAgents(ScriptedAgent(faults.plan)),
-        reporters=[reporter],
+        reporter=reporter,
         resources=make_resources(targets),
         policies=[make_policy("rule")],
         limits=PlanLimits(plans, plans),

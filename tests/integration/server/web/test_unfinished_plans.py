@@ -34,7 +34,7 @@ async def test_a_finished_target_shows_its_diff_and_verdict_at_once(fleet: Fleet
     url, page = f"/v1/workspaces/shop/deployments/storefront/plan/{plan.id}", get_page_path(plan)
     api, browser, reporter = fleet.api.client("admin"), await fleet.sign_in(), RecordingReporter()
 
-    await report_plan(fleet.api.store, [reporter], plan.id)
+    await report_plan(fleet.api.store, reporter, plan.id)
     ((_, report),) = reporter.calls
     assert report.targets[-1].status == "computing"
     (target,) = (row for row in report.targets if any(v.blocks for v in row.verdicts))

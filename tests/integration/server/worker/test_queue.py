@@ -23,6 +23,7 @@ from pgqueuer.domain.types import HealthCheckId, QueueEntrypoint, QueueManagerId
 from pgqueuer.ports.repository import EntrypointExecutionParameter
 from structlog.testing import capture_logs
 
+from foretell.errors import Unavailable
 from foretell.frozen import replace
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
@@ -247,6 +248,24 @@ class TestReruns:
             await add_jobs(dsn, Job(Step.INVOKE, "i"))
             await wait_until_empty(dsn)
         assert handler.ids == ["i"] * 4
+
+    async def test_only_an_unexpected_error_is_logged_with_a_traceback(self, dsn: str) -> None:
+        errors = [ValueError("a bug"), Unavailable("an outage")]
+
+        async def fail_twice(_: str) -> None:
+            if errors:
+                raise errors.pop()
+
+        with capture_logs() as lines:
+            async with run_worker(dsn, {Step.INVOKE: fail_twice}):
+                await add_jobs(dsn, Job(Step.INVOKE, "i"))
+                await wait_until_empty(dsn)
+        outage, bug = (line for line in lines if line["event"] == "job.failed")
+        assert (outage["error"], "exc_info" in outage, "exc_info" in bug) == (
+            "an outage",
+            False,
+            True,
+        )
 
     async def test_a_job_enqueued_while_its_step_fails_runs_once_without_delay(
         self, dsn: str

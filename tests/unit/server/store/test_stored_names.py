@@ -8,6 +8,7 @@ from msgspec import inspect
 from foretell.model.change import ResourceChange
 from foretell.model.commit import RepositoryRecord
 from foretell.model.context import Deployed, DispatchContext
+from foretell.model.delivery import ReportDelivery
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.inventory import Inventory
@@ -21,6 +22,7 @@ from foretell.server.store.tokens import UserIdentity
 
 STORED_TYPES = {
     "context": DispatchContext,
+    "delivery": ReportDelivery,
     "deployed": Deployed,
     "event": _StoredEvent,
     "evidence": Evidence,

@@ -66,6 +66,7 @@ from foretell.server.api.responses import (
 )
 from foretell.server.api.services import (
     Services,
+    add_delivery,
     get_services,
     read_plan_document,
     require_deployment,
@@ -184,7 +185,7 @@ def _encode_without_targets(access: Access, deployment: Deployment, plan: Plan) 
     report = make_report(
         plan, access.workspace.slug, (deployment.slug, deployment.name), targets=()
     )
-    return add_etag(encode_report(report))
+    return add_delivery(encode_report(report), plan)
 
 
 @router.get(

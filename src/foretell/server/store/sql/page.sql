@@ -5,10 +5,11 @@
 (
     SELECT id, workspace_id, deployment_id, request, created_at, expires_at, status, supersedes_key,
         deadline_at, reason, fanned_out_at, completed_at, message, override_count, headline, shown_as,
-        newer_head, unread_files, outage
+        newer_head, unread_files, outage, delivery
     FROM deployment_plan
     UNION ALL
-    SELECT *, expires_at, NULL, NULL, NULL, '', 0, NULL, NULL, NULL, NULL, NULL FROM expired_plan
+    SELECT *, expires_at, NULL, NULL, NULL, '', 0, NULL, NULL, NULL, NULL, NULL, NULL
+    FROM expired_plan
 ) AS listed
 
 -- A plan's pull request as `acme/shop#7`, which is its key without the host. NULL if it has none.

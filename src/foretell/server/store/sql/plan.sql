@@ -3,7 +3,7 @@
 -- columns: plan_columns
 id, workspace_id, deployment_id, request, created_at, deadline_at, expires_at, status,
 reason, fanned_out_at, completed_at, message, override_count, shown_as, unread_files, outage,
-(SELECT is_final FROM outdated_plan WHERE outdated_id = id) AS stays_outdated
+delivery, (SELECT is_final FROM outdated_plan WHERE outdated_id = id) AS stays_outdated
 
 -- columns: is_attached
 request #>> '{webhook,is_detached}' IS DISTINCT FROM 'true'

@@ -48,6 +48,15 @@ WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)
 UPDATE deployment_plan SET newer_head = %(sha)s
 WHERE id = %(plan_id)s AND newer_head IS DISTINCT FROM %(sha)s
 
+-- name: save_delivery
+UPDATE deployment_plan SET delivery = %(delivery)s WHERE id = %(plan_id)s AND status = %(status)s
+
+-- name: plans_of_head
+SELECT @plan_columns
+FROM deployment_plan
+WHERE request #>> '{github,sha}' = %(sha)s AND workspace_id = %(workspace_id)s
+    AND starts_with(request #>> '{webhook,pull_request_key}', %(key_prefix)s)
+
 -- A plan of the merge commit has another SHA, so only its comment ties it to the head.
 -- name: reported_plans
 SELECT DISTINCT ON (plan.deployment_id) plan.id
