@@ -21,7 +21,15 @@ from foretell.server.api.items import MODELS
 from foretell.server.api.middleware import RequestMiddleware
 from foretell.server.api.openapi import build_response_schemas
 from foretell.server.api.problems import add_error_handlers
-from foretell.server.api.routes import deployments, health, inventory, overrides, plans, workspaces
+from foretell.server.api.routes import (
+    ctrlplane,
+    deployments,
+    health,
+    inventory,
+    overrides,
+    plans,
+    workspaces,
+)
 from foretell.server.api.services import Services
 from foretell.server.auth.dependencies import Authentication
 from foretell.server.auth.oidc import Oidc
@@ -95,7 +103,8 @@ def create_bare_app() -> FastAPI:
         telemetry={"tracing": False, "metrics": False, "logs": False},
     )
     add_error_handlers(app)
-    for module in (plans, overrides, deployments, workspaces, inventory, webhook, health):
+    modules = (plans, overrides, deployments, workspaces, inventory, webhook, health, ctrlplane)
+    for module in modules:
         # Add the routes directly. include_router() would analyze them again for each new app, and
         # a request would have to wait for that.
         app.router.routes.extend(module.router.routes)

@@ -5,7 +5,7 @@ A route declares the role that it needs with the type of a parameter. Without on
     async def list_things(access: Viewer): ...   # needs the role `viewer` in the URL's workspace
     async def get_status(caller: AnyViewer): ...  # the URL has no workspace
 
-The only accepted credential is `Authorization: Bearer TOKEN`, with one of Foretell's tokens
+The credential is `Authorization: Bearer TOKEN`, with one of Foretell's tokens
 (`tokens.py`) or a CI job's (`oidc.py`). The API never accepts the session cookie.
 
 The order of the checks keeps a caller from learning which other workspaces exist: first the token
@@ -128,12 +128,21 @@ class _RequireRole(SecurityBase):
         self._role = role
 
 
-class _RequireAccess(_RequireRole):
-    """The dependency for routes of a workspace."""
+class RequireAccess(_RequireRole):
+    """The dependency for routes of a workspace.
+
+    With `accepts_api_key`, the token may be in the header `X-API-Key` instead.
+    """
+
+    def __init__(self, role: Role, *, accepts_api_key: bool = False) -> None:
+        super().__init__(role)
+        self._accepts_api_key = accepts_api_key
 
     async def __call__(self, request: Request) -> Access:
         authentication: Authentication = request.app.state.authentication
         bearer_token = _read_bearer_token(request)
+        if self._accepts_api_key and not bearer_token:
+            bearer_token = request.headers.get("x-api-key", "")
         path = request.path_params
         refs = PathRefs(path["workspaceId"], path.get("deploymentId", ""), path.get("planId", ""))
 
@@ -206,10 +215,10 @@ def _make_401_error(detail: str, challenge: str) -> HTTPException:
     return HTTPException(401, detail, headers={"WWW-Authenticate": challenge})
 
 
-authorize_viewer = _RequireAccess(Role.VIEWER)
+authorize_viewer = RequireAccess(Role.VIEWER)
 Viewer = Annotated[Access, Security(authorize_viewer)]
-Planner = Annotated[Access, Security(_RequireAccess(Role.PLANNER))]
-Recorder = Annotated[Access, Security(_RequireAccess(Role.RECORDER))]
-Admin = Annotated[Access, Security(_RequireAccess(Role.ADMIN))]
+Planner = Annotated[Access, Security(RequireAccess(Role.PLANNER))]
+Recorder = Annotated[Access, Security(RequireAccess(Role.RECORDER))]
+Admin = Annotated[Access, Security(RequireAccess(Role.ADMIN))]
 AnyViewer = Annotated[Caller, Security(_RequireCaller(Role.VIEWER))]
 AnyAdmin = Annotated[Caller, Security(_RequireCaller(Role.ADMIN))]
