@@ -105,6 +105,12 @@ class TargetRollup:
         return tuple(result for agent in self.agents for result in agent.invocation.results)
 
     @property
+    def counted_results(self) -> tuple[ResultState, ...]:
+        """The results whose lines count as changed. An agent that changes nothing has none."""
+        agents = (agent for agent in self.agents if agent.has_changes is not False)
+        return tuple(result for agent in agents for result in agent.invocation.results)
+
+    @property
     def deciding_results(self) -> tuple[ResultState, ...]:
         """The results, except for Helm values that are proven to change no object."""
         return tuple(

@@ -62,7 +62,7 @@ _COUNTS_BY_ACTION = {
 
 @dataclass(frozen=True, slots=True)
 class LineCounts:
-    """Lines added and removed over all diffs."""
+    """Lines added and removed."""
 
     additions: int = 0
     deletions: int = 0
@@ -104,6 +104,7 @@ def summarize(targets: Sequence[TargetRollup]) -> Summary:
     categories = Counter(map(classify_target, targets))
     verdicts = [verdict for target in targets for verdict in target.verdicts]
     results = [result for target in targets for result in target.results]
+    counted_results = [result for target in targets for result in target.counted_results]
 
     return Summary(
         total=len(targets),
@@ -115,8 +116,8 @@ def summarize(targets: Sequence[TargetRollup]) -> Summary:
         computing=categories[TargetCategory.COMPUTING],
         resource_changes=count_changes(change for target in targets for change in target.resources),
         line_changes=LineCounts(
-            sum(result.additions for result in results),
-            sum(result.deletions for result in results),
+            sum(result.additions for result in counted_results),
+            sum(result.deletions for result in counted_results),
         ),
         violations=sum(count_denials(verdict) for verdict in verdicts if not verdict.is_finding),
         blocking=sum(count_denials(verdict) for verdict in verdicts if verdict.blocks),

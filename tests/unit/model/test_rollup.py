@@ -20,8 +20,9 @@ from foretell.model.rollup import (
 )
 from foretell.model.selector import suggest_selector
 from foretell.model.state import ResultState
-from foretell.model.summary import summarize
+from foretell.model.summary import LineCounts, summarize
 from foretell.report.changes.change_groups import group_by_changes, list_shared_changes
+from foretell.report.markdown.check_text import format_target_text
 from foretell.testing.scripted import make_result
 from tests.support.report.golden_plans import CHANGED, make_target
 from tests.support.report.random_reports import RandomValues
@@ -169,8 +170,11 @@ def test_helm_values_count_unless_the_objects_are_proven_equal(
     manifests: list[bool | None], expected: bool
 ) -> None:
     results = [make_result("manifest", has_changes=flag) for flag in manifests]
-    states = [ResultState.from_result(ResultId(""), x) for x in (*results, make_result("values"))]
+    results.append(replace(make_result("values"), additions=1, deletions=1))
+    states = [ResultState.from_result(ResultId(""), result) for result in results]
     rollup = aggregate_target(make_target("prod", "eu", replace(CHANGED, results=tuple(states))))
     assert rollup.has_changes is expected
     assert bool(rollup.diff) is (suggest_selector([rollup]) != "false") is expected
     assert bool(list_shared_changes(group_by_changes([rollup]))) is expected
+    assert (summarize([rollup]).line_changes != LineCounts()) is expected
+    assert ("**values**" in format_target_text(rollup, limit=10_000)) is expected

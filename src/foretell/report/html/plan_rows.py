@@ -118,7 +118,7 @@ class TargetRow:
         self.name = " / ".join(parts)
         self.resource = " / ".join(part for part in parts if part != self.environment) or self.name
 
-        self.lines = sum_lines(rollup.results)
+        self.lines = sum_lines(rollup.counted_results)
         self.kinds = list(dict.fromkeys(get_kind_label(result.kind) for result in rollup.results))
         self.filters: list[str] = list(group_row.statuses)
         if is_new:

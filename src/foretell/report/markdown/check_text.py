@@ -84,7 +84,7 @@ class _AgentSection(Frozen):
 
     def measure(self) -> int:
         """Return the length of the untruncated Markdown, including a trailing blank line."""
-        results = self.agent.invocation.results
+        results = self.agent.invocation.deciding_results
         lengths = (
             len(_format_result_heading(result)) + _measure_result(result) for result in results
         )
@@ -96,7 +96,7 @@ class _AgentSection(Frozen):
         if len(heading) > budget:
             return ""
 
-        results = self.agent.invocation.results
+        results = self.agent.invocation.deciding_results
         blocks = list(
             render_within_budget(results, budget - len(heading), _measure_result, _format_result)
         )
