@@ -22,6 +22,12 @@ DEFAULT_SERVER: Final = "http://127.0.0.1:8080"
 ServerOption = Annotated[
     str, typer.Option("--server", metavar="URL", envvar="FORETELL_URL", help="The server's URL.")
 ]
+EnvironmentSelectorOption = Annotated[
+    str, typer.Option(metavar="CEL", help="Only the environments that match. Default: all.")
+]
+ResourceSelectorOption = Annotated[
+    str, typer.Option(metavar="CEL", help="Only the resources that match. Default: all.")
+]
 TokenOption = Annotated[
     str,
     typer.Option(

@@ -11,6 +11,8 @@ from foretell.cli.client import DeploymentRef, open_client
 from foretell.cli.options import (
     DEFAULT_SERVER,
     DeploymentOption,
+    EnvironmentSelectorOption,
+    ResourceSelectorOption,
     ServerOption,
     TokenOption,
     WorkspaceOption,
@@ -29,12 +31,8 @@ def record(  # noqa: PLR0913 - a command's options are its parameters
             "--tag", metavar="TAG", help="The deployed version: a git tag or a commit id."
         ),
     ] = "",
-    environment_selector: Annotated[
-        str, typer.Option(metavar="CEL", help="Only the environments that match. Default: all.")
-    ] = "",
-    resource_selector: Annotated[
-        str, typer.Option(metavar="CEL", help="Only the resources that match. Default: all.")
-    ] = "",
+    environment_selector: EnvironmentSelectorOption = "",
+    resource_selector: ResourceSelectorOption = "",
     commit: Annotated[
         str, typer.Option(metavar="SHA", help="The version's commit, if its tag isn't in git.")
     ] = "",

@@ -53,6 +53,8 @@ _MODES_BY_OPTION: Final = {
     "repo": _OptionModes(PlanMode.SERVER, also=PlanMode.ARGO_CD),
     "sha": _OptionModes(PlanMode.SERVER, also=PlanMode.ARGO_CD),
     "pr": _OptionModes(PlanMode.SERVER),
+    "environment_selector": _OptionModes(PlanMode.SERVER),
+    "resource_selector": _OptionModes(PlanMode.SERVER),
     "server": _OptionModes(PlanMode.SERVER),
     "token": _OptionModes(PlanMode.SERVER),
     "wait": _OptionModes(PlanMode.SERVER),

@@ -36,20 +36,24 @@ class RemotePlanOptions(Frozen):
     workspace: str
     deployment: str
     tag: str
+    environment_selector: str = ""
+    resource_selector: str = ""
     wait: bool = True
     context_lines: int | None = None
     github: CommitRef | None = None
 
     def make_body(self) -> dict[str, Any]:
         """Return the body of the API request."""
-        if self.github is None:
-            return {"tag": self.tag}
-
-        ref = self.github
-        github: dict[str, Any] = {"owner": ref.owner, "repo": ref.repo, "sha": ref.sha}
-        if ref.pr_number is not None:
-            github["prNumber"] = ref.pr_number
-        return {"tag": self.tag, "github": github}
+        body: dict[str, Any] = {
+            "tag": self.tag,
+            "environmentSelector": self.environment_selector,
+            "resourceSelector": self.resource_selector,
+        }
+        if ref := self.github:
+            body["github"] = {"owner": ref.owner, "repo": ref.repo, "sha": ref.sha}
+            if ref.pr_number is not None:
+                body["github"]["prNumber"] = ref.pr_number
+        return body
 
 
 async def plan_remotely(
