@@ -14,6 +14,7 @@ ForetellError
     ├── MachineFailure    a tool timed out, was killed or is missing: errored at once
     └── AgentRejected     wrong config, 4xx: errored at once
         ├── VersionNotFound  errored even if a failed download would be unknown
+        ├── RevisionNotFound git has no such branch, tag or commit
         └── NotRenderable    may be valid: unknown instead of errored
 
 The tree omits some subclasses.
@@ -169,6 +170,10 @@ class AgentRejected(AgentError):
 
 class VersionNotFound(AgentRejected):
     """A chart or an artifact has no such version, so the real deployment fails too."""
+
+
+class RevisionNotFound(AgentRejected):
+    """A repository has no branch, tag or commit of that name."""
 
 
 class MissingPath(AgentRejected):

@@ -3,7 +3,7 @@
 from contextlib import suppress
 from pathlib import Path
 
-from foretell.errors import AgentRejected, InvalidRequest
+from foretell.errors import AgentRejected, InvalidRequest, RevisionNotFound
 from foretell.frozen import Frozen
 from foretell.inventory.load import load_inventory
 from foretell.inventory.locator import InventoryLocator
@@ -14,7 +14,6 @@ from foretell.system.git.changes import (
     find_merge_base,
     is_uncommitted,
 )
-from foretell.system.git.checkouts import RevisionNotFound
 from foretell.system.tree import WORKTREE
 
 

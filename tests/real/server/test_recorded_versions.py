@@ -174,13 +174,16 @@ async def test_an_older_record_is_an_assumption_that_passes_rules(shop: HostedRe
 
 async def test_a_wrong_record_is_unknown_and_can_be_deleted(shop: HostedRepository) -> None:
     await apply_color(shop, "green")
-    await record(shop, tag="nope")
+    response = await shop.server.client.put(f"{WEB}/current", json={"tag": "pr-456-170bba8"})
+    assert "--commit" in response.json()["warnings"][0]
 
     plan = await plan_main(shop)
 
     (target,) = plan["targets"]
     assert (target["status"], target["hasChanges"]) == ("completed", None)
-    assert "foretell record" in get_diagnostic(Reason.UNUSABLE_RECORD, target).detail
+    detail = get_diagnostic(Reason.UNUSABLE_RECORD, target).detail
+    assert "foretell record --commit" in detail
+    assert "--new-snapshot" not in detail
     assert plan["conclusion"] == "failure", "the rule against deletions can't be evaluated"
 
     await shop.server.client.delete(f"{WEB}/targets/production/eu/current")

@@ -14,6 +14,7 @@ from foretell.errors import (
     AgentUnavailable,
     ForetellError,
     MachineFailure,
+    RevisionNotFound,
 )
 from foretell.frozen import replace
 from foretell.model.result import Done, Outcome, Pending, Unsupported
@@ -122,7 +123,8 @@ def mask_errors(secrets: Iterable[str] = (), prefix: str = "") -> Iterator[None]
                 error.cause, prefix=prefix + error.prefix, reason=error.reason
             ) from None
         except AgentError as error:  # must follow its two subclasses above
-            error_type = MachineFailure if isinstance(error, MachineFailure) else AgentRejected
+            kept_types = (MachineFailure, RevisionNotFound)
+            error_type = next((t for t in kept_types if isinstance(error, t)), AgentRejected)
             run_url = error.run_url if mask(error.run_url) == error.run_url else ""
             raise error_type(
                 mask(error.cause),

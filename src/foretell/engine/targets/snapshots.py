@@ -47,6 +47,10 @@ REPLACE_RECORD_HINT = (
     "Record the version that this target runs with `foretell record`, and add `--new-snapshot` if "
     "it runs today's inventory"
 )
+RECORD_COMMIT_HINT = (
+    "Its tag isn't in git, so record it again with `foretell record --commit SHA` "
+    "(`metadata.commit` in the API)"
+)
 _USERINFO = re.compile(r"(?i)(?:https?|oci)://[^/]*@")
 
 

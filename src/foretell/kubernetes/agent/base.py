@@ -20,8 +20,12 @@ from foretell.engine.agent.deployed_secrets import mask_current_secrets
 from foretell.engine.agent.errors import limit_attempts, mask_errors, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.engine.agent.repository import fetch_revisions
-from foretell.engine.targets.snapshots import REPLACE_RECORD_HINT, borrow_settings
-from foretell.errors import AgentRejected, AmbiguousYaml
+from foretell.engine.targets.snapshots import (
+    RECORD_COMMIT_HINT,
+    REPLACE_RECORD_HINT,
+    borrow_settings,
+)
+from foretell.errors import AgentRejected, AmbiguousYaml, RevisionNotFound
 from foretell.frozen import replace
 from foretell.inventory.secrets import ResolvedValue
 from foretell.inventory.validation import FieldError
@@ -119,14 +123,15 @@ class KubernetesAgent(Agent, Generic[C]):
         except AgentRejected as error:
             cause = error.cause.rstrip(".")
             outage = cause if error.reason in TEMPORARY_REASONS else None
+            if outage:
+                advice = "Plan again later, or replace the record if its URL is gone"
+            elif isinstance(error, RevisionNotFound) and recorded.tag in cause:
+                advice = RECORD_COMMIT_HINT
+            else:
+                advice = REPLACE_RECORD_HINT
 
         # This raises again if the proposed side has an error, and else gives the rules its objects.
         done = await self._configure_and_diff(replace(context, current=None))
-        advice = (
-            "Plan again later, or replace the record if its URL is gone"
-            if outage
-            else REPLACE_RECORD_HINT
-        )
         detail = (
             f"the recorded version {abbreviate_hashes(recorded.tag)} can't be rendered. {advice}. "
             f"The error is: {cause}"

@@ -17,7 +17,7 @@ from operator import attrgetter
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import Agent, Agents
 from foretell.engine.planned import PlannedTarget
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, RevisionNotFound
 from foretell.forges.github.forge import Forge
 from foretell.frozen import replace
 from foretell.model.context import DispatchContext
@@ -25,7 +25,6 @@ from foretell.model.plan import CommitRef, Plan, PlanStatus, make_supersede_key
 from foretell.server.plans.git_sources import group_by_source, retry_briefly
 from foretell.server.plans.progress import make_first_report_job
 from foretell.server.store.postgres import Tx
-from foretell.system.git.checkouts import RevisionNotFound
 
 
 async def list_other_revisions(targets: Sequence[PlannedTarget], agents: Agents) -> set[str]:

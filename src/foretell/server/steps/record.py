@@ -10,10 +10,11 @@ from foretell.engine.agent.interface import Agents
 from foretell.engine.planned import PlanInputs, PlannedTarget, make_plan
 from foretell.engine.targets.builder import build_targets
 from foretell.engine.targets.snapshots import (
+    RECORD_COMMIT_HINT,
     collect_snapshot_keys,
     take_snapshots,
 )
-from foretell.errors import AgentError
+from foretell.errors import AgentError, RevisionNotFound
 from foretell.frozen import asdict, replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.context import Deployed, InventorySnapshot, Version
@@ -109,6 +110,8 @@ async def _resolve_version(
                     commit = await source.resolve(deployed.plan_id) if source else None
         except TimeoutError:
             causes.append(f"git didn't respond in {_GIT_TIMEOUT_SECONDS} s")
+        except RevisionNotFound as error:
+            causes.append(f"{error.message}. {RECORD_COMMIT_HINT}")
         except AgentError as error:
             causes.append(error.message)
         else:

@@ -33,7 +33,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, RevisionNotFound
 from foretell.system import tree
 from foretell.system.cache import MIN_EVICTION_AGE, NO_CACHE_LIMIT, CacheLimit
 from foretell.system.git.command import make_repository_with_alternates, run_git
@@ -64,10 +64,6 @@ MAX_TREE_BYTES: Final = 1024**3
 MAX_FILES: Final = 200_000
 _MAX_DEPTH: Final = 200
 """Python 3.11 can't walk or delete about 1,000 nested directories."""
-
-
-class RevisionNotFound(AgentRejected):
-    """A repository has no branch, tag or commit of that name."""
 
 
 class Checkouts:
