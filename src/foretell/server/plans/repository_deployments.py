@@ -115,8 +115,9 @@ class RepositoryDeployments(Frozen):
         if workspace_id not in {linked.workspace_id for linked in deployments}:
             message = (
                 f"this workspace can't write to the repository {owner}/{name}. One of its "
-                "deployments must refer to the repository. If deployments of other workspaces do "
-                "too, a server admin must assign the repository to this workspace in "
+                "deployments must refer to the repository, for example with the metadata "
+                f"{OWNER_LABEL} and {REPO_LABEL}. If deployments of other workspaces do too, a "
+                "server admin must assign the repository to this workspace in "
                 "FORETELL_GITHUB_REPOSITORIES. If that setting is used, repositories that it "
                 "doesn't list belong to no workspace"
             )

@@ -69,6 +69,7 @@ async def test_another_workspace_cannot_write_to_the_repository(
         response = await client.post(RIVAL_PATH, json=content, headers=NO_WAIT)
     assert response.status_code == 422, response.text
     assert "can't write to the repository" in response.json()["detail"]
+    assert "metadata github/owner and github/repo" in response.json()["detail"]
     async with api.store.begin() as tx:
         (web,) = (await tx.get_inventory(api.workspaces["rival"].id)).deployments
         assert not await tx.list_plans(api.workspaces["rival"].id, web.id, "", 9)
