@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from importlib.metadata import entry_points
 from pathlib import Path
 from typing import IO
 
@@ -94,6 +95,19 @@ def test_without_opentofu_the_demo_shows_the_clusters(
     assert "The demo leaves out the Terraform stack: " in process.stderr
     assert "Denied on production by `two-replicas`" in process.stdout
     assert "database" not in process.stdout
+
+
+def test_the_demo_fails_if_its_agent_fails_to_load(env: dict[str, str]) -> None:
+    (helm,) = entry_points(group="foretell.agents", name="helm")
+    break_import = f"import sys; sys.modules[{helm.module!r}] = None"
+    script = f"{break_import}; from foretell.cli.app import main; main(['demo'])"
+
+    command = [sys.executable, "-c", script]
+    process = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
+
+    assert process.returncode == 1
+    assert "ModuleNotFoundError" in process.stdout
+    assert "plug-in" not in process.stdout
 
 
 def read_until_started(server: subprocess.Popen[str]) -> str:

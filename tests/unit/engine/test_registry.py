@@ -5,7 +5,7 @@ from importlib.metadata import EntryPoint
 
 import pytest
 
-from foretell.engine.agent.interface import Agent, AgentTools
+from foretell.engine.agent.interface import Agent, AgentTools, describe_missing_agent
 from foretell.engine.agent.registry import GROUP, Registry
 from foretell.model.context import DispatchContext
 from foretell.model.plan import JsonObject
@@ -79,6 +79,8 @@ async def test_a_broken_agent_is_reported_and_the_others_work(
     (problem,) = agents.list_problems().values()
     assert reason in problem
     assert "hunter2" not in problem
+    assert describe_missing_agent("bad", agents).endswith(problem)
+    assert "install its plug-in" in describe_missing_agent("ba", agents)
 
 
 async def test_a_second_agent_of_the_same_type_is_a_problem(tools: AgentTools) -> None:

@@ -68,8 +68,9 @@ def demo(
         typer.echo(_describe_kinds(report))
         typer.echo(_format_next_steps(exit_code, keep))
 
-    # The example is meant to have changes and a denial, so only an error fails the demo.
-    raise CommandExit(EXIT_ERROR if exit_code == EXIT_ERROR else 0)
+    # The example is meant to have changes and a denial, so those don't fail the demo.
+    has_failed = exit_code == EXIT_ERROR or report.summary.errored or report.summary.unsupported
+    raise CommandExit(EXIT_ERROR if has_failed else 0)
 
 
 def _unset_terraform_variables() -> None:

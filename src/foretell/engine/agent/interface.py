@@ -14,6 +14,7 @@ from datetime import timedelta
 from typing import Protocol, final
 
 from foretell.engine.agent.errors import mask_errors, mask_outcome
+from foretell.inventory.load.agent_checks import describe_load_error
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
 from foretell.model.context import DispatchContext
@@ -176,15 +177,15 @@ class Agents(Protocol):
     def list_types(self) -> Sequence[str]: ...
 
     def list_problems(self) -> Mapping[str, str]:
-        """Return the error message of each entry point that fails to load."""
+        """Return the error message of each entry point that fails to load, by `TYPE = VALUE`."""
 
 
 def describe_missing_agent(type: str, agents: Agents) -> str:
-    """Return the message for a job agent whose type isn't installed."""
+    """Return the message for a job agent whose type isn't available."""
     if type in TYPES_WITHOUT_PLAN:
         return f"{type} agents can't plan"
     installed = ", ".join(agents.list_types()) or "none"
-    return (
+    return describe_load_error(type, agents) or (
         f"no agent of type {type!r} is installed. Change the job agent's `type`, or install its "
         f"plug-in. Installed: {installed}"
     )

@@ -37,6 +37,19 @@ class InstalledAgents(Protocol):
 
     def list_types(self) -> Sequence[str]: ...
 
+    def list_problems(self) -> Mapping[str, str]: ...
+
+
+def describe_load_error(type: str, agents: InstalledAgents) -> str | None:
+    """Return why an installed agent is unavailable, or None if it isn't installed."""
+    for entry_point, error in agents.list_problems().items():
+        if entry_point.startswith(f"{type} = "):
+            return (
+                f"the agent of type {type!r} is installed, but fails to load. Reinstall its "
+                f"package with all dependencies. The error is: {error}"
+            )
+    return None
+
 
 @runtime_checkable
 class SupportsConfigCheck(Protocol):
@@ -149,7 +162,8 @@ def _find_job_agent_errors(
         yield from _find_request_key_errors(agent, job_agent)
     elif spec.type not in TYPES_WITHOUT_PLAN:
         suggestion = suggest(spec.type, agents.list_types())
-        message = f"no agent of type {spec.type!r} is installed; {suggestion}"
+        not_installed = f"no agent of type {spec.type!r} is installed; {suggestion}"
+        message = describe_load_error(spec.type, agents) or not_installed
         yield ConfigProblem(job_agent.file, (*job_agent.path, "type"), message)
 
 
