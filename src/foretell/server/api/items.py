@@ -10,10 +10,12 @@ item also deletes the versions that were recorded as deployed for it. Referring 
 another workspace uses stops both workspaces from planning its pull requests.
 """
 
+from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
 
+import structlog
 from pydantic import BaseModel
 
 from foretell.errors import Conflict, InvalidRequest, NotFound, Problem, ToolUnusable
@@ -43,6 +45,8 @@ from foretell.model.inventory import (
 from foretell.model.verdict import list_rules
 from foretell.server.api.item_parsing import copy_with_id, parse_inventory_body, parse_item_body
 from foretell.server.api.services import Services
+from foretell.server.auth.dependencies import Access
+from foretell.server.auth.tokens import Caller
 from foretell.server.plans.outdated import mark_outdated
 from foretell.server.store.inventory import Workspace
 from foretell.server.store.postgres import Tx
@@ -62,6 +66,8 @@ SINGULAR_NAMES: Mapping[InventoryKind, str] = {
     InventoryKind.AGENT: "job agent",
     InventoryKind.POLICY: "policy",
 }
+_LOG_KEYS = {ItemAction.ADD: "added", ItemAction.MODIFY: "changed", ItemAction.DELETE: "removed"}
+_log = structlog.get_logger()
 
 
 class ItemLookup(Frozen):
@@ -95,10 +101,9 @@ class SavedItem(Frozen):
 
 
 @asynccontextmanager
-async def edit_inventory(
-    services: Services, workspace: Workspace
-) -> AsyncIterator[tuple[Tx, Inventory]]:
-    """Yield a transaction and the inventory. Afterwards, mark the plans that the edits outdate."""
+async def edit_inventory(services: Services, access: Access) -> AsyncIterator[tuple[Tx, Inventory]]:
+    """Yield a transaction and the inventory. Then mark the outdated plans, and log the edits."""
+    workspace = access.workspace
     async with _translate_conflict(), services.store.begin() as tx:
         await tx.lock_workspace(workspace.id)
         old = await tx.get_inventory(workspace.id)
@@ -111,14 +116,25 @@ async def edit_inventory(
         if changed_ids:
             await mark_outdated(tx, workspace.id, changed_ids, now=services.clock.now())
 
+    _log_changes(compare_inventories(old, new), access.caller)
+
+
+def _log_changes(changes: Iterable[ItemChange], caller: Caller) -> None:
+    names = defaultdict[str, list[str]](list)
+    for change in changes:
+        names[_LOG_KEYS[change.action]].append(f"{change.kind}/{change.ref}")
+    if names:
+        _log.info("inventory.changed", by=caller.name, **names)
+
 
 async def save_item(
-    services: Services, workspace: Workspace, lookup: ItemLookup, body: dict[str, Any]
+    services: Services, access: Access, lookup: ItemLookup, body: dict[str, Any]
 ) -> SavedItem:
     """Add or replace the item that `lookup` refers to. Raises InvalidRequest and Conflict."""
+    workspace = access.workspace
     item = await parse_item_body(services, workspace.slug, lookup.kind, lookup.ref, body=body)
     warnings = await _check_rules(services, [item]) if isinstance(item, Policy) else []
-    async with edit_inventory(services, workspace) as (tx, inventory):
+    async with edit_inventory(services, access) as (tx, inventory):
         old = lookup.find(inventory)
         if old is not None:
             item = copy_with_id(item, old.id)
@@ -127,13 +143,14 @@ async def save_item(
 
 
 async def save_inventory(
-    services: Services, workspace: Workspace, text: str, *, dry_run: bool
+    services: Services, access: Access, text: str, *, dry_run: bool
 ) -> tuple[list[ItemChange], list[Problem]]:
     """Replace the inventory with the one in `text`, and return the changes and warnings.
 
     With `dry_run` nothing is saved. Items that aren't in `text` are deleted, the others keep their
     ids. Raises InvalidRequest and Conflict.
     """
+    workspace = access.workspace
     loaded = await parse_inventory_body(services, workspace.slug, text)
     new = loaded.inventory
     if new.is_empty:
@@ -141,7 +158,7 @@ async def save_inventory(
         raise InvalidRequest(message, [Problem("body", "", message)])
     rule_warnings = await _check_rules(services, new.policies)
 
-    async with edit_inventory(services, workspace) as (tx, old):
+    async with edit_inventory(services, access) as (tx, old):
         _reject_deleting_all_deployments(old, new)
         changes = compare_inventories(old, new)
         # Count the recorded versions first, because they are deleted with their items.

@@ -4,6 +4,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from structlog.testing import capture_logs
 
 from foretell.model.inventory import InventoryKind
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
@@ -160,6 +161,25 @@ async def test_a_dry_run_changes_nothing(idle_api: ApiHarness) -> None:
     assert changed[("deployments", "web")] == "modify"
     assert (before.status_code, after.status_code) == (200, 404)
     assert repeated.json()["changes"] == []
+
+
+async def test_each_change_is_logged_with_its_author_and_no_values(idle_api: ApiHarness) -> None:
+    resource = {"config": {"password": "canary-7f3a"}}
+    with capture_logs() as lines:
+        async with idle_api.client("admin") as client:
+            await client.put(f"{SHOP}/inventory?dryRun=true", content=INVENTORY, headers=YAML)
+            await client.put(f"{SHOP}/resources/us-1", json=resource)
+            await client.put(f"{SHOP}/resources/us-1", json=resource)
+            await client.put(f"{SHOP}/inventory", content=INVENTORY, headers=YAML)
+        async with idle_api.client("root") as client:
+            await client.delete(f"{SHOP}/environments/prod")
+
+    added, replaced, deleted = (line for line in lines if line["event"] == "inventory.changed")
+    assert (added["by"], added["added"]) == ("admin", ["resources/us-1"])
+    assert "deployments/web" in replaced["changed"]
+    assert "resources/us-1" in replaced["removed"]
+    assert (deleted["by"], deleted["removed"]) == ("root", ["environments/prod"])
+    assert "canary-7f3a" not in repr(lines)
 
 
 async def test_unchanged_items_keep_their_ids(idle_api: ApiHarness) -> None:

@@ -82,9 +82,7 @@ async def put_inventory(
     if media_type not in _INVENTORY_MEDIA_TYPES:
         raise HTTPException(415, f"expected the content type application/yaml, found {media_type}")
     text = decode_text(await read_body(request))
-    changes, warnings = await save_inventory(
-        get_services(request), access.workspace, text, dry_run=dry_run
-    )
+    changes, warnings = await save_inventory(get_services(request), access, text, dry_run=dry_run)
     document = InventoryChangesDocument(
         dry_run=dry_run, changes=tuple(changes), warnings=tuple(warnings)
     )
@@ -102,7 +100,7 @@ async def put_inventory(
 )
 async def delete_inventory(request: Request, access: Admin) -> Response:
     """Deletes all items of the workspace and all plans. The workspace remains."""
-    async with edit_inventory(get_services(request), access.workspace) as (tx, inventory):
+    async with edit_inventory(get_services(request), access) as (tx, inventory):
         for kind in InventoryKind:
             ids = [item.id for item in index_items(inventory, kind).values()]
             if ids:
@@ -149,7 +147,7 @@ def _add_item_routes(kind: InventoryKind) -> None:
         body = await read_json_object(request)
         body.pop("id", None)  # GET returns an id, but inventory files have none
         lookup = ItemLookup(kind, ref)
-        saved = await save_item(get_services(request), access.workspace, lookup, body)
+        saved = await save_item(get_services(request), access, lookup, body)
 
         status = 201 if saved.is_new else 200
         response = make_json_response(encode(make_item_document(saved.item)), status)
@@ -167,7 +165,7 @@ def _add_item_routes(kind: InventoryKind) -> None:
         tags=["inventory"],
     )
     async def delete_item(request: Request, ref: ItemRef, access: Admin) -> Response:
-        async with edit_inventory(get_services(request), access.workspace) as (tx, inventory):
+        async with edit_inventory(get_services(request), access) as (tx, inventory):
             item = ItemLookup(kind, ref).get(inventory)
             await tx.delete_items(access.workspace.id, kind, [item.id])
         return Response(status_code=204)
