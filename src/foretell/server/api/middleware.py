@@ -3,6 +3,7 @@
 import time
 import traceback
 from functools import lru_cache
+from http import HTTPStatus
 
 import structlog
 from prometheus_client import Counter, Histogram
@@ -104,7 +105,10 @@ def _record_request(scope: Scope, status: int, seconds: float) -> None:
     counter.inc()
     histogram.observe(seconds)
 
-    _log.info(
+    # Clients poll plans and pages, and machines poll the health checks and the metrics.
+    is_successful_read = scope["method"] in ("GET", "HEAD") and status < HTTPStatus.BAD_REQUEST
+    log = _log.debug if is_successful_read else _log.info
+    log(
         "request",
         method=scope["method"],
         path=scope["path"],

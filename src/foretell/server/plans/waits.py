@@ -1,4 +1,4 @@
-"""Record what slow work is waiting for, so that the page, the API and the log can show it.
+"""Record what slow work is waiting for, so that the page and the API can show it.
 
 Fast work writes nothing. Without a row, a target waits for the queue until it has started, and then
 for its render: see the statement `waits`.
@@ -45,7 +45,7 @@ async def report_waits(
 
             kind = WaitKind.GIT if git_waits else usual
             if kind is not saved:
-                _log.info("plan.waiting", plan=plan_id, subject=subject, kind=kind.value)
+                _log.debug("plan.waiting", plan=plan_id, subject=subject, kind=kind.value)
                 with suppress(ForetellError):  # a database error must not cost the result
                     async with store.begin() as tx:
                         await tx.save_wait(plan_id, subject, kind, since)

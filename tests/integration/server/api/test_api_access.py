@@ -207,3 +207,14 @@ async def test_tokens_never_appear_in_logs_or_responses(idle_api: ApiHarness) ->
         # The secret part can contain "_". Splitting there gives pieces that match any text.
         secret_part = secret.split("_", 2)[2]
         assert not any(secret_part in text for text in texts)
+
+
+async def test_polling_is_not_logged_at_the_default_level(idle_api: ApiHarness) -> None:
+    with capture_logs() as lines:
+        plan = await idle_api.submit(**NO_WAIT)
+        async with idle_api.client() as client:
+            for path in (f"{PLAN_PATH}/{plan['id']}", "/healthz", f"{PLAN_PATH}/{UNKNOWN_ID}"):
+                await client.get(path)
+
+    requests = [line for line in lines if line["event"] == "request"]
+    assert [line["status"] for line in requests if line["log_level"] != "debug"] == [202, 404]
