@@ -53,11 +53,11 @@ async def test_a_restored_server_has_its_data_and_can_plan(
             await old.apply("shop", read_code_block(GUIDE, "jobAgents:"))
             await old.client.put(f"{WEB}/current", json={"tag": branches.main})
             old_plan = await old.plan(WEB, {"tag": "feature"})
-            paste(read_code_block(GUIDE, "pg_dump"))
+            paste(read_code_block(GUIDE, "-- pg_dump"))
             lost_plan = await old.plan(WEB, {"tag": "main"})
 
         paste(read_code_block(GUIDE, "systemctl stop"))
-        paste(read_code_block(GUIDE, "pg_restore").replace("--owner foretell", "--owner app"))
+        paste(read_code_block(GUIDE, "-- pg_restore").replace("--owner foretell", "--owner app"))
 
         async with run_server(database, tmp_path / "new", **settings) as new:
             new.client.headers["Authorization"] = f"Bearer {old.token}"
