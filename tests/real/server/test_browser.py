@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import AsyncIterator, Callable
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -279,6 +280,31 @@ async def test_a_long_name_wraps_at_its_separators(fleet: Fleet, page: Page) -> 
         range.selectNodeContents(part);
         return range.getClientRects().length <= 1;
     })""")
+
+
+async def test_names_stay_on_one_line_and_a_phone_shows_the_kinds(fleet: Fleet, page: Page) -> None:
+    name, pull = "production-payments-us-east-1", replace(PULL_REQUEST, repo="platform-services")
+    await fleet.put_clusters({name: "scaled"})
+    plan_path = await fleet.plan(github=pull)
+    texts_by_path = {f"{plan_path}?view={view}": name for view in ("groups", "targets")}
+    texts_by_path["/w/shop/storefront"] = "acme/platform-services#482"
+
+    for width, (path, text) in product((1366, 390), texts_by_path.items()):
+        await page.set_viewport_size({"width": width, "height": 800})
+        await page.goto(path)
+        line_count = (
+            await page.locator(".grid, .list")
+            .get_by_text(text)
+            .first.evaluate("""name => {
+            const range = new Range();
+            range.selectNodeContents(name);
+            return range.getClientRects().length;
+        }""")
+        )
+        assert line_count == 1, (width, path)
+
+    await page.goto(f"{plan_path}?view=targets")
+    await expect(page.locator("td.col-kinds").first).to_be_visible()
 
 
 async def test_rows_fill_in_place_and_a_lost_connection_is_shown(fleet: Fleet, page: Page) -> None:

@@ -111,6 +111,7 @@ class _PageColumn(NamedTuple):
 def _list_target_columns() -> list[_PageColumn]:
     """Return the columns of the Targets view."""
     replacements = {
+        "Environment": ["Environment"],
         "Resource": ["Resource"],
         "Changes": ["Status", "Changes", "Kinds"],
         "Details": ["Rules", "Group", "Duration"],

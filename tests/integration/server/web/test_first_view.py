@@ -54,6 +54,7 @@ async def test_names_are_short_and_in_rollout_order(shop: HostedRepository) -> N
         assert "fleet / fleet" not in page
         cells = re.findall(r"(?m)^ *(dev|staging|prod)$", page)
         assert list(dict.fromkeys(cells)) == ["dev", "staging", "prod"]
+    assert deployment_page.index("Plans") < deployment_page.index("Targets")
 
 
 async def test_only_a_small_diff_is_shown_without_a_click(shop: HostedRepository) -> None:

@@ -104,7 +104,7 @@ async def test_a_cell_links_to_pages_of_exactly_its_targets(fleet: Fleet) -> Non
     for label, names in (("Next", ["stage-23", "stage-24"]), ("1 not recorded", ["stage-24"])):
         (query,) = re.findall(f'href="([^"]*)">{label}<', first)
         page = await client.get(f"/w/shop/web{unescape(query)}")
-        assert re.findall("<td><b>(.*?)<", page.text) == names
+        assert re.findall('<td><b class="name">(.*?)<', page.text) == names
     assert (await client.get("/w/shop/web?environment=gone")).status_code == 404
 
 
