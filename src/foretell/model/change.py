@@ -18,7 +18,7 @@ from enum import StrEnum
 
 from foretell.prose import ObjectKey
 from foretell.text.diff.fields import FieldChange
-from foretell.text.diff.hunks import remove_header
+from foretell.text.diff.hunks import Patch, remove_header
 
 REENCRYPTED = "re-encrypted, so any value may change"
 """The note of a Secret in which every ciphertext changes."""
@@ -27,6 +27,7 @@ READ_DURING_APPLY = "read during the apply"
 
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
 _CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
+_CHECKSUM_VALUE = re.compile(rf"(checksum/[\w.-]+: )['\"]?{_CHECKSUM.pattern}['\"]?\Z")
 DEPLOYER_KINDS = ("HelmRelease", "Application", "Kustomization", "OCIRepository", "HelmChart")
 """Objects whose change mostly shows in the objects that they deploy."""
 
@@ -222,6 +223,15 @@ class ResourceChange:
         Without `fields`, as for an added object, the diffs must be identical.
         """
         return "\n".join(map(self.make_field_key, self.fields)) or remove_header(self.diff)
+
+    @property
+    def changed_lines(self) -> tuple[str, ...]:
+        """The signs and lines of the diff, without context, indentation and checksums.
+
+        Only changes that agree in these can share a diff. Equal `fields` almost always imply that.
+        """
+        lines = Patch.read(self.diff).list_changed_lines()
+        return tuple(line[0] + _CHECKSUM_VALUE.sub(r"\1", line[1:].lstrip()) for line in lines)
 
     def make_field_key(self, field: FieldChange) -> str:
         """Return a key for grouping equal changes of one field."""

@@ -195,13 +195,13 @@ class ChangeKeys:
             yield (*key, counts[key]), change
 
     def _get_content_key(self, change: ResourceChange) -> str:
-        """Return `change.content_key` from a cache, as most targets have identical changes."""
+        """Return a key from a cache, as most targets have identical changes."""
         # Look up by diff, because `fields` can hold unhashable values.
         if change.diff in self._cache:
             cached_fields, cached_key = self._cache[change.diff]
             if cached_fields == change.fields:
                 return cached_key
 
-        content_key = change.content_key
+        content_key = "\n".join([change.content_key, *change.changed_lines])
         self._cache[change.diff] = (change.fields, content_key)
         return content_key

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.model.change import Action, Impact, ResourceChange
 from foretell.model.impact import DENIAL_RANK, RANKS, rank_by_risk
 from foretell.model.plan import TargetId
@@ -32,6 +33,7 @@ from foretell.report.changes.digests import (
 from foretell.report.changes.sentences import Fact, format_sentence, list_facts, name_objects
 from foretell.report.changes.target_status import describe_inputs
 from foretell.report.changes.updates import changes_own_settings, find_new_versions
+from foretell.text.diff.common import keep_common_lines
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import Patch, has_hunks, split_files
 from foretell.text.wording import format_count
@@ -85,6 +87,19 @@ class SharedChange:
     change: ResourceChange
     targets: list[TargetRollup] = field(default_factory=list)
     variants: dict[TargetId, ChangeVariant] = field(default_factory=dict)
+
+    @property
+    def has_one_namespace(self) -> bool:
+        return len({variant.change.namespace for variant in self.variants.values()}) == 1
+
+    @cached_property
+    def common_change(self) -> ResourceChange:
+        """The first target's copy, with only those lines in its diff that all targets have."""
+        diffs = {variant.change.diff for variant in self.variants.values()} - {self.change.diff}
+        if not diffs:
+            return self.change
+        patch = Patch.read(self.change.diff, self.change.fields)
+        return replace(self.change, diff=str(keep_common_lines(patch, map(Patch.read, diffs))))
 
     @cached_property
     def digest(self) -> str:

@@ -3,7 +3,7 @@
 from foretell.model.commit import CommitReport
 from foretell.report.changes.change_groups import SharedChange
 from foretell.report.comparison import TargetReport
-from foretell.report.html.group_view import ObjectView, list_objects
+from foretell.report.html.group_view import ObjectView, list_shared_objects
 from foretell.report.html.plan_rows import GroupRow
 from foretell.report.html.plan_view import TargetsView
 from foretell.report.html.query import Query
@@ -74,4 +74,4 @@ class _CommitView(TargetsView):
         return f"#{self.anchors[rows[0].group_row]}" if rows else "#"
 
     def list_objects(self, row: GroupRow) -> list[ObjectView]:
-        return list_objects(self, row.targets[0])
+        return list_shared_objects(self, row)

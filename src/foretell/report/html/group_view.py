@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.model.change import ResourceChange
 from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
 from foretell.model.result import UNRENDERED
@@ -26,7 +27,7 @@ from foretell.report.diffs.versions import (
     collapse_version_bumps,
     describe_version_bumps,
 )
-from foretell.report.html.plan_rows import TargetRow, get_kind_label, sum_lines
+from foretell.report.html.plan_rows import GroupRow, TargetRow, get_kind_label, sum_lines
 from foretell.report.html.plan_view import TargetsView
 from foretell.report.html.query import Query
 from foretell.report.html.stored_text import DiffExcerpt, TextRef
@@ -151,7 +152,7 @@ class ObjectView:
     Attributes:
         shared_change: The change across all targets that get it.
         change: This target's copy, whose namespace and context lines may differ from the others.
-        ref: None for a changed input file, whose text isn't stored.
+        ref: None for a changed input file, whose text isn't stored, and for several targets.
         versions: The image and chart updates of the whole plan.
         is_preloaded: If False, the dialog shows a link in place of the diff.
     """
@@ -202,17 +203,29 @@ class ObjectView:
         return rank_by_risk(self.change) >= MINOR_RANK or bool(self.hunks.bumps_if_version_only)
 
 
-def find_inline_diff(plan: TargetsView) -> GroupView | None:
-    """Return the view of the plan's only change group, if its diffs are short enough to inline."""
+def find_inline_group(plan: TargetsView) -> GroupRow | None:
+    """Return the plan's only change group, if its diffs are short enough to inline."""
     changed = [row for row in plan.groups if DisplayStatus.CHANGED in row.statuses]
     if plan.is_computing or len(changed) != 1:
         return None
 
     (row,) = changed
     line_count = sum(entry.change.diff.count("\n") for entry in row.group.changes)
-    if not 0 < line_count <= MAX_INLINE_LINES:
-        return None
-    return GroupView(plan, row.targets[0], Query())
+    return row if 0 < line_count <= MAX_INLINE_LINES else None
+
+
+def list_shared_objects(plan: TargetsView, row: GroupRow) -> list[ObjectView]:
+    """Return diffs that are true of each target that gets them."""
+    views = list_objects(plan, row.targets[0])
+    return [_generalize(view) if view.shared_change.targets[1:] else view for view in views]
+
+
+def _generalize(view: ObjectView) -> ObjectView:
+    """Leave out the first target's own lines and namespace, and the links to more of its text."""
+    change = view.shared_change.common_change
+    if not view.shared_change.has_one_namespace:
+        change = replace(change, namespace="")
+    return replace(view, change=change, ref=None)
 
 
 def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:

@@ -22,7 +22,7 @@ from foretell.model.target import explain_no_targets
 from foretell.model.wait import describe_waits
 from foretell.operator.decisions.crd import StoredPlan
 from foretell.report.diffs.listing import Gap, Listing
-from foretell.report.html.group_view import GroupView, find_inline_diff
+from foretell.report.html.group_view import GroupView, find_inline_group, list_shared_objects
 from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query
@@ -192,7 +192,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
     is_empty = view.report.status is PlanStatus.COMPLETED and not view.report.targets
     empty_reason = await _explain_empty_plan(services, plan) if is_empty else ""
 
-    inline_diff = await asyncio.to_thread(find_inline_diff, view) if is_page else None
+    inline_group = await asyncio.to_thread(find_inline_group, view) if is_page else None
     dialog = None
     listings = {}
     if query.group:
@@ -219,7 +219,8 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
             approvals=terraform_plans,
             empty_reason=empty_reason,
             retry_of=plan.request.retry_of,
-            inline_diff=inline_diff,
+            inline_group=inline_group,
+            list_shared_objects=list_shared_objects,
             dialog=dialog,
             listings=listings,
         )

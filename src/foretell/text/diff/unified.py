@@ -71,7 +71,7 @@ def diff_texts(
 
     runs, is_approximate = find_equal_runs(old, new, limits)
     hunks = [_format_hunk(blocks, old, new) for blocks in group_blocks(make_blocks(runs), context)]
-    text = header + "".join(map(_add_heading, assign_fields(hunks, fields)))
+    text = header + "".join(add_heading(hunk).text for hunk in assign_fields(hunks, fields))
 
     equal_count = sum(run.length for run in runs)
     return TextDiff(
@@ -94,7 +94,7 @@ def split_lines(text: str) -> list[str]:
     return lines
 
 
-def _add_heading(hunk: Hunk) -> str:
+def add_heading(hunk: Hunk) -> Hunk:
     """Append to the `@@` line the path of the map, list or string around all its changes."""
     parents = (field.steps if field.text_line else field.steps[:-1] for field in hunk.fields)
     levels = zip(*parents, strict=False)
@@ -102,15 +102,22 @@ def _add_heading(hunk: Hunk) -> str:
     path = "".join(steps[0].notation for steps in shared_levels)
     if len(path) > _HEADING_PREFIX_LENGTH + _HEADING_SUFFIX_LENGTH:
         path = f"{path[:_HEADING_PREFIX_LENGTH]}…{path[-_HEADING_SUFFIX_LENGTH:]}"
-    return hunk.text.replace("\n", f" {path}\n", 1) if path else hunk.text
+    if not path:
+        return hunk
+    return hunk._replace(text=hunk.text.replace("\n", f" {path}\n", 1), heading=path)
+
+
+def format_hunk_header(old: range, new: range) -> str:
+    """Return the `@@` line for these zero-based lines."""
+    return f"@@ -{_format_range(old)} +{_format_range(new)} @@"
 
 
 def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str]) -> Hunk:
     first = blocks[0]
     last = blocks[-1]
-    old_range = _format_range(first.current.start, last.current.stop)
-    new_range = _format_range(first.proposed.start, last.proposed.stop)
-    lines = [f"@@ -{old_range} +{new_range} @@\n"]
+    old_range = range(first.current.start, last.current.stop)
+    new_range = range(first.proposed.start, last.proposed.stop)
+    lines = [f"{format_hunk_header(old_range, new_range)}\n"]
     for block in blocks:
         if block.equal:
             lines += [f" {old[i]}\n" for i in block.current]
@@ -120,9 +127,10 @@ def _format_hunk(blocks: Sequence[Block], old: Sequence[str], new: Sequence[str]
     return Hunk("".join(lines), old=first.current.start + 1, new=first.proposed.start + 1)
 
 
-def _format_range(start: int, stop: int) -> str:
+def _format_range(lines: range) -> str:
     """Format a zero-based line range for a hunk header: `START,COUNT`, counted from 1."""
-    match stop - start:
+    start = lines.start
+    match len(lines):
         case 0:  # an empty range is written with the number of the line before it
             return f"{start},0"
         case 1:

@@ -62,3 +62,14 @@ async def test_only_a_small_diff_is_shown_without_a_click(shop: HostedRepository
 
     assert "color: blue" in await read_plan_page(shop, shop.commit_to_branch("small", CHANGE))
     assert "color: red" not in await read_plan_page(shop, shop.commit_to_branch("large", many))
+
+
+async def test_a_shared_diff_names_all_its_targets(shop: HostedRepository) -> None:
+    plan = await shop.server.plan(WEB, {"tag": shop.commit_to_branch("small", CHANGE)})
+    page = await shop.server.read_page(f"/w/shop/web/plans/{plan['id']}")
+
+    section = re.sub("<[^>]*>", "", page.partition('id="inline-diff"')[2].partition("</section")[0])
+
+    label, _, diff = section.partition("ConfigMap")
+    assert all(name in label for name in ("dev", "staging", "prod"))
+    assert "On " not in diff
