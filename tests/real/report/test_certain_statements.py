@@ -119,13 +119,13 @@ async def test_new_ciphertexts_are_not_called_new_values(
 
 
 @pytest.mark.parametrize("namespace", ["shop", "{{ environment.name }}"])
-async def test_one_targets_checksum_is_marked_as_such(shop: Shop, namespace: str) -> None:
+async def test_a_checksum_is_shown_only_if_all_targets_have_it(shop: Shop, namespace: str) -> None:
     checksum = "{{ print .Release.Namespace .Values.extra | sha256sum }}"
     annotations = f"      annotations:\n        checksum/config: {checksum}\n      labels:"
     files = CHART | {TEMPLATE: workload("web").replace("      labels:", annotations)}
     files |= write_inventory({"chart": {"environments": ["dev", "prod"], "namespace": namespace}})
     run = await plan(shop, files, {"chart/values.yaml": "extra: true"})
-    assert ("The checksums differ" in run.comment) is (namespace != "shop")
+    assert ("checksum/config: (varies)" in run.comment) is (namespace != "shop")
 
 
 async def test_the_placeholder_behind_a_failed_render_is_named(shop: Shop) -> None:

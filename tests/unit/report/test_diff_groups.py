@@ -48,15 +48,14 @@ def change_replicas(host: str, replicas: int) -> ResourceChange:
 
 def test_an_edit_with_different_context_is_shown_once() -> None:
     (group,) = group_replica_changes(("eu", 2), ("us", 2))
-    assert group.title.endswith("modified (context lines from one target)")
     assert group.target_names == ("prod / eu", "prod / us")
-    assert " host: eu.example.com\n" in group.diff
+    assert "example.com" not in group.diff
 
 
 @pytest.mark.parametrize("edits", [[("eu", 2), ("eu", 2)], [("eu", 2)]])
-def test_equal_diffs_have_no_note_about_context(edits: list[tuple[str, int]]) -> None:
+def test_equal_diffs_keep_their_context(edits: list[tuple[str, int]]) -> None:
     (group,) = group_replica_changes(*edits)
-    assert group.title.endswith("modified")
+    assert " host: eu.example.com\n" in group.diff
 
 
 def test_different_edits_are_shown_separately() -> None:

@@ -26,7 +26,9 @@ from foretell.model.update import Update
 from foretell.model.verdict import evaluate_findings
 from foretell.prose import ObjectKey, compose
 from foretell.reasons import Reason
+from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.layout import ReportLayout
+from foretell.report.markdown.check_text import format_plan_text
 from foretell.report.markdown.commit import format_commit_comment
 from tests.support.report.commits import UNAFFECTED, update
 from tests.support.report.golden_plans import (
@@ -78,19 +80,29 @@ EDITS_BY_CLAIM = {
 OBJECT = re.compile(r"\b(Deployment|Service|Ingress|ConfigMap) `?(?:(\w+)/)?(\w+)")
 
 
-def make_edit(title: str, edit: str) -> ResourceChange:
+def make_edit(title: str, edit: str, cluster: str) -> ResourceChange:
+    """Return a change whose unchanged lines depend on the cluster and on the object."""
     name = title.rpartition("/")[2]
+    random = Random(f"{cluster} {title}")
+
+    def edit_value(template: str, old: object, new: object) -> ResourceChange:
+        *parents, line = template.splitlines(keepends=True)
+        indent = line[: -len(line.lstrip())]
+        keys = ("a", "b", "y", "z")
+        a, b, y, z = (f"{indent}{key}: {random.choice('xxxv')}\n" for key in keys)
+        return update(title, "".join([*parents, a, b, line, y, z]), old, new)
+
     match edit.split():
         case ["image", version]:
-            return update(title, IMAGE, f"{name}:1.0", f"{name}:{version}")
+            return edit_value(IMAGE, f"{name}:1.0", f"{name}:{version}")
         case ["replicas", count]:
-            return update(title, "spec:\n  replicas: %s\n", 2, count)
+            return edit_value("spec:\n  replicas: %s\n", 2, count)
         case ["mode", mode]:
-            return update(title, "data:\n  mode: %s\n", "a", mode)
+            return edit_value("data:\n  mode: %s\n", "a", mode)
         case ["label"]:
-            return update(title, LABEL, "shop-1.0.0", "shop-2.0.0")
+            return edit_value(LABEL, "shop-1.0.0", "shop-2.0.0")
         case ["refused"]:
-            return update(title, "spec:\n  clusterIP: %s\n", "10.0.0.1", "None")
+            return edit_value("spec:\n  clusterIP: %s\n", "10.0.0.1", "None")
         case ["add"]:
             return make_change(Action.ADD, title, "", "new: true\n")
         case _:
@@ -131,7 +143,7 @@ class World:
         if not edits and cluster not in self.unknown:
             return make_target(environment, cluster, UNAFFECTED)
 
-        changes = [assess_change(make_edit(*pair)) for pair in edits.items()]
+        changes = [assess_change(make_edit(*pair, cluster)) for pair in edits.items()]
         findings = tuple(
             Finding.of(Severity.FAILS, Check.IMMUTABLE_FIELD, key, compose("{}: no", key.short))
             for key in (ObjectKey.parse(title) for title in edits if edits[title] == "refused")
@@ -251,6 +263,13 @@ def check_alerts(world: World) -> set[tuple[str, str]]:
     return deleted
 
 
+def check_lines(world: World, diff: DiffGroup, cluster: str, title: str) -> None:
+    """Each line of a diff, changed or not, is a line of the object on that cluster."""
+    own_diff = make_edit(title, world.edits[cluster, title], cluster).diff
+    for hunk in diff.patch.hunks:
+        assert "\n".join(hunk.rows) in own_diff, f"{title} on {cluster}:\n{diff.diff}"
+
+
 def check_diffs(world: World) -> set[tuple[str, str]]:
     """Return the objects that a diff shows, or that only get a new label."""
     shown = set()
@@ -259,6 +278,7 @@ def check_diffs(world: World) -> set[tuple[str, str]]:
             for cluster, title in world.read_pairs(text, text):
                 _, line = WORDS_BY_EDIT[world.edits[cluster, title]]
                 assert line.format(name=title.rpartition("/")[2]) in diff.diff, text
+                check_lines(world, diff, cluster, title)
                 shown.add((cluster, title))
 
     title, items = world.layout.relabeled
@@ -267,6 +287,16 @@ def check_diffs(world: World) -> set[tuple[str, str]]:
     names = {match[0] for item in items for match in OBJECT.finditer(item)}
     assert title.startswith(f"In {len(names)} object")
     return shown | relabeled
+
+
+def check_sections(world: World, text: str) -> None:
+    """Each line in a section of a check is true on each cluster that its heading names."""
+    for section in f"\n{text}".split("\n### ")[1:]:
+        heading, *lines = section.splitlines()
+        for cluster in set(re.findall(r"[\w-]+", heading)).intersection(CLUSTERS):
+            edits = (pair for pair in world.edits.items() if pair[0][0] == cluster)
+            own = "".join(make_edit(title, edit, cluster).diff for (_, title), edit in edits)
+            assert all(f"\n{line}\n" in own for line in lines if line.startswith(" ")), section
 
 
 @pytest.mark.parametrize(
@@ -284,6 +314,13 @@ def test_each_statement_is_true(first_seed: int) -> None:
 
         named = check_alerts(world) | check_diffs(world)
         assert named == world.edits.keys(), format_commit_comment(world.report)
+
+        for diff in layout.all_diffs:  # those of the RFC's comment and of the checks
+            shared = diff.changes[0]
+            for rollup in shared.targets:
+                title = shared.variants[rollup.target.id].change.title
+                check_lines(world, diff, rollup.target.resource_name, title)
+        check_sections(world, format_plan_text(layout.groups, limit=1_000_000))
 
         unchanged = world.read_clusters(layout.footer)
         assert unchanged.isdisjoint(cluster for cluster, _ in world.edits)

@@ -88,18 +88,18 @@ class SharedChange:
     targets: list[TargetRollup] = field(default_factory=list)
     variants: dict[TargetId, ChangeVariant] = field(default_factory=dict)
 
-    @property
-    def has_one_namespace(self) -> bool:
-        return len({variant.change.namespace for variant in self.variants.values()}) == 1
-
     @cached_property
     def common_change(self) -> ResourceChange:
-        """The first target's copy, with only those lines in its diff that all targets have."""
-        diffs = {variant.change.diff for variant in self.variants.values()} - {self.change.diff}
-        if not diffs:
-            return self.change
-        patch = Patch.read(self.change.diff, self.change.fields)
-        return replace(self.change, diff=str(keep_common_lines(patch, map(Patch.read, diffs))))
+        """The first target's copy, without the lines and the namespace that other copies lack."""
+        change = self.change
+        copies = [variant.change for variant in self.variants.values()]
+        if others := {copy.diff for copy in copies} - {change.diff}:
+            patch = Patch.read(change.diff, change.fields)
+            change = replace(change, diff=str(keep_common_lines(patch, map(Patch.read, others))))
+        if any(copy.namespace != change.namespace for copy in copies):
+            diff = change.diff.replace(change.title, change.short_title, 2)  # in `---` and `+++`
+            change = replace(change, namespace="", diff=diff)
+        return change
 
     @cached_property
     def digest(self) -> str:

@@ -6,6 +6,7 @@ objects:
 1. Rank each change, and remove the hunks that only repeat a new version.
 2. Group the objects that change in the same way.
 3. Show the first diff of each group, with a note: "The same in 4 other objects: Service/api, …".
+   It keeps only the lines that all of those objects have, on all of their targets.
 
 A lower rank is more dangerous. Deletions rank below `DENIAL_RANK`, the rank of a policy denial.
 Changes to CRD schemas, hooks and labels are *minor*: they rank at `MINOR_RANK` or above.
@@ -25,7 +26,6 @@ from foretell.model.impact import DENIAL_RANK, MINOR_RANK, get_impact, rank_by_r
 from foretell.model.rollup import is_blocked
 from foretell.model.summary import TargetCategory
 from foretell.model.summary_text import format_target_name
-from foretell.model.versions import is_checksum
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, list_shared_changes
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.versions import (
@@ -33,6 +33,7 @@ from foretell.report.diffs.versions import (
     collapse_version_bumps,
     describe_version_bumps,
 )
+from foretell.text.diff.common import VARIES, keep_common_lines
 from foretell.text.diff.hunks import Patch
 from foretell.text.wording import format_count
 
@@ -109,6 +110,10 @@ class _RankedChange:
         return tuple(keys)
 
     @cached_property
+    def changed_lines(self) -> tuple[str, ...]:
+        return self.without_bumps.change.changed_lines
+
+    @cached_property
     def changed_paths(self) -> set[str]:
         return {field.path for field in self.without_bumps.change.fields}
 
@@ -133,7 +138,10 @@ def group_diffs(
     ungrouped = [group[0] for group in groups[:_MAX_OUTLIER_CANDIDATES] if len(group) == 1]
     return [
         _make_group(
-            group, _format_title(group[0].shared, ambiguous_titles), ungrouped, is_brief=is_brief
+            group,
+            _format_title(group[0].full_change, ambiguous_titles),
+            ungrouped,
+            is_brief=is_brief,
         )
         for group in groups
     ]
@@ -154,7 +162,7 @@ def _rank_changes(
         if shared in omitted:
             continue
 
-        change = shared.change
+        change = shared.common_change
         rank = rank_by_risk(change)
         # Dangerous changes and Terraform's plan text are shown in full.
         if not change.is_object_update or rank <= DENIAL_RANK or change.plan_text:
@@ -229,7 +237,7 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
         return risk, _list_planned_lines(change)
     is_notable = entry.rank < MINOR_RANK or entry.without_bumps.changes_only_versions
     if is_brief and is_notable and change.fields:
-        return risk, entry.field_keys
+        return risk, entry.field_keys, entry.changed_lines
 
     if not entry.without_bumps.patch.hunks:
         return entry.shared
@@ -243,9 +251,10 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
     elif impact is Impact.SCHEMA and change.diff.count("\n") > _MAX_SCHEMA_LINES:
         content = impact  # everything may differ, so the note reads "cut for size"
     elif impact is Impact.METADATA:
-        content = entry.field_keys  # kinds may differ: one new label on a Service and an Ingress
+        # Kinds may differ: one new label on a Service and an Ingress.
+        content = entry.field_keys, entry.changed_lines
     else:
-        content = change.kind, entry.without_bumps.change.content_key
+        content = change.kind, entry.without_bumps.change.content_key, entry.changed_lines
     return risk, entry.target_names, content
 
 
@@ -286,13 +295,16 @@ def _make_group(
     is_helm_values = not change.is_object and impact is Impact.NONE
     is_collapsed = is_helm_values or (impact is Impact.SCHEMA and len(entries) > 1)
 
-    shown = first.without_bumps
+    copies = (one for one in entries[1:] if one.changed_lines == first.changed_lines)
+    common = keep_common_lines(first.without_bumps.patch, (c.without_bumps.patch for c in copies))
+    shown = first.without_bumps._replace(patch=common)
     patch, hunk_ranks = shown.sort_by_risk() if change.is_object else (shown.patch, [])
     if change.plan_text:
         # Terraform names every resource, and the note has room for only a few.
         without_note = () if is_brief else entries[1 + _MAX_LISTED_NAMES :]
         unnamed = dict.fromkeys(entry.full_change.name for entry in without_note)
-        patch = Patch(change.plan_text + "".join(f"# the same for {name}\n" for name in unnamed))
+        plan_text = _keep_common_plan_lines(entries)
+        patch = Patch(plan_text + "".join(f"# the same for {name}\n" for name in unnamed))
 
     are_equal = len({entry.field_keys for entry in entries}) == 1
     others = () if is_brief else _name_others(entries, ungrouped)
@@ -311,6 +323,22 @@ def _make_group(
     )
 
 
+def _keep_common_plan_lines(entries: Sequence[_RankedChange]) -> str:
+    """Return the first resource's plan without the values that others lack, such as its `id`."""
+    changes = (variant.change for entry in entries for variant in entry.shared.variants.values())
+    texts = {change.plan_text for change in changes}
+    common = set.intersection(*(set(text.splitlines()) for text in texts))
+
+    heading, *lines = entries[0].full_change.plan_text.splitlines()
+    shown = [heading]
+    for line in lines:
+        if line not in common and line.endswith(_UNKNOWN):
+            shown.append(f"{line.partition(' = ')[0]} = {VARIES} -> {_UNKNOWN}")
+        elif line in common or not line.startswith(" "):
+            shown.append(line)
+    return "".join(f"{line}\n" for line in shown)
+
+
 def _find_ambiguous_titles(entries: Sequence[_RankedChange]) -> set[str]:
     api_versions: dict[str, set[str]] = {}
     for entry in entries:
@@ -318,21 +346,16 @@ def _find_ambiguous_titles(entries: Sequence[_RankedChange]) -> set[str]:
     return {title for title, versions in api_versions.items() if len(versions) > 1}
 
 
-def _format_title(shared: SharedChange, ambiguous_titles: set[str]) -> str:
-    change = shared.change
-    variants = [variant.change for variant in shared.variants.values()]
-    has_one_namespace = all(variant.namespace == change.namespace for variant in variants)
+def _format_title(change: ResourceChange, ambiguous_titles: set[str]) -> str:
     takes_effect = change.is_applied and not change.is_kept
 
-    parts = [change.title if has_one_namespace else change.short_title]
+    parts = [change.title]
     if change.title in ambiguous_titles:
         parts.append(f"({change.api_version})")
     if change.is_object and takes_effect:
         parts.append(PAST_TENSE.get(change.action, ""))
     if change.tags:
         parts.append(f"({', '.join(change.tags)})")
-    if any(variant.diff != change.diff for variant in variants):
-        parts.append("(context lines from one target)")
     return " ".join(filter(None, parts))
 
 
@@ -350,11 +373,8 @@ def _name_others(
 
 
 def _format_notes(entries: Sequence[_RankedChange], *, counts_shown_lines: bool) -> Iterator[str]:
-    """Yield sentences about the checksums and version bumps that a group's diff omits."""
+    """Yield sentences about the version bumps that a group's diff omits."""
     first, *others = entries
-    if _has_several_checksums(entries):
-        yield "The checksums differ between targets or objects, and only the first is shown."
-
     lines_per_bump = Counter(first.without_bumps.collapsed_lines)
     for entry in others:
         lines_per_bump.update(entry.without_bumps.collapsed_lines)
@@ -362,13 +382,6 @@ def _format_notes(entries: Sequence[_RankedChange], *, counts_shown_lines: bool)
         if entry.without_bumps.changes_only_versions and counts_shown_lines:
             lines_per_bump.update(entry.without_bumps.shown_lines)
     yield from describe_version_bumps(lines_per_bump)
-
-
-def _has_several_checksums(entries: Sequence[_RankedChange]) -> bool:
-    """Return whether the diff shows a checksum that some of its changes don't have."""
-    shown = {field.key for field in entries[0].without_bumps.change.fields if is_checksum(field)}
-    changes = (variant.change for entry in entries for variant in entry.shared.variants.values())
-    return bool(shown) and any(shown - {field.key for field in change.fields} for change in changes)
 
 
 def _describe_outliers(first: _RankedChange, ungrouped: Sequence[_RankedChange]) -> Iterator[str]:

@@ -217,15 +217,12 @@ def find_inline_group(plan: TargetsView) -> GroupRow | None:
 def list_shared_objects(plan: TargetsView, row: GroupRow) -> list[ObjectView]:
     """Return diffs that are true of each target that gets them."""
     views = list_objects(plan, row.targets[0])
-    return [_generalize(view) if view.shared_change.targets[1:] else view for view in views]
-
-
-def _generalize(view: ObjectView) -> ObjectView:
-    """Leave out the first target's own lines and namespace, and the links to more of its text."""
-    change = view.shared_change.common_change
-    if not view.shared_change.has_one_namespace:
-        change = replace(change, namespace="")
-    return replace(view, change=change, ref=None)
+    return [
+        replace(view, change=view.shared_change.common_change, ref=None)
+        if view.shared_change.targets[1:]
+        else view
+        for view in views
+    ]
 
 
 def list_objects(plan: TargetsView, target: TargetRow) -> list[ObjectView]:

@@ -13,12 +13,18 @@ Limits and budgets are in characters.
 
 from collections.abc import Sequence
 
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.model.invocation import Status
+from foretell.model.result import UNRENDERED
 from foretell.model.rollup import AgentRollup, TargetRollup
 from foretell.model.state import ResultState
 from foretell.model.summary_text import format_target_names
-from foretell.report.changes.change_groups import ChangeGroup
+from foretell.report.changes.change_groups import (
+    ChangeGroup,
+    SharedChange,
+    group_by_changes,
+    list_shared_changes,
+)
 from foretell.report.comparison import list_object_diffs
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.markdown.budget import (
@@ -38,7 +44,8 @@ _FENCE_LENGTH = len("```diff\n```")
 
 def format_target_text(rollup: TargetRollup, limit: int) -> str:
     """Return the text of one target's check."""
-    return _format_sections([_AgentSection(agent) for agent in rollup.agents], limit)
+    sections = [_AgentSection(agent, agent.invocation.deciding_results) for agent in rollup.agents]
+    return _format_sections(sections, limit)
 
 
 def format_plan_text(groups: Sequence[ChangeGroup], limit: int) -> str:
@@ -47,22 +54,51 @@ def format_plan_text(groups: Sequence[ChangeGroup], limit: int) -> str:
     sections = []
     for group in groups:
         for targets in _split_by_agent_outcome(group):
+            changes = list_shared_changes(group_by_changes(targets))
             for index, agent in enumerate(targets[0].agents):
+                results = [
+                    _keep_common_lines(result, changes, targets[0])
+                    for result in agent.invocation.deciding_results
+                ]
                 needs_heading = has_several_targets and index == 0
-                sections.append(_AgentSection(agent, targets if needs_heading else ()))
+                sections.append(_AgentSection(agent, results, targets if needs_heading else ()))
     return _format_sections(sections, limit)
 
 
 def _split_by_agent_outcome(group: ChangeGroup) -> list[list[TargetRollup]]:
-    """Separate targets that have the same changes, but different agents, statuses or messages."""
+    """Separate targets that have the same changes, but different agents, statuses or messages.
+
+    Also separate those whose diffs differ and can't be reduced to common lines, like Terraform's.
+    """
     targets_by_outcome: dict[tuple[object, ...], list[TargetRollup]] = {}
     for rollup in group.targets:
         outcome = tuple(
             (agent.invocation.agent, agent.status, agent.invocation.message)
             for agent in rollup.agents
         )
-        targets_by_outcome.setdefault(outcome, []).append(rollup)
+        texts = (result.diff for result in rollup.deciding_results if not _has_patch(result))
+        targets_by_outcome.setdefault((*outcome, *texts), []).append(rollup)
     return list(targets_by_outcome.values())
+
+
+def _has_patch(result: ResultState) -> bool:
+    return (result.diff or "").startswith("--- ") and result.kind != UNRENDERED
+
+
+def _keep_common_lines(
+    result: ResultState, changes: Sequence[SharedChange], rollup: TargetRollup
+) -> ResultState:
+    """Return a result of `rollup` with only the lines that all targets of its `changes` have."""
+    common = {}
+    for shared in changes:
+        variant = shared.variants[rollup.target.id]
+        if variant.result is result and _has_patch(result):
+            common[variant.position] = shared.common_change
+
+    if whole := common.get(None):
+        return replace(result, diff=whole.diff)
+    resources = (common.get(index, change) for index, change in enumerate(result.resources))
+    return replace(result, resources=tuple(resources))
 
 
 def _format_sections(sections: Sequence["_AgentSection"], limit: int) -> str:
@@ -80,11 +116,12 @@ class _AgentSection(Frozen):
     """The results of one agent, below a heading that names `heading_targets`, if there are any."""
 
     agent: AgentRollup
+    results: Sequence[ResultState]
     heading_targets: Sequence[TargetRollup] = ()
 
     def measure(self) -> int:
         """Return the length of the untruncated Markdown, including a trailing blank line."""
-        results = self.agent.invocation.deciding_results
+        results = self.results
         lengths = (
             len(_format_result_heading(result)) + _measure_result(result) for result in results
         )
@@ -96,7 +133,7 @@ class _AgentSection(Frozen):
         if len(heading) > budget:
             return ""
 
-        results = self.agent.invocation.deciding_results
+        results = self.results
         blocks = list(
             render_within_budget(results, budget - len(heading), _measure_result, _format_result)
         )

@@ -81,8 +81,6 @@ def title_diffs(
                 others += [f"{group.similarity} in {count}{where}:", *lines]
             elif names:
                 others.append(f"{group.similarity} in {lines[0]}{where}.")
-        if len({copy.plan_text for copy in _list_copies(group)}) > 1:
-            others.append("Unchanged values, such as `id`, are those of the first resource.")
 
         is_plan = all(map(is_stack, first.targets))
         yield replace(
