@@ -38,7 +38,7 @@ def show(  # noqa: PLR0913 - a command's options are its parameters
     """Show a plan that is stored on a server.
 
     `--output markdown` prints the text of the pull request's comment. The exit codes are
-    those of `foretell plan`, and 0 while the plan is computing.
+    those of `foretell plan`, except that a missing comment or a computing plan gives 0.
 
     Example:  foretell show 3b1f… --workspace acme --deployment api --output markdown
     """

@@ -17,8 +17,8 @@ class DeliveryStatus(StrEnum):
 class ReportDelivery:
     """The outcome of the last attempt to write a plan's comment and checks.
 
-    Unless they're simply posted or on their way, `message` has the cause and the fix. `url` is that
-    of the comment, or null if there is none.
+    `message` has the cause and the fix of a problem, or is empty. `url` is that of the comment, or
+    null if there is none.
     """
 
     status: DeliveryStatus

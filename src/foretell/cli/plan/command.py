@@ -112,7 +112,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         typer.Option(
             min=1,
             metavar="NUMBER",
-            help="With --repo: the pull request to comment on. Fails if that doesn't work.",
+            help="With --repo: the pull request to comment on. Exits with 1 if that fails.",
         ),
     ] = None,
     environment_selector: EnvironmentSelectorOption = "",

@@ -11,7 +11,6 @@ pull request. `choose_check` therefore considers all of them.
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 
-from foretell.errors import RateLimited
 from foretell.frozen import Frozen, replace
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion, needs_comment
@@ -19,6 +18,7 @@ from foretell.model.plan import DeploymentId, Plan, PlanRequest
 from foretell.model.plan_report import PlanReport
 from foretell.planning.reports import flag_unseen_files
 from foretell.planning.risk import assess_risk
+from foretell.server.plans.delivery import ReportPostponed
 from foretell.server.plans.outages import describe_outage
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.plans.unread_files import find_uncovered_files
@@ -89,7 +89,7 @@ async def load_head_report(
 ) -> HeadReport:
     """Return the report on an open pull request. `make_url` returns a plan's page, or "".
 
-    Raises RateLimited while a missing plan is on its way, so that the check stays as it is.
+    Raises ReportPostponed while a missing plan is on its way, so that the check stays as it is.
     """
     stored_plans = await tx.list_webhook_plans(state)
     plans = select_current_plans(stored_plans)
@@ -181,11 +181,11 @@ async def _explain_missing_plans(
     # That step supersedes the old plans before it saves the new state.
     key = state.pull_request.key
     if await tx.list_pending_deliveries(key) or await tx.get_pull_request_state(key) != state:
-        raise RateLimited("the pull request's plans are being replaced", _RETRY_DELAY)
+        raise ReportPostponed("the pull request's plans are being replaced", _RETRY_DELAY)
 
     missing_ids = set(state.planned_deployments) - planned_ids
     if any(plan.deployment_id in missing_ids for plan in await tx.list_webhook_plans(state)):
-        raise RateLimited("a refresh is adding a plan", _RETRY_DELAY)
+        raise ReportPostponed("a refresh is adding a plan", _RETRY_DELAY)
     return _EXPIRED
 
 

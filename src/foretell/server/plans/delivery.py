@@ -2,7 +2,14 @@
 
 from typing import Final
 
-from foretell.errors import Forbidden, ForetellError, NotFound, RateLimited, Unavailable
+from foretell.errors import (
+    Forbidden,
+    ForetellError,
+    InvalidRequest,
+    NotFound,
+    RateLimited,
+    Unavailable,
+)
 from foretell.forges.errors import CredentialsRecentlyRejected, CredentialsRejected
 from foretell.model.delivery import DeliveryStatus, ReportDelivery
 from foretell.model.plan import Plan
@@ -14,16 +21,20 @@ NO_CREDENTIALS: Final = ReportDelivery(
     "FORETELL_GITHUB_APP_ID and its private key, on all servers and workers, and plan again",
 )
 NEWER_COMMIT: Final = ReportDelivery(
-    DeliveryStatus.SKIPPED, "the pull request has a newer commit. Plan that one"
+    DeliveryStatus.SKIPPED, "the pull request has a newer commit, or is closed"
 )
 NEWER_PLAN: Final = ReportDelivery(
-    DeliveryStatus.SKIPPED, "the comment and the checks show a newer plan"
+    DeliveryStatus.SKIPPED, "a newer plan has replaced this one. Read its `delivery`"
 )
 NO_PULL_REQUEST: Final = ReportDelivery(
     DeliveryStatus.SKIPPED,
     "the version isn't the commit in `github.sha`, so it gets no check. For a comment, name a pull "
     "request in `github.prNumber`",
 )
+
+
+class ReportPostponed(RateLimited):
+    """The report has to wait for other work of the server. That doesn't change its delivery."""
 
 
 def get_delivery(plan: Plan) -> ReportDelivery | None:
@@ -35,11 +46,14 @@ def get_delivery(plan: Plan) -> ReportDelivery | None:
 
 
 def is_reportable(plan: Plan) -> bool:
-    """Return whether the workspace is verified to own the repository, which takes credentials."""
+    """Return whether the server has verified that the workspace owns the repository.
+
+    Without credentials for GitHub, it skips that check.
+    """
     return plan.request.is_from_webhook or plan.request.webhook.other_deployment_count is not None
 
 
-def mark_posted(pull_url: str | None = None, comment_id: int | None = None) -> ReportDelivery:
+def describe_success(pull_url: str | None = None, comment_id: int | None = None) -> ReportDelivery:
     """Return the outcome of a successful attempt, with the URL of the comment if there is one."""
     url = f"{pull_url}#issuecomment-{comment_id}" if pull_url and comment_id else None
     return ReportDelivery(DeliveryStatus.POSTED, url=url)
@@ -55,9 +69,14 @@ def describe_failure(error: ForetellError) -> ReportDelivery:
             status = DeliveryStatus.PENDING
             fix = "Foretell keeps trying"
         case Forbidden():
-            fix = "Let the server's App or token write pull requests and checks, and plan again"
+            fix = (
+                "Let the server write pull requests and checks (with a token: commit statuses), "
+                "and plan again"
+            )
         case NotFound():
-            fix = "Check the request's `github`, and that the server's credentials cover it"
+            fix = "Check the request's `github` and the server's access to it, and plan again"
+        case InvalidRequest() if "No commit found" in error.message:
+            fix = "Push the commit in `github.sha`, and plan again"
         case _:
-            fix = "Check that the commit in `github.sha` is pushed, and plan again"
+            fix = "Fix that, and plan again"
     return ReportDelivery(status, f"{error.message}. {fix}")

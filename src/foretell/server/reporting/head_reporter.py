@@ -22,7 +22,7 @@ from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import list_server_steps
 from foretell.server.plans.commit_report import HeadReport, choose_check, load_head_report
-from foretell.server.plans.delivery import mark_posted
+from foretell.server.plans.delivery import describe_success
 from foretell.server.reporting.plan_checks import NamedCheck
 from foretell.server.reporting.plan_writer import (
     FOOTER,
@@ -77,7 +77,7 @@ class HeadReporter(Frozen):
         """Write a pull request's comment, and return its report. None if it has just moved on."""
         if pull.is_merge_group:
             report = await self._load_report(pull)
-            return (report, mark_posted()) if report else None
+            return (report, describe_success()) if report else None
 
         # Read under the comment's lease, so that an earlier head never replaces a newer one.
         async with self._open_writer(pull.number) as writer:
@@ -87,7 +87,7 @@ class HeadReporter(Frozen):
             comment_id = await _write_comment(writer, report)
 
         url = f"https://{pull.host}/{pull.owner}/{pull.repo}/pull/{pull.number}"
-        return report, writer.channel.conclude(mark_posted(url, comment_id))
+        return report, writer.channel.conclude(describe_success(url, comment_id))
 
     async def _load_report(self, pull: PullRequest) -> HeadReport | None:
         async with self.store.begin() as tx:

@@ -36,9 +36,8 @@ from foretell.model.plan import Plan, make_page_path
 from foretell.model.plan_report import PlanReport
 from foretell.report.markdown.check import CheckContent
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
-from foretell.server.plans.delivery import describe_failure
+from foretell.server.plans.delivery import ReportPostponed, describe_failure
 from foretell.server.reporting.plan_checks import NamedCheck
-from foretell.server.steps.report import LeaseTaken
 from foretell.server.store.postgres import Store
 from foretell.server.store.reports import HeadOwner, Lease
 from foretell.system.ids import new_id
@@ -125,12 +124,12 @@ class ReportChannel(Frozen):
 async def open_plan_writer(
     channel: ReportChannel, plan: Plan | HeadOwner, signing_key: bytes
 ) -> AsyncIterator["PlanWriter"]:
-    """Yield a writer that holds the lease. Raises LeaseTaken if another worker has the lease."""
+    """Yield a writer that holds the lease. Raises ReportPostponed if another worker has it."""
     writer_id = new_id()
     async with channel.store.begin() as tx:
         lease = await tx.acquire_lease(channel.location, plan, writer_id, _LEASE_TIMEOUT)
     if lease is None:
-        raise LeaseTaken("another worker is updating this pull request", _LEASE_RETRY_DELAY)
+        raise ReportPostponed("another worker is updating this pull request", _LEASE_RETRY_DELAY)
 
     try:
         yield PlanWriter(channel, plan, lease, writer_id, signing_key=signing_key)
@@ -246,9 +245,9 @@ class PlanWriter(Frozen):
             await channel.write_check(previous, previous.name, SUPERSEDED_CHECK)
 
     async def keep_lease(self) -> None:
-        """Renew a `HeadOwner`'s lease. Raises LeaseTaken if another worker has taken it."""
+        """Renew a `HeadOwner`'s lease. Raises ReportPostponed if another worker has taken it."""
         if not await self._renew_lease():
-            raise LeaseTaken("another worker is updating this commit", _LEASE_RETRY_DELAY)
+            raise ReportPostponed("another worker is updating this commit", _LEASE_RETRY_DELAY)
 
     async def _renew_lease(self) -> bool:
         """Renew the lease, and return whether this plan is still the newest one to report."""

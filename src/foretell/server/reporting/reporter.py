@@ -37,8 +37,8 @@ from foretell.server.plans.delivery import (
     NO_CREDENTIALS,
     NO_PULL_REQUEST,
     PENDING,
+    describe_success,
     is_reportable,
-    mark_posted,
 )
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.plans.scoped_plans import ScopedReports, group_visible_plans
@@ -260,7 +260,9 @@ def _describe_delivery(
     channel: ReportChannel, head: HeadCommit, comment_id: int | None
 ) -> ReportDelivery:
     lacks_comment = head.pr_number is not None and comment_id is None
-    return channel.conclude(NEWER_PLAN if lacks_comment else mark_posted(head.pull_url, comment_id))
+    return channel.conclude(
+        NEWER_PLAN if lacks_comment else describe_success(head.pull_url, comment_id)
+    )
 
 
 def make_reporter(

@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from datetime import timedelta
+from itertools import filterfalse
 from typing import Protocol
 
 import structlog
@@ -27,6 +28,7 @@ from foretell.server.plans.delivery import (
     NEWER_PLAN,
     NO_CREDENTIALS,
     PENDING,
+    ReportPostponed,
     describe_failure,
 )
 from foretell.server.store.postgres import Store
@@ -35,10 +37,6 @@ from foretell.server.store.reports import Head
 
 _CREDENTIALS_DELAY = timedelta(minutes=5)
 _log = structlog.get_logger()
-
-
-class LeaseTaken(RateLimited):
-    """Another worker is writing the same comment or checks."""
 
 
 class Reporter(Protocol):
@@ -100,8 +98,16 @@ async def _report_head(store: Store, reporter: Reporter | None, head: Head) -> N
 
     async with _handle_errors(store, head.make_report_job().id, plans):
         deliveries = await reporter.report_head(head)
-        for key in sorted({*deliveries, *plans_by_pull}):
-            await _save_delivery(store, plans_by_pull[key], deliveries.get(key, NEWER_COMMIT))
+        for key, delivery in deliveries.items():
+            await _save_delivery(store, plans_by_pull.pop(key, []), delivery)
+
+        # The other pull requests are closed, or have moved on.
+        for other_plans in plans_by_pull.values():
+            await _save_delivery(store, list(filterfalse(_is_posted, other_plans)), NEWER_COMMIT)
+
+
+def _is_posted(plan: Plan) -> bool:
+    return plan.delivery is not None and plan.delivery.status is DeliveryStatus.POSTED
 
 
 @asynccontextmanager
@@ -110,7 +116,7 @@ async def _handle_errors(store: Store, job_id: str, plans: Sequence[Plan]) -> As
     try:
         yield
     except ForetellError as error:
-        if not isinstance(error, LeaseTaken):
+        if not isinstance(error, ReportPostponed):
             await _save_delivery(store, plans, describe_failure(error))
         if isinstance(error, Unavailable):
             raise
@@ -121,16 +127,18 @@ async def _handle_errors(store: Store, job_id: str, plans: Sequence[Plan]) -> As
 
 
 async def _save_delivery(store: Store, plans: Sequence[Plan], outcome: ReportDelivery) -> None:
-    """Store the outcome of reporting the plans as they were before, and log a new failure."""
-    is_known = plans and all(p.delivery and p.delivery.message == outcome.message for p in plans)
-    if outcome.status is DeliveryStatus.FAILED and not is_known:
+    """Store each plan's delivery, unless its status has changed since it was loaded.
+
+    A failure is logged if it's new, or if the report is a notice that has no plans.
+    """
+    deliveries = [(plan, _apply_outcome(plan, outcome)) for plan in plans]
+    changed = [(plan, delivery) for plan, delivery in deliveries if delivery != plan.delivery]
+    if outcome.status is DeliveryStatus.FAILED and (changed or not plans):
         _log.warning("report.failed", plans=[plan.id for plan in plans], error=outcome.message)
 
     async with store.begin() as tx:
-        for plan in plans:
-            delivery = _apply_outcome(plan, outcome)
-            if delivery != plan.delivery:
-                await tx.save_delivery(plan, delivery)
+        for plan, delivery in changed:
+            await tx.save_delivery(plan, delivery)
 
 
 def _apply_outcome(plan: Plan, outcome: ReportDelivery) -> ReportDelivery:

@@ -9,8 +9,8 @@ and a reader would take the first target's for those of all:
     +  adminPage: open          +  adminPage: open          +  adminPage: open
        allowFrom: 10.0.0.0/8       allowFrom: 0.0.0.0/0
 
-Context ends at the first line that differs, so that lines which look adjacent are adjacent. If that
-line is between two changes, their hunk is split.
+Context ends at the first line that another copy lacks. If that line is between two changes, their
+hunk is split.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -59,7 +59,7 @@ def _split_at_changes(patch: Patch) -> list[list[str]]:
 
 
 def _mark_common(own: Sequence[str], others: Sequence[Sequence[str]]) -> Iterator[bool]:
-    """Yield for each line whether the others have it, and all lines up to one of the two ends."""
+    """Yield for each line whether it's in the prefix or the suffix that all copies share."""
     start = _count_equal([own, *others])
     stop = len(own) - _count_equal([lines[::-1] for lines in (own, *others)])
     return (not start <= index < stop for index in range(len(own)))

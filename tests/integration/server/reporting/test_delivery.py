@@ -121,7 +121,8 @@ async def test_refused_checks_fail_once_and_leave_the_comment(server: SteppedSer
     assert (delivery["status"], delivery["url"]) == ("failed", find_comment_url(server))
     assert "write pull requests and checks" in delivery["message"]
     assert [line["event"] for line in lines if line["log_level"] == "warning"] == ["report.failed"]
-    await server.client.post("/login", data={"token": server.token})
+    headers = {"Sec-Fetch-Site": "same-origin"}
+    await server.client.post("/login", data={"token": server.token}, headers=headers)
     page = await server.client.get(f"/w/team/web/plans/{plan['id']}")
     assert "Cannot post this plan on GitHub: GitHub refused POST" in page.text
 
@@ -156,6 +157,12 @@ async def test_the_webhooks_plans_have_it_too(server: SteppedServer) -> None:
 
     (plan,) = (await server.call("GET", "deployments/web/plans"))["plans"]
     posted = {"status": "posted", "message": "", "url": find_comment_url(server)}
+    assert (await read_plan(server, plan))["delivery"] == posted
+
+    closed = replace(pull, state="closed")
+    server.update_pull(closed, ("web/values.yaml",))
+    await send_event(server.client, closed.event("closed"))
+    await server.drain()
     assert (await read_plan(server, plan))["delivery"] == posted
 
 
