@@ -38,7 +38,7 @@ from foretell.report.document.encoding import encode, make_commit_document
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import make_annotations
 from foretell.report.markdown.commit import format_commit_comment
-from foretell.report.markdown.next_steps import Advice, explain_why_no_override_helps
+from foretell.report.markdown.next_steps import explain_why_no_override_helps
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.clock import SystemClock
 from foretell.system.settings import Settings, make_agent_settings
@@ -48,7 +48,8 @@ ShowReport = Callable[[CommitReport], int]
 """Prints the final report, and returns the job's exit code."""
 
 _PASSING_CODES: Final = (EXIT_OK, EXIT_CHANGES)
-_SET_UP_KEY: Final = Advice(
+_NEEDS_KEY: Final = "Fix this and push. An override needs a key, which this job doesn't have."
+_SET_UP_KEY: Final = (
     "To allow overrides, create a key with `openssl rand -hex 32`, and save it as the repository's "
     "secret `PLAN_KEY`. Pass it to this job as `FORETELL_PLAN_KEY`, in a workflow with "
     "`env: {FORETELL_PLAN_KEY: '${{ secrets.PLAN_KEY }}'}`."
@@ -96,8 +97,8 @@ class Publisher(Frozen):
         """Publish the report of a job that has no plan key."""
         steps = self._list_required_fixes(report)
         if report.summary.blocking and not steps:
-            steps.append("Fix this and push. An override needs a key, which this job doesn't have.")
-            steps.append(self.client.job.missing_secrets or _SET_UP_KEY)
+            advice = self.client.job.missing_secrets or self._explain_key_in_log()
+            steps.append(f"{_NEEDS_KEY} {advice}")
 
         exit_code = self.show(report)
         await self._write(report, steps, passed=exit_code in _PASSING_CODES)
@@ -137,6 +138,13 @@ class Publisher(Frozen):
         if is_written and decision.new_offer and not self.client.job.is_queued:
             await retry_request(partial(self.client.comments.create, decision.new_offer))
         return exit_code
+
+    def _explain_key_in_log(self) -> str:
+        """Log how to set up the plan key, and return a sentence that points there."""
+        self.log(_SET_UP_KEY)
+        url = self.client.job.url
+        log = f"[Its log]({url})" if url else "Its log"
+        return f"{log} says how to add one."
 
     def _list_required_fixes(self, report: CommitReport) -> list[str]:
         """Return the next steps for problems that no override can lift, such as errors."""

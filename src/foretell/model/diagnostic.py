@@ -30,10 +30,10 @@ class Diagnostic(Message):
         detail: Text for the user, such as `secrets.yaml is encrypted with git-crypt`.
         subject: The affected object or release, such as `Kustomization/flux-system/apps`.
         is_preexisting: Whether the base has the same problem, and the change doesn't touch the
-            affected objects.
+            affected objects. Such a *standing note* is left out of the comment.
         is_certain: For `Reason.NEW_ERROR`, whether the render would fail however it's deployed, as
             with a kustomization that lists a missing file.
-        brief: For "About this plan", the detail without the rest of a long list, if it has one.
+        brief: For reports, the detail without the rest of a long list, if it has one.
         is_plain_note: Whether it comments on the change itself, and not on the plan. JSON lists
             these under `notes`.
         condition: When the change takes effect, if not at the merge: "once it reaches `stable`".
@@ -65,9 +65,9 @@ class Diagnostic(Message):
         return diagnostic.with_subject(about)
 
     @classmethod
-    def note(cls, text: Text | str) -> "Diagnostic":
-        """Return a note about the change, which has no consequences."""
-        return cls(Reason.NOTE, str(text), is_plain_note=True, text=Text.of(text))
+    def note(cls, text: Text | str, *, is_preexisting: bool = False) -> "Diagnostic":
+        """Return a note, which has no consequences."""
+        return replace(cls.of(Reason.NOTE, text, is_preexisting=is_preexisting), is_plain_note=True)
 
     def with_subject(self, about: ObjectKey | None) -> "Diagnostic":
         return replace(self, about=about, subject=about.title if about else "")

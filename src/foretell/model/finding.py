@@ -21,6 +21,8 @@ from foretell.prose import Mask, ObjectKey, Text
 
 NOT_VALIDATED = "no API server validated this change"
 """The prefix of a `not-checked` message if kube-apiserver can't be downloaded or started."""
+NO_SCHEMA = "no CRD in this target's planned manifests"
+"""The `reason` of a `not-checked` note on a custom resource that can't be validated."""
 
 
 class Severity(StrEnum):
@@ -45,7 +47,8 @@ class Finding(Message):
     says why a workload is down, or why no plan of this repository can check something. `validator`
     is the API server that has refused the object, and `snippet` is code to paste. `kind` and
     `name` are those of a Kubernetes `object`. `application` is set if that object belongs to
-    another application than the one whose change causes the finding.
+    another application than the one whose change causes the finding. A finding is `preexisting` if
+    any other change of its object gets it too, such as a note on a missing CRD.
     """
 
     severity: Severity
@@ -56,6 +59,7 @@ class Finding(Message):
     reason: str = ""
     validator: str = ""
     snippet: str = ""
+    is_preexisting: bool = False
     # Not compared, because older stored findings lack them.
     kind: str = dataclasses.field(default="", compare=False)
     name: str = dataclasses.field(default="", compare=False)
@@ -94,6 +98,11 @@ class Finding(Message):
             text=text,
         )
 
+    @property
+    def is_standing(self) -> bool:
+        """Whether it's only a note about the setup, which the comment leaves out."""
+        return self.is_preexisting and self.severity is Severity.NOTE
+
     def append(self, addition: Text) -> "Finding":
         """Return the finding with a longer text."""
         text = self.text + addition
@@ -112,7 +121,9 @@ class Finding(Message):
             validator=mask(self.validator),
             snippet=mask(self.snippet),
         )
-        return replace(masked, application=mask(self.application))
+        return replace(
+            masked, application=mask(self.application), is_preexisting=self.is_preexisting
+        )
 
 
 def _format_ending(validator: str, snippet: str) -> str:
@@ -142,16 +153,6 @@ def sort_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     worst_first = list(Severity)
     unique = dict.fromkeys(findings)
     return tuple(sorted(unique, key=lambda finding: worst_first.index(finding.severity)))
-
-
-def is_preexisting_limit(finding: Finding) -> bool:
-    """Return whether a check was skipped for a lasting reason, such as a CRD that isn't in git.
-
-    These notes have a `reason`, and reports fold them. One about a transient failure, such as a
-    kube-apiserver that didn't start, has none.
-    """
-    is_skipped = finding.check in (Check.NOT_CHECKED, Check.POLICY_NOT_EVALUATED)
-    return is_skipped and finding.severity is Severity.NOTE and bool(finding.reason)
 
 
 # Users refer to these values in their configuration, so don't change them. A "deployer" is the Helm

@@ -20,7 +20,7 @@ from foretell.model.change import DEPLOYER_KINDS, Action, Effect, Impact, Resour
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.evidence import RemoteChange
-from foretell.model.finding import Check, Finding, is_preexisting_limit
+from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import changes_image
 from foretell.model.rollup import TargetRollup, select_affected
 from foretell.model.verdict import VerdictStatus
@@ -125,7 +125,7 @@ def _passes_checks(rollup: TargetRollup) -> bool:
 def _is_routine(finding: Finding) -> bool:
     # Restarts are normal for an update. So is a check that the base skips too, as without a CRD.
     if finding.check == Check.NOT_CHECKED:
-        return is_preexisting_limit(finding)
+        return finding.severity is Severity.NOTE and bool(finding.reason)
     return finding.check in (Check.RESTART, Check.DOWNTIME)
 
 

@@ -4,11 +4,9 @@ A commit's report has these parts:
 
     headline        Service `web` will fail on staging
     alerts          Will fail on staging: Service `web` can't change its `clusterIP`
-    restarts        Deployment `web` restarts.
     changes         Ingress `web` is added | production
     diffs           ...
     relabeled       the objects in which only version labels change
-    about           limitations and advice
     footer          Nothing changes on dev · 70c5f16 compared with 5d77023
 
 `sections/` writes the parts. Each statement holds for each object and destination that it names,
@@ -31,7 +29,7 @@ from foretell.report.changes.change_groups import (
     list_shared_changes,
 )
 from foretell.report.changes.destinations import Destinations, Scopes, is_guessed
-from foretell.report.changes.sentences import join_objects, wrap_names
+from foretell.report.changes.sentences import wrap_names
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.sections.alerts import list_alerts, list_unfinished_lines
@@ -48,8 +46,6 @@ from foretell.report.sections.deletions import is_deleted_or_kept
 from foretell.report.sections.effects import (
     is_state_only,
     list_relabeled,
-    list_restart_lines,
-    list_restarts,
     list_state_lines,
 )
 from foretell.report.sections.files import list_commit_notices
@@ -58,7 +54,7 @@ from foretell.report.sections.footer import write_footer
 from foretell.report.sections.headline.choose import write_headline
 from foretell.report.sections.headline_model import Headline
 from foretell.report.sections.highlights import list_highlights
-from foretell.report.sections.preexisting import list_preexisting_facts
+from foretell.report.sections.standing_notes import list_standing_notes
 from foretell.report.sections.undeployed import list_undeployed_diffs, list_undeployed_notes
 from foretell.text.wording import format_count
 
@@ -177,15 +173,6 @@ class ReportLayout:
         return f"{row.sentence}{self._locate(row.targets)}."
 
     @cached_property
-    def restarts(self) -> list[str]:
-        """Sentences about the restarts that no alert and no new image implies."""
-        sentences = []
-        for names, targets in list_restarts(self.targets, self.destinations, skip_obvious=True):
-            verb = "restart" if names[1:] else "restarts"
-            sentences.append(f"{join_objects(names)} {verb}{self._locate(targets)}.")
-        return sentences
-
-    @cached_property
     def relabeled(self) -> FoldedList:
         """The objects in which only version labels change."""
         statements = list_relabeled(self._version_label_changes, self.destinations)
@@ -201,7 +188,7 @@ class ReportLayout:
     def counted_destinations(self) -> FoldedList:
         """The names behind each count in the other parts, such as "12 clusters"."""
         # `destinations` records a count when it writes one, so write all parts first.
-        _ = self.headline, self.alerts, self.changes, self.restarts, self.relabeled
+        _ = self.headline, self.alerts, self.changes, self.relabeled
         _ = self.diffs, self.undeployed_notes, self.footer
         return FoldedList("Full lists", list(self.destinations.list_counted()))
 
@@ -245,14 +232,11 @@ class ReportLayout:
 
     @property
     def target_alerts(self) -> list[FindingLine]:
-        """The targets' alerts, and their restarts."""
-        restarts = list_restart_lines(self.targets, self.destinations)
-        return [*list_alerts(self.targets, self.destinations), *restarts]
+        return list_alerts(self.targets, self.destinations)
 
     @property
     def finding_alerts(self) -> list[FindingLine]:
-        restarts = list_restart_lines(self.targets, self.destinations)
-        return [*list_finding_lines(self.targets, self.destinations), *restarts]
+        return list_finding_lines(self.targets, self.destinations)
 
     def list_highlights(self, *, only_images: bool) -> dict[str, list[CellPart]]:
         """Return the new images, and optionally the new charts and the replaced objects."""
@@ -270,16 +254,9 @@ class ReportLayout:
         return list_approvals(self.targets)
 
     @property
-    def preexisting_facts(self) -> list[str]:
-        """The plan's limitations that the base branch has too."""
-        return list_preexisting_facts(self.targets)
-
-    @property
-    def about(self) -> FoldedList:
-        """The advice of the alerts, and `preexisting_facts`."""
-        advice = (f"{line.advice.rstrip('.')}." for line in self._located_alerts if line.advice)
-        items = [*dict.fromkeys(advice), *self.preexisting_facts]
-        return FoldedList("About this plan", items)
+    def standing_notes(self) -> FoldedList:
+        """The notes that the change doesn't cause. They aren't a part of the comment."""
+        return FoldedList("Notes about the setup", list_standing_notes(self.targets))
 
     @cached_property
     def guess_notice(self) -> str:

@@ -64,7 +64,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     """Print the diffs, and end with the verdict, because a terminal is read from the bottom."""
     layout = ReportLayout(report)
     print_diffs(console, layout.diffs, untruncated_format="json")
-    for title, items in (layout.relabeled, layout.counted_destinations, layout.about):
+    for title, items in (layout.relabeled, layout.counted_destinations):
         _print_list(console, f"{title}:", items)
     _print_approvals(console, layout.approvals)
 
@@ -85,6 +85,12 @@ def print_report(console: Console, report: CommitReport) -> None:
             console.print(Text(f"In a browser: {plan.url}"))
 
 
+def print_standing_notes(console: Console, report: CommitReport) -> None:
+    """Print the notes that `print_report` leaves out."""
+    title, items = ReportLayout(report).standing_notes
+    _print_list(console, f"{title}:", items)
+
+
 def _print_headline(console: Console, layout: ReportLayout) -> None:
     style = f"bold {_STYLE_BY_STATUS.get(layout.headline.status, 'red')}"
     console.print()
@@ -103,7 +109,7 @@ def _print_list(console: Console, title: str, items: Sequence[str]) -> None:
 def _print_changes(console: Console, layout: ReportLayout) -> None:
     """Print the changes as sentences, or as a table if they differ between clusters or stacks."""
     rows = layout.changes[:MAX_ITEMS]
-    sentences = [*(() if layout.has_table else map(layout.state_change, rows)), *layout.restarts]
+    sentences = [] if layout.has_table else list(map(layout.state_change, rows))
 
     if sentences:
         console.print()

@@ -135,7 +135,7 @@ async def test_a_failed_download_is_one_line(shop: Shop) -> None:
 
     assert len(list_alerts(run)) == 1, run.comment
     assert run.document["headline"].startswith("Can't tell: ")
-    assert "may be deleted" in run.comment.partition("About this plan")[2]
+    assert "may be deleted" in run.log
 
 
 async def test_a_workload_of_another_kind_has_one_diff(shop: Shop) -> None:
@@ -150,12 +150,11 @@ async def test_a_workload_of_another_kind_has_one_diff(shop: Shop) -> None:
     assert re.findall(r"(?m)^[-+]\S.*", run.comment) == ["-kind: Deployment", "+kind: DaemonSet"]
 
 
-async def test_the_advice_on_the_key_is_folded(shop: Shop) -> None:
+async def test_the_advice_on_the_key_is_in_the_jobs_log(shop: Shop) -> None:
     files = write_inventory({"web": ["prod"]}) | {"web/a.yaml": workload("web")}
 
     run = await plan(shop, files, {"web/a.yaml": workload("web").replace("app: web", "app: www")})
 
-    visible, _, folded = run.comment.partition("<summary>About this plan")
     assert run.risk == "blocked"
-    assert "PLAN_KEY" not in visible
-    assert "PLAN_KEY" in folded
+    assert "PLAN_KEY" not in run.comment
+    assert "PLAN_KEY" in run.log

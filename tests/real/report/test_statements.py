@@ -309,7 +309,7 @@ async def test_a_manual_sync_names_the_parent_application(shop: Shop) -> None:
 
     run = await plan(shop, files, write_child("b"))
 
-    assert "Application `shop/root` applies its changes at the next manual sync" in run.comment
+    assert "Application `shop/root` applies its changes at the next manual sync" in run.log
 
 
 async def test_a_restarting_workload_is_not_counted_as_another_object(shop: Shop) -> None:

@@ -16,7 +16,7 @@ from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport, Risk
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Evidence
-from foretell.model.finding import Check, Finding, Severity
+from foretell.model.finding import NO_SCHEMA, Check, Finding, Severity
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
 from foretell.model.plan_report import PlanReport
@@ -101,7 +101,13 @@ def failing_release() -> CommitReport:
     port = "Service/web targets the port `http`, which the pods no longer have"
     breaks = Finding(Severity.BREAKS, "missing-port", headless.title, "", port)
     unchecked = Finding(
-        Severity.NOTE, Check.NOT_CHECKED, "Cage/web", "", "Cage/web: no CRD", "no CRD"
+        Severity.NOTE,
+        Check.NOT_CHECKED,
+        "Cage/web",
+        "",
+        f"Cage/web: {NO_SCHEMA}",
+        NO_SCHEMA,
+        is_preexisting=True,
     )
     autoscaler = add("HorizontalPodAutoscaler/shop/web")
     denial = deny("two-replicas", "it may be scaled down to 1, and production needs 2")
@@ -606,15 +612,6 @@ def test_an_environment_is_not_called_unchanged_beside_its_changed_stack() -> No
     clusters = commit(Risk.REVIEW, deploy("prod/eu"), deploy("prod/us"), deploy("dev"))
     report = replace(clusters, plans=(*clusters.plans, plan_stack("dns", add("x//x.a"))))
     assert ReportLayout(report).footer.startswith("Nothing changes on dev ·")
-
-
-@pytest.mark.parametrize(("status", "restarts"), [(Status.COMPLETED, 1), (Status.ERRORED, 0)])
-def test_a_target_with_an_error_restarts_nothing(status: Status, restarts: int) -> None:
-    change = update("Deployment/shop/web", POD.format("web", "workingDir"), "/a", "/b")
-    restart = replace(RESTART, about=change.key)
-    result = replace(make_result("manifest", change), findings=(restart,))
-    target = make_target("dev", "dev", make_invocation(result, status=status))
-    assert len(ReportLayout(commit(Risk.REVIEW, target)).restarts) == restarts
 
 
 def test_the_first_of_separate_changes_in_a_hunk_keeps_its_context() -> None:

@@ -14,6 +14,7 @@ from foretell.model.change import Action, ResourceChange
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import CommitReport
 from foretell.model.conclusion import Conclusion
+from foretell.model.diagnostic import Diagnostic
 from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding, Severity
 from foretell.model.invocation import Status
@@ -36,7 +37,7 @@ from foretell.report.markdown.check import make_commit_check, make_plan_check, m
 from foretell.report.markdown.comment import format_comment
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.sections.findings import describe_findings
-from foretell.report.sections.preexisting import list_preexisting_facts
+from foretell.report.sections.standing_notes import list_standing_notes
 from foretell.report.terminal import print_report
 from foretell.text.diff.fields import FieldAction, FieldChange, LocatedValue, find_field_changes
 from tests.support.documents import read_report
@@ -99,7 +100,6 @@ def test_lines_are_grouped_and_the_worst_come_first() -> None:
     assert list_lines(make_plan()) == [
         "Will fail on a, b and eu: Job `seed`: `spec` is fixed (immutable-field)",
         "Breaks on eu: Ingress `edge` is lost (missing-object)",
-        "Restarts on eu: StatefulSet `db`, Deployment `a` and Deployment `b`",
     ]
 
 
@@ -114,13 +114,14 @@ def test_line_has_the_check_and_the_server_in_one_pair_of_brackets() -> None:
 
 def test_many_unchecked_objects_with_one_reason_share_a_line() -> None:
     def unchecked(name: str, reason: str) -> Finding:
+        title, message = f"Cage/ns/{name}", f"Cage/{name}: {reason}"
         return Finding(
-            Severity.NOTE, "not-checked", f"Cage/ns/{name}", "", f"Cage/{name}: {reason}", reason
+            Severity.NOTE, "not-checked", title, "", message, reason, is_preexisting=True
         )
 
     targets = [target_with(name, unchecked(name, "no CRD")) for name in "ab"]
     targets.append(target_with("d", unchecked("d", "unresolved")))
-    assert list_preexisting_facts(Scenario(targets).report().targets) == [
+    assert list_standing_notes(Scenario(targets).report().targets) == [
         "Not checked: Cage `a` and Cage `b`: no CRD",
         "Not checked: Cage `d`: unresolved",
     ]
@@ -139,9 +140,34 @@ def test_many_unchecked_objects_with_one_reason_share_a_line() -> None:
 )
 def test_output_starts_with_findings(render: Callable[[CommitReport], str]) -> None:
     text = render(CommitReport.from_plan(make_plan()))
-    assert text.index("Will fail") < text.index("Breaks") < text.index("StatefulSet")
+    assert text.index("Will fail") < text.index("Breaks")
+    assert "StatefulSet" not in text
     assert "violation" not in text
     assert "denied by" not in text.lower()
+
+
+@pytest.mark.parametrize("is_preexisting", [True, False])
+def test_a_standing_note_is_only_on_the_page_and_in_the_json(is_preexisting: bool) -> None:
+    note = Diagnostic.note("the sky is blue", is_preexisting=is_preexisting)
+    finding = Finding(
+        Severity.NOTE,
+        "policy-not-evaluated",
+        "",
+        "",
+        "grass is green",
+        is_preexisting=is_preexisting,
+    )
+    (invocation,) = target_with("eu", finding).invocations
+    invocation = replace(invocation, evidence=Evidence(diagnostics=(note,)))
+    plan = Scenario([make_target("prod", "eu", invocation)]).report()
+    report = CommitReport.from_plan(plan)
+
+    quiet_texts = [print_to_text(report), format_commit_comment(report), format_comment(plan)]
+    quiet_texts += [make_commit_check(report).summary, make_plan_check(plan).summary]
+    for words in ("sky is blue", "grass is green"):
+        assert [words in text for text in quiet_texts] == [not is_preexisting] * 5
+        assert words in render_plan_file(report)
+        assert words in encode_report(plan).decode()
 
 
 @pytest.mark.parametrize(

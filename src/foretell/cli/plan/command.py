@@ -145,6 +145,14 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
         Output, typer.Option("--output", "-o", help="The format of the report.")
     ] = Output.TABLE,
     context_lines: ContextLinesOption = None,
+    notes: Annotated[
+        bool,
+        typer.Option(
+            "--notes",
+            help="Also print the notes about the setup, which the change doesn't cause. Implied by "
+            "--comment.",
+        ),
+    ] = False,
     detailed_exitcode: Annotated[
         bool,
         typer.Option("--detailed-exitcode", help="Exit with 2 if there are or may be changes."),
@@ -178,7 +186,12 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
       foretell plan --argocd argocd.example.com --base origin/main
     """
     mode = select_mode(ctx, local=local, argocd=argocd)
-    printer = _ReportPrinter(output, detailed_exitcode=detailed_exitcode, allow_empty=allow_empty)
+    printer = _ReportPrinter(
+        output,
+        detailed_exitcode=detailed_exitcode,
+        allow_empty=allow_empty,
+        prints_notes=notes or comment,
+    )
 
     match mode:
         case PlanMode.LOCAL:
@@ -242,13 +255,22 @@ class _ReportPrinter(Frozen):
     output: Output
     detailed_exitcode: bool
     allow_empty: bool
+    prints_notes: bool
 
     def show(self, report: "CommitReport") -> int:
         """Print the report, and return the exit code."""
         from foretell.cli.output import write_report
 
+        self.show_notes(report)
         write_report(report, self.output)
         return self.choose_exit_code(report)
+
+    def show_notes(self, report: "CommitReport") -> None:
+        """Print the standing notes on standard error, if they're wanted."""
+        from foretell.report.terminal import make_console, print_standing_notes
+
+        if self.prints_notes:
+            print_standing_notes(make_console(stderr=True), report)
 
     def choose_exit_code(self, report: "CommitReport") -> int:
         return report.choose_exit_code(
@@ -299,6 +321,7 @@ def _plan_on_server(server: Server, options: "RemotePlanOptions", printer: _Repo
     from foretell.cli.progress import run_with_progress
 
     report = run_with_progress(partial(plan_remotely, server, options))
+    printer.show_notes(report)
     write_stored_plan(report, printer.output)
 
     stored = report.plans[0]

@@ -67,7 +67,7 @@ _MODES_BY_OPTION: Final = {
 _EVERYDAY_HEADING: Final = "Everyday options"
 _EVERYDAY_OPTIONS: Final = ("base", "head", "deployment", "output")
 _OUTPUT_HEADING: Final = "Choose the details and the exit code"
-_OUTPUT_OPTIONS: Final = ("context_lines", "detailed_exitcode", "allow_empty")
+_OUTPUT_OPTIONS: Final = ("context_lines", "notes", "detailed_exitcode", "allow_empty")
 _HEADING_ORDER: Final = (
     _EVERYDAY_HEADING,
     PlanMode.LOCAL.heading,

@@ -47,7 +47,8 @@ def _explain_missing_record(
     detail = "no deployed version is recorded"
     if context.current and context.current.is_merge_base:
         baseline = "the target branch" if compared.merged_into else "the pull request's merge base"
-        return [Diagnostic(Reason.NOT_RECORDED, f"{detail}, so this plan compares with {baseline}")]
+        detail += f", so this plan compares with {baseline}"
+        return [Diagnostic(Reason.NOT_RECORDED, detail, is_preexisting=True)]
     if compared.baseline or _shows_all_as_new(done):
         return []
 

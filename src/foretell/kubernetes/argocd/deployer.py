@@ -16,6 +16,7 @@ from typing import Any
 from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER, has_cascade_finalizer
 from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.diff.releases import (
+    MANUAL_SYNC,
     DeployerRules,
     DeployTool,
     IgnoredFields,
@@ -51,7 +52,7 @@ def make_application_rules(spec: JsonMap, finalizers: Iterable[str]) -> Deployer
 
     return DeployerRules(
         DeployTool.ARGO_CD,
-        delay="at the next manual sync" if not is_automated else "",
+        delay=MANUAL_SYNC if not is_automated else "",
         no_prune="until a manual sync prunes it" if not prunes else "",
         no_cascade="its Application has no finalizer" if not cascades else "",
         no_emptying="nothing would be left, and allowEmpty is off" if refuses_emptying else "",

@@ -133,14 +133,13 @@ def compare(
     for identity, reason in sorted(sides.uncertain.items()):
         diagnostics.append(Diagnostic.of(Reason.NOT_COMPARABLE, f"it {reason}", identity.key))
     warnings = (
-        *deployer_warnings,
         *_describe_missing_namespaces(pairs),
         *_describe_exposed_secrets(diffs),
-        *sides.unstable.make_warnings(lacks_values=options.lacks_values),
         *_describe_approximate_diffs(diffs),
     )
-
-    notes = (*sides.warnings, *map(Diagnostic.note, warnings))
+    random_values = sides.unstable.make_warnings(lacks_values=options.lacks_values)
+    notes = [*sides.warnings, *deployer_warnings, *map(Diagnostic.note, warnings)]
+    notes += (Diagnostic.note(text, is_preexisting=True) for text in random_values)
 
     # Objects that leave a Helm release aren't in `sides.new`, although the chart renders them.
     renders_nothing = not sides.new and not deployers.leaving

@@ -15,8 +15,14 @@ from foretell.kubernetes.diff.identity import (
     read_hook_phases,
     summarize_titles,
 )
-from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects, ReleaseSetting
+from foretell.kubernetes.diff.releases import (
+    MANUAL_SYNC,
+    DeployTool,
+    ReleaseObjects,
+    ReleaseSetting,
+)
 from foretell.model.change import DEPLOYER_KINDS, Impact
+from foretell.model.diagnostic import Diagnostic
 from foretell.prose import ObjectKey, Text, compose, join_facts
 
 
@@ -79,7 +85,7 @@ def _describe_new_identity(old: ReleaseObjects, new: ReleaseObjects, key: Releas
     )
 
 
-def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[Text | str]:
+def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[Diagnostic]:
     """Yield a warning for each object whose deployer applies it later."""
     for obj in objects:
         if waits_for_deployer(obj.case, obj.prediction):
@@ -89,23 +95,26 @@ def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[Text | s
             subject = (
                 (deployer.latest.deployer or "") if is_parent else f"the {deployer.latest.kind}"
             )
-            yield compose("{} applies its changes {}", subject, deployer.delay)
+            text = compose("{} applies its changes {}", subject, deployer.delay)
+            # The other delays keep the change from being deployed at all.
+            yield Diagnostic.note(text, is_preexisting=deployer.delay == MANUAL_SYNC)
 
 
-def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[Text | str]:
+def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[Diagnostic]:
     """Yield warnings about objects that move or have several deployers, merging equal ones."""
     deployers_with_finding = _find_deployers_that_lose_data(objects)
-    identities_by_warning = defaultdict[Text, list[Identity]](list)
+    identities_by_warning = defaultdict[Diagnostic, list[Identity]](list)
     for obj in objects:
         move = obj.prediction.move
         if move and move.old not in deployers_with_finding:
             warning = _describe_move(move.old, obj.case.new_claims)
-            identities_by_warning[warning].append(obj.diff.identity)
+            identities_by_warning[Diagnostic.note(warning)].append(obj.diff.identity)
         if conflict := _describe_existing_conflict(obj.case):
             identities_by_warning[conflict].append(obj.diff.identity)
 
-    for warning, identities in identities_by_warning.items():
-        yield compose("{}: {}", summarize_titles(identities), warning)
+    for note, identities in identities_by_warning.items():
+        text = compose("{}: {}", summarize_titles(identities), note.text)
+        yield Diagnostic.note(text, is_preexisting=note.is_preexisting)
 
 
 def _find_deployers_that_lose_data(objects: Sequence[PredictedObject]) -> set[ObjectKey | None]:
@@ -133,7 +142,7 @@ def _describe_move(old_deployer: ObjectKey | None, new_claims: Sequence[Claim]) 
     )
 
 
-def _describe_existing_conflict(case: ObjectCase) -> Text | None:
+def _describe_existing_conflict(case: ObjectCase) -> Diagnostic | None:
     """Describe an object with several deployers at both revisions. A new conflict is a finding."""
     old = _list_deployers(case.old_claims)
     new = _list_deployers(case.new_claims)
@@ -141,11 +150,9 @@ def _describe_existing_conflict(case: ObjectCase) -> Text | None:
     is_affected = case.is_changed or old != new
     is_hook = case.new is not None and read_hook_phases(case.new)
     if stays_shared and is_affected and not is_hook:
-        return compose(
-            "{} and {} both deploy this object, and overwrite each other",
-            join_facts(new[:-1]),
-            new[-1],
-        )
+        wording = "{} and {} both deploy this object, and overwrite each other"
+        text = compose(wording, join_facts(new[:-1]), new[-1])
+        return Diagnostic.note(text, is_preexisting=old == new)
     return None
 
 

@@ -116,7 +116,7 @@ class Deployers:
 
     def predict(
         self, diffs: Sequence[ObjectDiff], differ: Differ, sides: PreparedObjects
-    ) -> tuple[list[ObjectDiff], list[Text | str]]:
+    ) -> tuple[list[ObjectDiff], list[Diagnostic]]:
         """Return the diffs with the effect on each object, and warnings about the deployers."""
         claims = find_claims(self._deployers, diffs, sides)
         objects = [self._make_object(diff, claims[diff.identity], sides) for diff in diffs]
@@ -224,16 +224,16 @@ class Deployers:
                     scopes.append(scope)
         return scopes
 
-    def _list_warnings(self, objects: Sequence[PredictedObject]) -> list[Text | str]:
+    def _list_warnings(self, objects: Sequence[PredictedObject]) -> list[Diagnostic]:
         warnings: list[Text | str] = []
         for deployer in self._deployers:
             warnings += list_deployer_warnings(deployer)
         for deployer, moves in self._moves.items():
             if not deployer.blocker:
                 warnings += moves.make_warnings(deployer.rules)
-        warnings += list_delay_warnings(objects)
-        warnings += list_ownership_warnings(objects)
-        return list(dict.fromkeys(warnings))
+
+        notes = [*map(Diagnostic.note, warnings), *list_delay_warnings(objects)]
+        return list(dict.fromkeys([*notes, *list_ownership_warnings(objects)]))
 
 
 def _may_move_helm_objects(deployer: DeployerChange) -> bool:

@@ -31,6 +31,10 @@ ReleaseSetting = Literal["namespace", "name", "storage namespace", "chart"]
 """A setting that identifies a Helm release, as messages name it."""
 
 
+MANUAL_SYNC = "at the next manual sync"
+"""The `delay` of an Application without automated sync."""
+
+
 class DeployTool(StrEnum):
     """The tool that applies a deployer's objects. It decides which annotations count."""
 

@@ -11,7 +11,7 @@ objects whose comparison is uncertain, and the definitions that policy rules mus
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.kubernetes.diff.hidden_changes import find_hidden_change
 from foretell.kubernetes.diff.identity import Identity, KubeObject, Objects
 from foretell.kubernetes.diff.live import select_applied_objects, warn_about_untracked_fields
@@ -79,7 +79,7 @@ def read_sides(
     For an invalid manifest, raises InvalidRequest with its source and line.
     """
     base, head = _read_revisions(current, proposed, options)
-    warnings = [*base.as_written.warnings, *head.as_written.warnings]
+    warnings = _merge_warnings(base.as_written.warnings, head.as_written.warnings)
 
     # Collect secrets from the real values, before placeholders replace them.
     _collect_secrets(base, head, secrets)
@@ -180,6 +180,16 @@ def _list_rerenders(first: RawRender, second: ManifestInput | None) -> list[RawR
     if second is None:
         return []
     return [RawRender(second, f"{first.source}, rendered again", first.default_namespace)]
+
+
+def _merge_warnings(base: Sequence[Diagnostic], head: Sequence[Diagnostic]) -> list[Diagnostic]:
+    """Mark the warnings of both revisions as pre-existing, even if their line numbers differ."""
+    keys = [{warning.subject or warning.detail for warning in side} for side in (base, head)]
+    in_both = set.intersection(*keys)
+    return [
+        replace(warning, is_preexisting=(warning.subject or warning.detail) in in_both)
+        for warning in (*base, *head)
+    ]
 
 
 def _collect_secrets(base: _RenderedRevision, head: _RenderedRevision, secrets: Secrets) -> None:

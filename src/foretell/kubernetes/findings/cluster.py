@@ -407,14 +407,27 @@ class RawFinding(Frozen):
     application: str | None = None
     reason: str = ""
     validator: str = ""
+    is_preexisting: bool = False
 
 
-def report_unchecked(reason: Text | str, objects: Sequence[ClusterObject] = ()) -> RawFinding:
-    """Return a note on what no plan of this repository can check, such as a kind without a CRD."""
+def report_unchecked(
+    reason: Text | str, objects: Sequence[ClusterObject] = (), *, may_refuse: bool = False
+) -> RawFinding:
+    """Return a note on what no plan of this repository can check, such as a kind without a CRD.
+
+    Args:
+        may_refuse: The skipped check is an admission policy, so the reviewer has to see the note.
+    """
     subject = objects[0].identity if objects else None
     message = compose("{}: {}", join_facts(objects), reason) if objects else Text.of(reason)
     return RawFinding(
-        Severity.NOTE, Check.NOT_CHECKED, subject, field="", message=message, reason=str(reason)
+        Severity.NOTE,
+        Check.NOT_CHECKED,
+        subject,
+        field="",
+        message=message,
+        reason=str(reason),
+        is_preexisting=not may_refuse,
     )
 
 

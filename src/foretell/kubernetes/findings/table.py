@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.kubernetes.findings import (
     claims,
     containers,
@@ -218,6 +219,7 @@ def _publish_findings(
             reason=raw.reason,
             validator=raw.validator,
         )
+        finding = replace(finding, is_preexisting=raw.is_preexisting)
         by_application[_choose_application(raw, cluster)].append(finding.masked(mask))
     return {name: sort_findings(group) for name, group in by_application.items()}
 

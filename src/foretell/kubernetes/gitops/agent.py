@@ -76,6 +76,7 @@ _MAX_CACHED_PEERS = 2_000
 _PEERS_NOT_CHECKED = Diagnostic(
     Reason.NOT_CHECKED,
     "the cluster's paths are too large to check together, so the checks saw only this one",
+    is_preexisting=True,
 )
 
 

@@ -203,7 +203,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         if changes_a_deployer(diff.results[0]):
             diagnostic = Diagnostic(Reason.NOT_FOLLOWED, _HAS_DEPLOYERS_NOTE)
         elif any(map(is_deployer, root.objects)):
-            diagnostic = Diagnostic.note(_HAS_DEPLOYERS_NOTE)
+            diagnostic = Diagnostic.note(_HAS_DEPLOYERS_NOTE, is_preexisting=True)
         else:
             return diff
         return replace(diff, diagnostics=(*diff.diagnostics, diagnostic))

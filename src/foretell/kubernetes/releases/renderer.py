@@ -308,15 +308,15 @@ def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> I
         yield Diagnostic(Reason.NOTE, FIRST_UPGRADE_NOTE)
     if info.uses_lookup:
         detail = f"the chart {info.name} calls `lookup`, which returns nothing in a plan"
-        yield Diagnostic(Reason.ASKS_CLUSTER, detail)
+        yield Diagnostic(Reason.ASKS_CLUSTER, detail, is_preexisting=True)
     if info.uses_capabilities and not inputs.api_versions:
         detail = (
             f"the chart {info.name} renders some objects only if the cluster has certain APIs. To "
             "see them, set `apiVersions`"
         )
-        yield Diagnostic(Reason.ASKS_CLUSTER, detail)
+        yield Diagnostic(Reason.ASKS_CLUSTER, detail, is_preexisting=True)
     if info.has_external_schema and not inputs.skips_schema_validation:
-        yield Diagnostic(Reason.NOT_CHECKED, SKIPPED_SCHEMA_NOTE)
+        yield Diagnostic(Reason.NOT_CHECKED, SKIPPED_SCHEMA_NOTE, is_preexisting=True)
 
 
 def _make_helm_config(context: RenderContext, release: Release) -> HelmConfig:

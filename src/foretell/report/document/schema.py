@@ -80,8 +80,11 @@ class FindingDocument(Document, kw_only=True):
     """One problem that a change introduces. See docs/reference/findings.md.
 
     `object` is a title such as `Deployment/shop/web`, and `field` a path in that object. Both may
-    be empty. `message` can be read without them. The other fields have its parts.
+    be empty. `message` can be read without them. The other fields have its parts. A finding is
+    `preexisting` if any other change of its object gets it too.
     """
+
+    is_preexisting: Omittable[bool] = field(name="preexisting", default=UNSET)
 
 
 @derive(

@@ -23,7 +23,7 @@ from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.target_status import UNDEPLOYED, changes_immutable_field, is_breaking
 from foretell.report.html.query import Query
 from foretell.report.layout import ReportLayout
-from foretell.report.sections.cells import Cell
+from foretell.report.sections.cells import Cell, FoldedList
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline_model import DisplayStatus
 from foretell.report.sections.object_table import ChangeRow
@@ -80,9 +80,8 @@ class GroupRow:
         return self.statuses[0]
 
     @cached_property
-    def preexisting_facts(self) -> list[str]:
-        """Notes for "About this plan" that also apply to the base branch, such as missing CRDs."""
-        return ReportLayout.of_targets(*self.group.targets).preexisting_facts
+    def standing_notes(self) -> FoldedList:
+        return ReportLayout.of_targets(*self.group.targets).standing_notes
 
     @cached_property
     def search_text(self) -> str:

@@ -100,7 +100,7 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
 def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckContent:
     """Return the check of a commit, built from the same parts as its pull request comment."""
     layout = ReportLayout(report)
-    ending = f"\n\n{format_ending(layout, limit // 16)}"
+    ending = f"\n\n{format_ending(layout)}"
     check = CheckContent(
         title=truncate_with_hash(layout.headline.text, NAME_LIMIT),
         summary=(format_overview(layout, limit - len(ending)) + ending).lstrip(),

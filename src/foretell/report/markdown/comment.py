@@ -18,7 +18,7 @@ from foretell.report.layout import ReportLayout
 from foretell.report.markdown.body import format_body
 from foretell.report.markdown.budget import join_lines_within_limit
 from foretell.report.markdown.escape import escape_inline, format_code
-from foretell.report.markdown.findings import format_folded_list, format_text
+from foretell.report.markdown.findings import format_text
 from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import join_target_names
 from foretell.report.sections.approvals import APPROVALS
@@ -34,7 +34,6 @@ MAX_PUSH_TARGETS = 10
 """The maximum number of targets listed as new, gone or altered since the last push."""
 
 _MAX_EARLIER_PLANS = 10
-_MAX_ABOUT_LENGTH = 2000
 _TITLE = "### Foretell Deployment Plan"
 
 
@@ -116,8 +115,6 @@ def _format_below_table(report: PlanReport, layout: ReportLayout) -> Iterator[st
         yield f"**Compared with:** {format_text(layout.baselines)}"
     if report.push is not None:
         yield _describe_push(report.push)
-    if about := format_folded_list(layout.about, _MAX_ABOUT_LENGTH):
-        yield about
 
 
 def _describe_push(push: PushChanges) -> str:

@@ -6,7 +6,7 @@
     overview     alerts, the changes in words, and the diffs that fit into 90 lines ("open diffs")
     diffs        the remaining diffs, folded
     next steps   how to unblock the pull request
-    ending       "About this plan", and a line of small print
+    ending       a line of small print
     approvals    the hashes for `foretell apply`
 
 A `budget` is in characters. The alerts get all the room that they need, the overview gets up to
@@ -43,7 +43,7 @@ from foretell.report.markdown.findings import (
     format_text,
     is_cut,
 )
-from foretell.report.markdown.next_steps import Advice, format_next_steps
+from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import format_rows
 from foretell.report.markdown.truncation import FittedDiffs, fit_diffs
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
@@ -102,9 +102,8 @@ def fit_commit_comment(
 
     # Format the parts below the diffs first, to reserve their space.
     approvals = format_approvals(layout, limit // 3) if has_hashes else ""
-    advice = [step for step in next_steps if isinstance(step, Advice)]
-    ending = f"\n{format_ending(layout, limit // 16, advice)}\n"
-    if steps := format_next_steps([step for step in next_steps if step not in advice], limit // 8):
+    ending = f"\n{format_ending(layout)}\n"
+    if steps := format_next_steps(next_steps, limit // 8):
         ending = f"\n{steps}\n{ending}"
     body_budget = limit - len(approvals) - len(ending)
 
@@ -240,10 +239,7 @@ def _format_overview(layout: ReportLayout, budget: int, open_diffs: str, *, has_
     list_budget = budget // 4
     # A list of changes would only repeat the open diffs. A table adds which cluster gets which.
     lists_changes = layout.has_table or has_folds or not layout.diffs_show_all_values
-    above_diffs = [
-        _format_changes(layout, list_budget) if lists_changes else "",
-        _format_sentences(layout.restarts, list_budget),
-    ]
+    above_diffs = [_format_changes(layout, list_budget)] if lists_changes else []
     below_diffs = [
         format_folded_list(layout.relabeled, list_budget),
         format_folded_list(layout.counted_destinations, list_budget),
@@ -268,10 +264,7 @@ def _format_changes(layout: ReportLayout, budget: int) -> str:
     if layout.has_table:
         return format_rows(CHANGE_AND_DESTINATION_COLUMNS, layout.changes, budget)
 
-    return _format_sentences(list(map(layout.state_change, layout.changes)), budget)
-
-
-def _format_sentences(sentences: Sequence[str], budget: int) -> str:
+    sentences = list(map(layout.state_change, layout.changes))
     if len(sentences) <= 1:
         return "".join(map(format_text, sentences))
     return join_lines_within_limit(
@@ -300,10 +293,7 @@ def fold_diffs(text: str, diffs: Sequence[DiffGroup], limit: int, footer: str = 
     return fit_diffs(text, diffs, limit, footer, is_grouped=len(diffs) > _MAX_UNGROUPED_DIFFS)
 
 
-def format_ending(layout: ReportLayout, budget: int, advice: Sequence[str] = ()) -> str:
-    """Return "About this plan" in at most `budget` characters, and the small print."""
-    about = layout.about._replace(items=[*advice, *layout.about.items])
+def format_ending(layout: ReportLayout) -> str:
+    """Return the last lines."""
     small_print = f"<sub>{format_text(layout.footer)}</sub>"
-    return join_paragraphs(
-        format_folded_list(about, budget), format_text(layout.guess_notice), small_print
-    )
+    return join_paragraphs(format_text(layout.guess_notice), small_print)

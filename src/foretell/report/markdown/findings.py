@@ -88,7 +88,9 @@ def _format_box(lines: Sequence[FindingLine], budget: int, files_url: str) -> st
 def _format_bullet(line: FindingLine, files_url: str) -> str:
     # The text continues the label, as in " on prod: …" or ": …", but `format_text` strips spaces.
     parts = (
-        " " * text.startswith(" ") + format_text(text) for text in (line.place, line.text) if text
+        " " * text.startswith(" ") + format_text(text)
+        for text in (line.place, line.text, line.ending)
+        if text
     )
     bullet = f"> - **{line.label}**{''.join(parts)}"
     if line.note:

@@ -35,12 +35,6 @@ _MAX_COMMANDS: Final = 8
 _KEY_VARIABLE: Final = "FORETELL_PLAN_KEY"
 
 
-class Advice(str):
-    """A step that is only about Foretell's setup, as plain text. A comment folds it."""
-
-    __slots__ = ()
-
-
 def format_next_steps(steps: Sequence[str], budget: int) -> str:
     """Return the steps that fit in `budget` characters, or "" if there are none."""
     text = ""

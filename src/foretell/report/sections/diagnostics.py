@@ -2,7 +2,7 @@
 
     Unknown for HelmRelease `db` on dev, and for HelmRelease `web` on prod: cannot fetch a chart …
 
-An alert has only the observation. Its advice is for the end of the report.
+If several alerts have the same advice, only the first states it.
 """
 
 from collections import defaultdict
@@ -13,7 +13,7 @@ from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.rollup import TargetRollup, list_open_diagnostics
 from foretell.reasons import Reason
-from foretell.report.changes.destinations import Destinations
+from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.sentences import join_objects, wrap_names
 from foretell.report.changes.target_status import has_render_finding
 from foretell.report.sections.findings import FindingLine
@@ -36,8 +36,12 @@ def list_diagnostic_lines(
             key = diagnostic.reason, "" if is_download else diagnostic.detail
             by_cause[key].append((diagnostic, rollup))
 
+    given_advice = set()
     for occurrences in by_cause.values():
         line = _make_line([diagnostic for diagnostic, _ in occurrences])
+        if line.advice in given_advice:
+            line = line._replace(advice="")
+        given_advice.add(line.advice)
         yield _locate(line, occurrences, destinations)
 
 
@@ -64,9 +68,13 @@ def is_consequence(diagnostic: Diagnostic, reasons: Set[Reason]) -> bool:
 
 def is_stated_assumption(diagnostic: Diagnostic, rollup: TargetRollup) -> bool:
     """Return whether an assumption gets an alert. A headline's condition always has one."""
-    if diagnostic.reason is Reason.RENDERED_STANDALONE:
-        return bool(rollup.has_changes or rollup.findings or rollup.status is Status.ERRORED)
-    return diagnostic.is_assumption and not diagnostic.is_preexisting
+    if not diagnostic.is_assumption:
+        return False
+    if not (diagnostic.is_preexisting or diagnostic.reason is Reason.RENDERED_STANDALONE):
+        return True
+    if diagnostic.reason is Reason.PLACEHOLDER and is_guessed(rollup):
+        return False  # the line about `foretell init` stands for all guessed values
+    return bool(rollup.has_changes or rollup.findings or rollup.status is Status.ERRORED)
 
 
 def get_advice(diagnostic: Diagnostic) -> str:
@@ -79,15 +87,14 @@ def _make_line(diagnostics: Sequence[Diagnostic]) -> FindingLine:
     if first.reason is Reason.NEW_ERROR:
         return FindingLine(Severity.FAILS, "Error", f": {first.text.styled}")
 
-    observations = (diagnostic.text.split_advice()[0].styled for diagnostic in diagnostics)
+    observations = (one.brief or one.text.split_advice()[0].styled for one in diagnostics)
     texts = list(dict.fromkeys(observations))
     if count := len(texts[_MAX_OBSERVATIONS:]):
         texts[_MAX_OBSERVATIONS:] = [f"and {count} more: see `--output json`"]
     text = f": {'; '.join(texts)}"
     advice = get_advice(first)
-    if advice and (cause := first.reason.cause):  # it's read apart from the alert
-        advice = f"{cause[0].upper()}{cause[1:]}. {advice}"
-    if first.reason is Reason.REPAIRED:
+    is_usual = first.is_preexisting and first.reason is not Reason.RENDERED_STANDALONE
+    if is_usual or first.reason is Reason.REPAIRED:
         return FindingLine(Severity.NOTE, "Note", text, advice=advice)
     label = "Unknown" if first.hides_objects else "Warning"
     return FindingLine(Severity.BREAKS, label, text, advice=advice)

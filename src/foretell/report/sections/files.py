@@ -60,13 +60,13 @@ def _make_error(text: str, headline: str) -> FindingLine:
 def _list_uncovered_lines(report: CommitReport) -> Iterator[FindingLine]:
     if blocking := [file for file in report.uncovered_files if file.blocks]:
         advice = (
-            "Add a target for the blocked files, or state on the target branch that they aren't "
+            "Add a target for them, or state on the target branch that they aren't "
             "deployed, in `discovery.exclude` or the policy's `undeployedPaths`"
         )
         yield FindingLine(
             Severity.FAILS,
             "Blocked",
-            ": no target reads these changed files, so mandatory rules can't see their effect:",
+            ": no target reads these changed files, so mandatory rules can't see their effect",
             items=tuple(map(_format_file, blocking)),
             claim=Clause(f"No rule can check {_join_files(blocking)}", DisplayStatus.BLOCKED),
             fails_check=True,

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from foretell.model.change import IF_PRUNED
 from foretell.model.changed_file import ChangedFile, find_causes
-from foretell.model.finding import Check, Finding, Severity, is_preexisting_limit
+from foretell.model.finding import Check, Finding, Severity
 from foretell.model.impact import scales_to_zero
 from foretell.model.plan import TargetId
 from foretell.model.rollup import TargetRollup
@@ -63,7 +63,7 @@ class FindingLine(NamedTuple):
         causes: The path and line number of each edit that caused the finding.
         claim: For a problem or a gap, the headline if this is the first one.
         fails_check: Whether it's a reason why the check fails.
-        advice: A sentence about settings, for the end of the report.
+        advice: A sentence with the fix, which follows the text and is never cut with it.
         targets: Those that `place` names.
     """
 
@@ -97,6 +97,12 @@ class FindingLine(NamedTuple):
         return self._replace(text=self.text + start + count + end, items=(first, *others))
 
     @property
+    def ending(self) -> str:
+        """The advice with the punctuation that joins it to the text, or ""."""
+        period = "" if self.text.endswith((".", "?")) else "."
+        return self.advice and f"{period} {self.advice}"
+
+    @property
     def tone(self) -> str:
         """The name of the line's style in the terminal and in CSS."""
         return _TONES[self.severity]
@@ -104,7 +110,7 @@ class FindingLine(NamedTuple):
     def __str__(self) -> str:
         note = f" ({self.note})" if self.note else ""
         causes = "".join(f" {path}:{line}" for path, line in self.causes)
-        return f"{self.label}{self.place}{self.text}{note}{causes}"
+        return f"{self.label}{self.place}{self.text}{self.ending}{note}{causes}"
 
 
 class _Entry(NamedTuple):
@@ -118,7 +124,7 @@ class _Entry(NamedTuple):
 def list_finding_lines(
     targets: Sequence[TargetRollup], destinations: Destinations, files: Sequence[ChangedFile] = ()
 ) -> list[FindingLine]:
-    """Return a line for each distinct finding, except for restarts and lasting limitations."""
+    """Return a line for each distinct finding, except for restarts and standing notes."""
     causes_by_message = find_causes(files)
     by_problem = defaultdict[tuple[FindingLine, Text], list[_Entry]](list)
     for rollup in targets:
@@ -147,7 +153,8 @@ def _list_alerting_findings(rollup: TargetRollup) -> Iterator[Finding]:
     for finding in rollup.findings:
         is_downtime_note = finding.check == Check.DOWNTIME and finding.severity is Severity.NOTE
         is_repeated = is_downtime_note and finding.object in stopped  # by `deletions.py`
-        if not (is_repeated or is_restart(finding) or is_preexisting_limit(finding)):
+        is_restart = finding.check == Check.RESTART and finding.severity is Severity.NOTE
+        if not (is_repeated or is_restart or finding.is_standing):
             yield finding
 
 
@@ -264,8 +271,3 @@ def split_code(text: str) -> list[tuple[str, bool]]:
     """
     parts = text.split("`") if text.count("`") % 2 == 0 else [text]
     return [(part, index % 2 == 1) for index, part in enumerate(parts)]
-
-
-def is_restart(finding: Finding) -> bool:
-    """Return whether a finding only notes that a workload restarts."""
-    return finding.severity is Severity.NOTE and finding.check == Check.RESTART

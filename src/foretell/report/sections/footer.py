@@ -2,18 +2,19 @@
 
 from foretell.model.changed_file import Coverage
 from foretell.model.commit import CommitReport
+from foretell.model.finding import NO_SCHEMA
 from foretell.model.rollup import TargetRollup
 from foretell.reasons import Consequence
 from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.quoting import format_code
 from foretell.report.changes.target_status import is_stack
-from foretell.text.wording import abbreviate_hashes, join_names
+from foretell.text.wording import abbreviate_hashes, format_count, join_names
 
 _SHORT_SHA_LENGTH = 7
 
 
 def write_footer(report: CommitReport, destinations: Destinations, baselines: str) -> str:
-    """Return the unchanged destinations, the excluded files and the revisions.
+    """Return the unchanged destinations, the excluded files, missing schemas and revisions.
 
     Args:
         baselines: The result of `describe_baselines`.
@@ -25,6 +26,8 @@ def write_footer(report: CommitReport, destinations: Destinations, baselines: st
         parts.append(f"{report.summary.suppressed:,} suppressed")
     if paths := [format_code(file.path) for file in report.excluded_files]:
         parts.append(f"Excluded, and not planned: {join_names(paths)}")
+    if count := _count_without_schema(report, destinations):
+        parts.append(f"No schema to validate {format_count(count, 'changed object')}")
 
     version = abbreviate_hashes(report.tag)
     if report.github and report.github.sha[:_SHORT_SHA_LENGTH] != version:
@@ -32,6 +35,12 @@ def write_footer(report: CommitReport, destinations: Destinations, baselines: st
     version = version.replace("`", "'")
     parts.append(f"{version} compared with {baselines}" if baselines else version)
     return " · ".join(filter(None, parts))
+
+
+def _count_without_schema(report: CommitReport, destinations: Destinations) -> int:
+    findings = (finding for rollup in report.targets for finding in rollup.findings)
+    keys = (finding.about for finding in findings if finding.reason == NO_SCHEMA)
+    return len({destinations.identify(key) for key in keys if key})
 
 
 def _list_unchanged(report: CommitReport, destinations: Destinations) -> list[TargetRollup]:

@@ -148,7 +148,7 @@ def _make_done(
     diagnostics = plan_result.diagnostics
     masked_notes: tuple[str, ...] = ()
     if plan_result.result.has_changes is False and not notes and not failure:
-        # There is nothing to review, so the report lists the link only under "About this plan".
+        # There is nothing to review, so the comment needs no link.
         diagnostics += (Diagnostic(Reason.NOTE, run_link, is_preexisting=True),)
     else:
         masked_notes = (invocation.secrets.mask("; ".join([*notes, run_link])),)

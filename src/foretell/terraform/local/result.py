@@ -14,7 +14,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.baseline import ComparedRevisions
 from foretell.model.context import ComparisonMode, DispatchContext
-from foretell.model.diagnostic import is_unknown
+from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import Key
 from foretell.model.result import PLAN_KIND, Done, KindResult, require_proof_of_no_changes
 from foretell.secrets.masking import Secrets
@@ -69,12 +69,12 @@ async def report_outcome(
     ran_in_this_job = omit is Omit.NOTHING
     ran_next_to_key = ran_in_this_job and prepared.config.plan_key is not None
     if ran_next_to_key and not await is_isolation_available(tools):
-        warnings.append(NOT_ISOLATED)
+        warnings.append(Diagnostic.note(NOT_ISOLATED, is_preexisting=True))
 
     done = Done(
         (plan_result.result,),
-        notes=(*warnings, *outcome.notes, *plan_result.notes),
-        diagnostics=(*outcome.diagnostics, *plan_result.diagnostics),
+        notes=(*outcome.notes, *plan_result.notes),
+        diagnostics=(*warnings, *outcome.diagnostics, *plan_result.diagnostics),
         compared=ComparedRevisions(proposed_commit=files.commit, merged_into=files.merged_into),
         apply_command=prepared.format_apply_command(),
     )

@@ -90,6 +90,7 @@ class StackRun(Frozen):
         references: The values of the variables and secret references that Terraform received.
         previous_outputs: The outputs of other stacks as the last apply read them.
         generated_providers: As in `MaskingRules`.
+        notes: Standing notes about the installed tools.
     """
 
     exit_code: int
@@ -133,7 +134,7 @@ def add_stack_facts(
     result = plan_result.result
     known_secrets = result.unmasked.secrets if result.unmasked else frozenset()
     mask = Secrets(rules.names, rules.secrets | known_secrets).mask_text
-    notes = [*run.notes, *_describe_state(plan, run), *_describe_programs(plan, run.installation)]
+    notes = [*_describe_state(plan, run), *_describe_programs(plan, run.installation)]
 
     pending = [change.name for change in result.resources if change.name in run.base.pending]
     if pending:
@@ -156,7 +157,8 @@ def add_stack_facts(
     if run.base.is_state_edited:
         result = _add_change(result, "state", "", "# the state file is edited\n")
 
-    diagnostics = plan_result.diagnostics
+    standing = (Diagnostic.note(mask(note), is_preexisting=True) for note in run.notes)
+    diagnostics = (*plan_result.diagnostics, *standing)
     if run.base.is_unreadable:
         diagnostics = (_UNREADABLE_BASE, *diagnostics)
         # The backend may have changed, so "no changes" (False) becomes "unknown" (None).

@@ -39,9 +39,8 @@ def make_random_renderer() -> Any:
 async def test_values_that_differ_in_each_render_are_no_change(harness: ArgoCdHarness) -> None:
     outcome = await harness.plan(await deploy(harness, chart(make_random_renderer())))
     assert get_manifest(outcome).has_changes is False
-    assert (
-        "1 field differs on each render; a sync will restart Deployment/shop/web" in outcome.message
-    )
+    standing = [note.detail for note in outcome.diagnostics if note.is_preexisting]
+    assert standing == ["1 field differs on each render; a sync will restart Deployment/shop/web"]
     assert harness.temporary_names == []
 
 

@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from foretell.kubernetes.diff.identity import NAMESPACE
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
+from foretell.kubernetes.findings.pods import list_images
 from foretell.kubernetes.findings.policies.batches import KyvernoRun
 from foretell.kubernetes.findings.policies.caveats import RuleCaveats
 from foretell.kubernetes.findings.policies.evaluation import (
@@ -89,11 +90,13 @@ class _OutcomeReader:
         """Yield one note for all rules that may refuse the change, and have no reliable result."""
         by_reason = defaultdict[str, set[ClusterObject]](set)
         causes = []
+        may_refuse = False
         for subject in self._evaluation.subjects:
             for request, rule in _list_validations(subject.new):
                 if reason := self._find_skip_reason(subject, request, rule):
                     by_reason[reason].add(rule.policy)
                     causes.append(request.manifest.identity)
+                    may_refuse |= not (rule.verifies_images and self._keeps_images(request))
 
         parts = [
             compose(
@@ -104,6 +107,7 @@ class _OutcomeReader:
             for reason, policies in sorted(by_reason.items())
         ]
         if self._cluster.changes and (sources := self._cluster.input.unrendered_policies.sources):
+            may_refuse = True
             parts.append(
                 compose("{} may enforce policies that this plan can't see", join_facts(sources))
             )
@@ -117,7 +121,13 @@ class _OutcomeReader:
                 message=message,
                 cause=causes[0] if causes else None,
                 reason=str(message),
+                is_preexisting=not may_refuse,
             )
+
+    def _keeps_images(self, request: AdmissionRequest) -> bool:
+        new = request.manifest
+        old = self._cluster.base.objects.get(new.identity)
+        return bool(old and new.pod and list_images(old.pod) == list_images(new.pod))
 
     def _find_skip_reason(
         self, subject: PolicySubject, request: AdmissionRequest, rule: AdmissionRule

@@ -49,12 +49,12 @@ from foretell.kubernetes.findings.validation.unknown_values import (
     has_unchecked_values,
     is_due_to_unknown_value,
 )
-from foretell.model.finding import NOT_VALIDATED, Check, Severity
+from foretell.model.finding import NO_SCHEMA, NOT_VALIDATED, Check, Severity
 from foretell.prose import Text, compose, join_facts
 from foretell.text.versions import read_minor_version
 
 _MISSING_PARAMETER_ERRORS = ("failed to configure", "no params found", "not yet synced")
-_NO_PARAMETERS = "the parameters of an admission policy aren't in the manifests"
+_NO_PARAMETERS = "an admission policy may refuse it, but its parameters aren't in the manifests"
 _UNRESOLVED = "the fields whose values are unresolved"
 _ALREADY_REFUSED = "The current version has this problem too, but the new pods may be rejected"
 
@@ -155,13 +155,15 @@ class _ResultReader:
             verdict = _drop_reported(verdict, reported)
             yield from verdict.findings
             if verdict.skip_reason and candidate.change:
-                yield report_unchecked(verdict.skip_reason, [new])
+                may_refuse = verdict.skip_reason == _NO_PARAMETERS
+                yield report_unchecked(verdict.skip_reason, [new], may_refuse=may_refuse)
 
     def check_deletions(self) -> Iterator[RawFinding]:
         """Yield the deletions that a policy denies, and a note for each that couldn't be tried."""
         for candidate, failure, was_stored in match_deletions(self.cluster, self.result):
             if not was_stored:
-                yield report_unchecked("an admission policy may deny the deletion", [candidate.new])
+                reason = "an admission policy may deny the deletion"
+                yield report_unchecked(reason, [candidate.new], may_refuse=True)
             elif isinstance(failure, StepErrors):
                 for problem in list_problems(failure):
                     refusal = ObjectRefusal(candidate.new, problem, is_deletion=True)
@@ -172,7 +174,7 @@ class _ResultReader:
             case _Cause.UNKNOWN_VALUE:
                 caveat: Text | str | None = "Some values are unresolved"
             case _Cause.MISSING_PARAMETERS:
-                return report_unchecked(_NO_PARAMETERS, [refusal.resource])
+                return report_unchecked(_NO_PARAMETERS, [refusal.resource], may_refuse=True)
             case _:  # the baseline deletes nothing, so no denial is pre-existing
                 caveat = next(list_deletion_caveats(refusal, self.cluster), None)
         return self._report(refusal, candidate, caveat=caveat)
@@ -262,9 +264,7 @@ class _ResultReader:
         """
         if missing_api is MissingApi.NO_CRD:
             is_flux_or_argo = is_gitops_object(new) or new.identity.group_kind == PROJECT
-            return _Verdict(
-                skip_reason=None if is_flux_or_argo else "no CRD in this target's planned manifests"
-            )
+            return _Verdict(skip_reason=None if is_flux_or_argo else NO_SCHEMA)
 
         api_version = new.value["apiVersion"]
         peers = self.cluster.base.list_kind(new.identity.group_kind)

@@ -76,7 +76,8 @@ def _list_render_notes(pair: SourcePair) -> Iterator[Diagnostic]:
         return
     old_notes = pair.base.notes if pair.base else ()
     for note in pair.head.notes:
-        yield replace(note.with_subject(pair.source.deployed_by), is_preexisting=note in old_notes)
+        is_preexisting = note.is_preexisting or note in old_notes
+        yield replace(note.with_subject(pair.source.deployed_by), is_preexisting=is_preexisting)
 
     old_remotes = pair.base.remotes if pair.base else frozenset()
     for note in diagnose_unpinned_remotes(old_remotes, pair.head.remotes):

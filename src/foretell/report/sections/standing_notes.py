@@ -1,14 +1,15 @@
-"""Write "About this plan": the limitations that the base branch has too.
+"""Write the *standing notes*: those about the repository's setup, which every change gets.
 
-Examples are a chart that calls `lookup`, and an object that can't be checked because its CRD is
-missing. The change doesn't cause them, so reports fold them.
+Examples are a chart that contains `lookup`, and an object that can't be checked because its CRD is
+missing. The change doesn't cause them, so they stay out of the comment. They're in the JSON, the
+job's log and a fold on the page, and `foretell plan --notes` prints them.
 """
 
 from collections.abc import Iterator, Sequence
 
 from foretell.frozen import replace
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics
-from foretell.model.finding import Check, is_preexisting_limit
+from foretell.model.finding import Check
 from foretell.model.rollup import TargetRollup, list_open_diagnostics
 from foretell.report.changes.sentences import wrap_names
 from foretell.report.sections.diagnostics import is_consequence, is_stated_assumption
@@ -17,8 +18,8 @@ _ORDINARY_FIRST_WORDS = ("the", "a", "it", "no", "too", "changes")
 """Any other first word of a sentence may be a name or a path, which must keep its case."""
 
 
-def list_preexisting_facts(targets: Sequence[TargetRollup]) -> list[str]:
-    """Return a sentence for each distinct pre-existing limitation."""
+def list_standing_notes(targets: Sequence[TargetRollup]) -> list[str]:
+    """Return a sentence for each distinct standing note."""
     diagnostics = [
         replace(diagnostic, detail=diagnostic.brief or diagnostic.detail)
         for rollup in targets
@@ -43,9 +44,9 @@ def _describe_unchecked_objects(targets: Sequence[TargetRollup]) -> Iterator[str
     """Yield a sentence for each reason, such as "Not checked: Cage `web`: no CRD"."""
     names_by_reason: dict[str, list[str]] = {}
     for rollup in targets:
-        for finding in filter(is_preexisting_limit, rollup.findings):
+        for finding in (finding for finding in rollup.findings if finding.is_standing):
             suffix = "" if finding.check == Check.NOT_CHECKED else f" ({finding.check})"
-            is_about_object = finding.message != finding.reason
+            is_about_object = finding.about and finding.message != finding.reason
             reason = finding.reason if is_about_object else finding.text.styled
             names = names_by_reason.setdefault(reason + suffix, [])
             if is_about_object and finding.about:
