@@ -475,10 +475,10 @@ class Reason(StrEnum):
     Add the chart and its values files to [your list of targets](../guides/discovery.md). The list
     replaces auto-detection, so if you have none, start with `foretell init`."""
     ASKS_CLUSTER = "asks-cluster", Consequence.NONE
-    """A chart queries the cluster to decide which objects to render. In a plan, `lookup` returns
-    nothing, and the only available APIs are those of Kubernetes and of the CRDs in git.
+    """A chart has code that queries the cluster, even if it's never used. In a plan, `lookup`
+    returns nothing, and the only available APIs are those of Kubernetes and of the CRDs in git.
 
-    `the chart web calls lookup, which returns nothing in a plan`
+    `a file of the chart web has lookup, which returns nothing in a plan`
 
     List your cluster's other APIs in `apiVersions`. No setting supplies results for `lookup`."""
     NOT_EVALUATED = "not-evaluated", Consequence.UNKNOWN_IF_EMPTY

@@ -186,7 +186,7 @@ async def test_a_condition_can_get_a_value_through_a_helper(shop: Shop, conditio
 
     result = await plan_edit(shop, workflow("stage") | helper, lines)
 
-    assert "render lacks `stage`" in result.comment
+    assert "with `--set`: `stage`" in result.log
 
 
 def run_in_ci(*lines: str) -> dict[str, str]:
@@ -254,7 +254,7 @@ async def test_a_value_that_selects_something_is_a_switch(
     result = await plan(shop, workflow(key) | files, {path: files[path].replace("red", "blue")})
 
     assert result.document["headline"] == "No rendered changes"
-    assert f"render lacks `{key}`" in result.text
+    assert f"with `--set`: `{key}`" in result.log
 
 
 async def test_a_placeholder_is_blamed_although_later_ones_change_nothing(shop: Shop) -> None:

@@ -381,7 +381,7 @@ async def test_a_guessed_diff_names_the_switch_that_its_render_lacks(shop: Shop)
 
     result = await shop.plan(files | deploy_with("--set spare=true"), NEW_IMAGE, "--no-validate")
 
-    assert "render lacks `spare`" in result.comment
+    assert "with `--set`: `spare`" in result.log
 
 
 async def test_a_listed_placeholder_passes_a_mandatory_rule(shop: Shop) -> None:

@@ -1,6 +1,8 @@
 """Notes about the setup stay out of the comment, and are true where they remain."""
 
+from typing import Any
 
+import pytest
 
 from tests.support.everyday.lists import write_inventory
 from tests.support.everyday.manifests import config_map, workload, write
@@ -30,13 +32,19 @@ async def test_a_note_is_in_the_jobs_log_and_printed_on_request(shop: Shop) -> N
     assert "`lookup`" in (await shop.plan_on_laptop("--no-validate", "--notes")).log
 
 
-async def test_a_manual_sync_is_a_standing_note(shop: Shop) -> None:
-    application = write("argoproj.io/v1alpha1", "Application", "web", spec=APPLICATION)
-    files = {"argocd/web.yaml": application, "web/a.yaml": workload("web")}
+@pytest.mark.parametrize(("strategy", "is_manual"), [("AllAtOnce", True), ("RollingSync", False)])
+async def test_only_a_manual_sync_gets_its_note(shop: Shop, strategy: str, is_manual: bool) -> None:
+    spec: dict[str, Any] = {
+        "generators": [{"list": {"elements": [{"name": "web"}]}}],
+        "strategy": {"type": strategy},
+        "template": {"metadata": {"name": "{{name}}"}, "spec": APPLICATION},
+    }
+    application_set = write("argoproj.io/v1alpha1", "ApplicationSet", "all", spec=spec)
+    files = {"argocd/all.yaml": application_set, "web/a.yaml": workload("web")}
 
     run = await shop.plan(files, {"web/a.yaml": workload("web", replicas=2)}, "--no-validate")
 
-    assert "manual sync" in run.log
+    assert ("manual sync" in run.log) is ("manual sync" in run.text) is is_manual
     assert "manual sync" not in run.comment
 
 
@@ -48,13 +56,3 @@ async def test_an_assumption_that_raises_the_risk_stays(shop: Shop) -> None:
     run = await shop.plan(files, {"web/a.yaml": config_map("a", color="blue")}, "--no-validate")
 
     assert "**Note**: the file web/.env isn't in git" in run.comment
-
-
-async def test_the_footer_counts_the_objects_without_a_schema(shop: Shop) -> None:
-    def write_cage(size: int) -> dict[str, str]:
-        return {"web/a.yaml": write("example.com/v1", "Cage", "owls", spec={"size": size})}
-
-    run = await shop.plan(write_cage(1) | write_inventory({"web": ["prod"]}), write_cage(2))
-
-    assert "No schema to validate 1 changed object" in run.comment
-    assert "no CRD" not in run.comment

@@ -174,3 +174,9 @@ def test_the_grammar_is_loaded_only_for_helm(tmp_path: Path, command: str) -> No
     output = subprocess.check_output([sys.executable, "-c", code, tmp_path], text=True)
 
     assert output.strip() == str(command == HELM)
+
+
+def test_a_key_with_an_escaped_dot_is_not_cut_in_the_middle() -> None:
+    script = r"""helm upgrade web . --set 'notes.owl\.test/perch=1' --set labels.app/name=a"""
+    (command,) = parse_helm_commands("up.sh", script)
+    assert list(command.list_set_keys()) == [("notes",), ("labels",)]

@@ -96,6 +96,7 @@ def read_application_set_rules(
         no_update=reason if forbids_update else "",
         no_prune=reason if forbids_delete else "",
         no_cascade=reason if forbids_delete and has_finalizer else "",
+        syncs_applications=get_field(spec, "strategy", "type") == "RollingSync",
         ignored=tuple(
             _read_ignore_rule({**rule, "group": "*", "kind": "*"})
             for rule in get_maps(spec, "ignoreApplicationDifferences")

@@ -90,6 +90,7 @@ class DeployerRules(Frozen):
         no_emptying: Nothing is applied if no object would be left (Argo CD's `allowEmpty`).
         force: An object is recreated if an immutable field changes.
         managed_namespace: The Namespace that Argo CD applies for `managedNamespaceMetadata`.
+        syncs_applications: An ApplicationSet starts the syncs of its Applications itself.
         sync_options: Argo CD's options for the whole Application, such as `Replace=true`.
         takes_ownership: Existing objects are adopted, as with Helm's `--take-ownership`.
         ownership_hint: Instructions for turning on `takes_ownership`.
@@ -112,6 +113,7 @@ class DeployerRules(Frozen):
     managed_namespace: NoRepr[KubeObject | None] = None
     ignored: tuple[IgnoredFields, ...] = ()
     sync_options: tuple[str, ...] = ()
+    syncs_applications: bool = False
 
     # Only for Helm:
     install_crds: CrdPolicy = CrdPolicy.CREATE

@@ -67,9 +67,7 @@ class ObjectData:
 
     def describe_absence(self) -> Text:
         """Return the note for an optional object that isn't in git."""
-        return compose(
-            "the optional {} isn't in the planned files, so its values aren't used", self.source
-        )
+        return compose("the plan lacks the optional {}, and renders without it", self.source)
 
 
 class _Entries(NamedTuple):

@@ -214,7 +214,9 @@ def _add_consequences(
         return DeployerChange(old, replace(new, hold=holds[0]))
 
     inherited_delay = f"only in part, because {holds[0]}" if holds else prediction.reason
-    rules = replace(new.deployer_rules, delay=new.deployer_rules.delay or inherited_delay)
+    parent = state.deployers.get(get_deployer_key(manifest))
+    own_delay = "" if parent and parent.rules.syncs_applications else new.deployer_rules.delay
+    rules = replace(new.deployer_rules, delay=own_delay or inherited_delay)
     return DeployerChange(old, replace(new, deployer_rules=rules))
 
 

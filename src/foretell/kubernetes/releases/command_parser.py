@@ -58,7 +58,7 @@ _SET_OPTIONS = ("--set", "--set-string", "--set-file", "--set-json", "--set-lite
 _SET_KEY = re.compile(
     r"""
     [\w-]++                     # `a` in `a.b=1`, `a.b[0]=1` and `a.b.c*=1`
-    (?> \.[\w-]++ (?!\*) )*+    # `.b`: further names, up to a list index or a variable
+    (?> \.[\w-]++ (?![*\\/]) )*+    # `.b`: further names, up to a list index, a variable or `\.`
     (?= [^=]*+ = )              # a value must follow
     """,
     re.VERBOSE,

@@ -307,12 +307,12 @@ def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> I
     if release.is_install and inputs.tells_install_from_upgrade():
         yield Diagnostic(Reason.NOTE, FIRST_UPGRADE_NOTE)
     if info.uses_lookup:
-        detail = f"the chart {info.name} calls `lookup`, which returns nothing in a plan"
+        detail = f"a file of the chart {info.name} has `lookup`, which returns nothing in a plan"
         yield Diagnostic(Reason.ASKS_CLUSTER, detail, is_preexisting=True)
     if info.uses_capabilities and not inputs.api_versions:
         detail = (
-            f"the chart {info.name} renders some objects only if the cluster has certain APIs. To "
-            "see them, set `apiVersions`"
+            f"a file of the chart {info.name} has `.Capabilities`. To give it your cluster's APIs, "
+            "set `apiVersions`"
         )
         yield Diagnostic(Reason.ASKS_CLUSTER, detail, is_preexisting=True)
     if info.has_external_schema and not inputs.skips_schema_validation:

@@ -51,7 +51,7 @@ def diagnose_edits(pair: SourcePair, dispatch: DispatchContext) -> Iterator[Diag
             yield Diagnostic.of(Reason.MISSING_VALUES, missing, subject)
 
     if has_guessed_values and switches:
-        detail = f"the render lacks {_quote(switches)}, which your CI passes with `--set`"
+        detail = f"the render lacks values that your CI passes with `--set`: {_quote_all(switches)}"
         yield Diagnostic(Reason.NOTE, detail, is_preexisting=True)
 
 
