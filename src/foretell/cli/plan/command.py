@@ -348,7 +348,7 @@ def _show_delivery(delivery: ReportDelivery, *, has_waited: bool) -> bool:
             print_note(f"foretell: cannot post the plan on GitHub: {delivery.message}")
             return False
         case DeliveryStatus.PENDING if has_waited:
-            cause = delivery.message or "no worker has reported it. Check the server's log"
+            cause = delivery.message or "the server hasn't finished writing it. Check its log"
             print_note(f"foretell: the plan isn't on GitHub yet: {cause}")
             return False
     return True

@@ -1,7 +1,7 @@
 """`foretell plan --workspace`: request a plan from a server, and wait for its report."""
 
 import asyncio
-from contextlib import suppress
+import time
 from typing import Any
 
 from foretell.cli.client import ApiClient, DeploymentRef, open_client
@@ -19,8 +19,10 @@ from foretell.system.ids import new_id
 
 FIRST_WAIT_SECONDS = 5
 """How long the first request waits. Plans with fast agents finish within this time."""
-DELIVERY_TIMEOUT_SECONDS = 60
-"""How long to wait for the comment and the checks, after the plan has ended."""
+DELIVERY_TIMEOUT_SECONDS = 600
+"""How long to wait for the comment and the checks. GitHub allows one write per second."""
+OUTAGE_TIMEOUT_SECONDS = 60
+"""How long to wait instead, if the last attempt to write them has failed."""
 _DELIVERY_POLL_SECONDS = 0.5
 
 
@@ -44,11 +46,11 @@ class RemotePlanOptions(Frozen):
 
     def make_body(self) -> dict[str, Any]:
         """Return the body of the API request."""
-        body: dict[str, Any] = {
-            "tag": self.tag,
-            "environmentSelector": self.environment_selector,
-            "resourceSelector": self.resource_selector,
-        }
+        body: dict[str, Any] = {"tag": self.tag}
+        if self.environment_selector:
+            body["environmentSelector"] = self.environment_selector
+        if self.resource_selector:
+            body["resourceSelector"] = self.resource_selector
         if ref := self.github:
             body["github"] = {"owner": ref.owner, "repo": ref.repo, "sha": ref.sha}
             if ref.pr_number is not None:
@@ -97,12 +99,14 @@ async def _wait_for_delivery(
     client: ApiClient, deployment: DeploymentRef, plan: PlanReport
 ) -> PlanReport:
     """Return the plan with its newest `delivery`, which is pending only after the timeout."""
-    with suppress(TimeoutError):
-        async with asyncio.timeout(DELIVERY_TIMEOUT_SECONDS):
-            while plan.delivery and plan.delivery.status is DeliveryStatus.PENDING:
-                await asyncio.sleep(_DELIVERY_POLL_SECONDS)
-                (newer,) = (await client.read_plan(deployment, plan.id, DiffMode.NONE)).plans
-                plan = replace(plan, delivery=newer.delivery)
+    started = time.monotonic()
+    while plan.delivery and plan.delivery.status is DeliveryStatus.PENDING:
+        timeout = OUTAGE_TIMEOUT_SECONDS if plan.delivery.message else DELIVERY_TIMEOUT_SECONDS
+        if time.monotonic() - started > timeout:
+            break
+        await asyncio.sleep(_DELIVERY_POLL_SECONDS)
+        (newer,) = (await client.read_plan(deployment, plan.id, DiffMode.NONE)).plans
+        plan = replace(plan, delivery=newer.delivery)
     return plan
 
 

@@ -21,7 +21,8 @@ NO_CREDENTIALS: Final = ReportDelivery(
     "FORETELL_GITHUB_APP_ID and its private key, on all servers and workers, and plan again",
 )
 NEWER_COMMIT: Final = ReportDelivery(
-    DeliveryStatus.SKIPPED, "the pull request has a newer commit, or is closed"
+    DeliveryStatus.SKIPPED,
+    "the pull request has a newer commit than `github.sha`, lacks that one, or is closed",
 )
 NEWER_PLAN: Final = ReportDelivery(
     DeliveryStatus.SKIPPED, "a newer plan has replaced this one. Read its `delivery`"

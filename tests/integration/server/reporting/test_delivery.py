@@ -185,7 +185,7 @@ async def test_the_command_waits_for_it(
 
     options = f"-w team -d web --tag v2 --repo acme/shop --sha {SHA} --pr 7 --token {server.token}"
     with pytest.MonkeyPatch.context() as monkeypatch:
-        monkeypatch.setattr("foretell.cli.plan.remote.DELIVERY_TIMEOUT_SECONDS", 3 if code else 60)
+        monkeypatch.setattr("foretell.cli.plan.remote.OUTAGE_TIMEOUT_SECONDS", 3)
         async with serve_locally(server.app) as address:
             arguments = ["plan", "--server", address, *options.split()]
             command = asyncio.create_task(asyncio.to_thread(run, arguments))
