@@ -81,9 +81,7 @@ async def test_releases_that_differ_by_their_environment_share_a_version(shop: S
     files = CHART | write_inventory({"chart": entry}) | {TEMPLATE: old}
     run = await plan(shop, files, {TEMPLATE: old.replace("app:1.0", "app:1.1")})
     assert run.document["headline"] == "Image `app` 1.0 → 1.1 on dev, prod and test"
-    assert all(
-        f"`{stage}-web` gets the image app 1.0 → 1.1 | {stage} |" in run.comment for stage in stages
-    )
+    assert "@@ Deployment <env>-web · " in run.comment
 
 
 async def test_paths_with_one_label_are_one_cluster(shop: Shop) -> None:

@@ -546,3 +546,35 @@ async def test_an_application_is_not_named_as_a_cluster_beside_a_guessed_path(sh
 
     assert "till" in run.document["headline"]
     assert " on " not in run.document["headline"]
+
+
+async def test_objects_that_are_named_after_their_environment_are_one(shop: Shop) -> None:
+    def write_tram(**container: Any) -> str:
+        text = workload("NAME", **container).replace("replicas: 1", "strategy: {type: Recreate}")
+        return text.replace("name: app", "name: NAME").replace("NAME", "tram-{{ .Values.stage }}")
+
+    run = await plan_chart(shop, write_tram(), write_tram(env=[{"name": "BELL", "value": "on"}]))
+
+    assert run.document["headline"] == "Deployment `tram-<env>` changes on dev and prod"
+    assert run.comment.count("**Downtime**: Deployment `tram-<env>` is down") == 1
+    assert run.comment.count("name: BELL") == 1
+    assert "tram-dev" not in run.comment
+    assert "tram-prod" not in run.comment
+
+
+async def test_a_problem_of_one_environment_keeps_the_real_name(shop: Shop) -> None:
+    name = "tram-{{ .Values.stage }}"
+    old = config_map(name) + only_on("prod", workload(name))
+
+    run = await plan_chart(shop, old, config_map(name, color="blue"))
+
+    assert "**Deletes** on prod: Deployment `tram-prod`" in run.comment
+    assert "@@ ConfigMap tram-<env> on dev and prod" in run.comment
+
+
+async def test_names_that_all_environments_have_are_no_pattern(shop: Shop) -> None:
+    old = config_map("tram-dev") + config_map("tram-prod")
+
+    run = await plan_chart(shop, old, old.replace("red", "blue"))
+
+    assert "<env>" not in run.comment

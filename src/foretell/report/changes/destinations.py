@@ -17,9 +17,11 @@ A *guessed* target has no known destination. It's named by what was rendered: "i
 or "with `values-prod.yaml`".
 
 A sentence must hold for each name in it on each destination in it. So `group_by_scopes` lets names
-share a sentence only if they have exactly the same destinations.
+share a sentence only if they have exactly the same destinations. In one statement, `web-dev` on dev
+and `web-prod` on prod get one name, `web-<env>`.
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import cached_property
@@ -120,6 +122,32 @@ class Destinations:
         """Return "Deployment `web`", with the namespace if `identify` keeps it."""
         return name_object(change, with_namespace=bool(self.identify(change.key).namespace))
 
+    def merge_names(self, pairs: Iterable[tuple[str, TargetRollup]]) -> dict[str, str]:
+        """Map each object's name to its pattern if another name has the same, or else to itself."""
+        patterns = defaultdict[str, set[str]](set)
+        for name, rollup in pairs:
+            patterns[name].add(self.make_pattern(name, rollup))
+
+        # A name with several patterns is deployed elsewhere too, so it isn't derived from one.
+        derived = {name: min(found) for name, found in patterns.items() if len(found) == 1}
+        counts = Counter(derived.values())
+        shared = {name: pattern for name, pattern in derived.items() if counts[pattern] > 1}
+        return {name: shared.get(name, name) for name in patterns}
+
+    def make_pattern(self, text: str, rollup: TargetRollup) -> str:
+        """Replace the target's cluster and environment in the quoted names of a text."""
+        if is_stack(rollup):
+            return text  # people approve a plan by its addresses
+
+        destination = "" if is_guessed(rollup) else self._by_target_id[rollup.target.id]
+        cluster = destination.rpartition("/")[2]
+        placeholders = {cluster: "<cluster>", rollup.target.environment_name: "<env>"}
+        parts = text.split("`")
+        for word in sorted(filter(None, placeholders), key=len, reverse=True):
+            whole_word = re.compile(rf"(?<![a-zA-Z0-9<]){re.escape(word)}(?![a-zA-Z0-9])")
+            parts[1::2] = (whole_word.sub(placeholders[word], part) for part in parts[1::2])
+        return "`".join(parts)
+
     def name_application(self, rollup: TargetRollup) -> str:
         """Return the quoted name of a target's application or stack, or "" if none is declared."""
         resource_name = rollup.target.resource_name
@@ -191,7 +219,9 @@ class Destinations:
 
     def group_by_scopes(self, pairs: Iterable[tuple[str, TargetRollup]]) -> list[NameGroup]:
         """Merge pairs of (object, target) into as few true statements as possible, in order."""
-        return _group_names(pairs, self.list_scopes)
+        pairs = list(pairs)
+        merged = self.merge_names(pairs)
+        return _group_names(((merged[name], rollup) for name, rollup in pairs), self.list_scopes)
 
     def group_applications(self, targets: Iterable[TargetRollup]) -> list[NameGroup]:
         """Likewise for the applications of these targets. One without a name stands alone."""

@@ -67,17 +67,17 @@ def list_distinct_changes(
                 copy = shared.variants[rollup.target.id].change
                 name = destinations.name_object(copy)
                 pairs_by_predicate[fact.predicate].append((name, rollup))
-                titles[name, rollup.target.id] = copy.title
+                titles[destinations.make_pattern(name, rollup), rollup.target.id] = copy.title
 
     rows = []
     for predicate, pairs in pairs_by_predicate.items():
         for names, targets in destinations.group_by_scopes(pairs):
-            first_id = targets[0].target.id
+            first = destinations.make_pattern(names[0], targets[0]), targets[0].target.id
             row = ChangeAndDestination(
                 sentence=format_sentence(names, predicate),
                 where=destinations.describe_scopes(targets),
                 targets=targets,
-                link=DiffLink(first_id, titles[names[0], first_id]),
+                link=DiffLink(targets[0].target.id, titles[first]),
             )
             rows.append((ranks[predicate], -len(targets), row))
     return [row for _, _, row in sorted(rows, key=itemgetter(0, 1))]

@@ -24,7 +24,7 @@ from foretell.report.changes.sentences import name_object, wrap_names
 from foretell.report.changes.target_status import is_stack
 from foretell.report.changes.updates import changes_only_versions
 from foretell.report.diffs.diff_groups import DiffGroup, list_tags_without_cluster
-from foretell.text.diff.hunks import Patch
+from foretell.text.diff.hunks import Hunk, Patch
 from foretell.text.wording import format_count, join_names
 
 _CIPHERTEXT = re.compile(
@@ -33,6 +33,7 @@ _CIPHERTEXT = re.compile(
     re.ASCII,
 )
 """Matches a value of SOPS or Sealed Secrets, and captures its start."""
+_CONTAINER_IN_HEADING = re.compile(r"\A(.{0,200}?[cC]ontainers)\[[\w-]++\]")
 
 
 def changes_only_version_labels(change: ResourceChange, versions: NewVersions) -> bool:
@@ -83,11 +84,13 @@ def title_diffs(
                 others.append(f"{group.similarity} in {lines[0]}{where}.")
 
         is_plan = all(map(is_stack, first.targets))
+        patch = group.patch if is_plan else _shorten_ciphertext(group.patch)
+        own_name = destinations.name_object(_list_copies(group)[0])
         yield replace(
             group,
             title=_unquote(title),
             others=tuple(map(_unquote, others)),
-            patch=group.patch if is_plan else _shorten_ciphertext(group.patch),
+            patch=patch if own_name in first.names else _remove_names(patch, group),
             target_names=(),
         )
 
@@ -109,9 +112,10 @@ def _format_title(group: DiffGroup, first: NameGroup, destinations: Destinations
     change = group.changes[0].change
     copies = [copy for copy in _list_copies(group) if copy.key.short == change.key.short]
     name = first.names[0]
+    is_one_object = change.name in name and all(copy.key == change.key for copy in copies)
     if not change.is_object:
         name = "Helm values" if change.result_kind == VALUES else change.name
-    elif has_own_namespace(change.key) and all(copy.key == change.key for copy in copies):
+    elif is_one_object and has_own_namespace(change.key):
         name = name_object(change, with_namespace=True)
 
     tags = ["new"] if change.effect is Effect.CREATED and "new target" not in change.tags else []
@@ -122,6 +126,15 @@ def _format_title(group: DiffGroup, first: NameGroup, destinations: Destinations
     if is_only_one or len(clusters) > len(destinations.list_names(first.targets)):
         tags.append(f"cluster {join_names(clusters)}")
     return f"{name} ({', '.join(tags)})" if tags else name
+
+
+def _remove_names(patch: Patch, group: DiffGroup) -> Patch:
+    """Remove the first object's name from the headers, and its container's if others differ."""
+    paths = {tuple(field.path for field in copy.fields) for copy in _list_copies(group)}
+    hunks = patch.hunks
+    if len(paths) > 1:
+        hunks = tuple(Hunk.read(_CONTAINER_IN_HEADING.sub(r"\1", hunk.text)) for hunk in hunks)
+    return Patch("--- current\n+++ proposed\n", hunks)
 
 
 def _unquote(text: str) -> str:

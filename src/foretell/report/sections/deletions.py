@@ -50,12 +50,12 @@ def list_deletion_lines(
         for change, fate in _list_fates(rollup):
             name = destinations.name_object(change)
             pairs_by_fate[fate].append((name, rollup))
-            titles[name, rollup.target.id] = change.title
+            titles[destinations.make_pattern(name, rollup), rollup.target.id] = change.title
 
     for fate, pairs in pairs_by_fate.items():
         for names, affected in destinations.group_by_scopes(pairs):
-            first_id = affected[0].target.id
-            link = DiffLink(first_id, titles[names[0], first_id])
+            first = destinations.make_pattern(names[0], affected[0]), affected[0].target.id
+            link = DiffLink(affected[0].target.id, titles[first])
             line = FindingLine(fate.severity, fate.label, "", fate.note, link=link)
             predicate = fate.predicate.plural if names[1:] else fate.predicate.singular
             if predicate.startswith(_IS_REFUSED):

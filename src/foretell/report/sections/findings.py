@@ -11,6 +11,7 @@ So do objects with the same problem:
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import NamedTuple
 
 from foretell.model.change import IF_PRUNED
@@ -39,6 +40,7 @@ _NOTABLE_NOTES: Mapping[str, str] = {
 """The notes that are yellow, and their labels."""
 _MAX_CAUSES = 2
 _TONES = {Severity.FAILS: "denied", Severity.BREAKS: "warning", Severity.NOTE: "note"}
+_Patterns = Mapping[str | ObjectKey, str | ObjectKey]
 
 
 class DiffLink(NamedTuple):
@@ -127,21 +129,27 @@ def list_finding_lines(
     """Return a line for each distinct finding, except for restarts and standing notes."""
     causes_by_message = find_causes(files)
     by_problem = defaultdict[tuple[FindingLine, Text], list[_Entry]](list)
+    patterns = _find_name_patterns(targets, destinations)
     for rollup in targets:
         for finding in _list_alerting_findings(rollup):
             causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
             line = _make_line(finding, _describe_check(finding, rollup))
             line = line._replace(text="", causes=causes, fails_check=_blocks(finding, rollup))
             name = destinations.identify(finding.about).styled if finding.about else ""
-            by_problem[line, _identify_problem(finding)].append(_Entry(name, rollup, finding))
+            problem = _identify_problem(finding).substitute(patterns)
+            by_problem[line, problem].append(_Entry(name, rollup, finding))
 
     lines = []
     for (line, _), entries in by_problem.items():
-        findings = {entry.name: entry.finding for entry in reversed(entries)}
-        pairs = ((entry.name, entry.rollup) for entry in entries)
+        pairs = [(entry.name, entry.rollup) for entry in entries]
+        merged_names = destinations.merge_names(pairs)
+        by_name = defaultdict[str, list[_Entry]](list)
+        for entry in entries:
+            by_name[merged_names[entry.name]].append(entry)
+
         for names, affected in destinations.group_by_scopes(pairs):
-            merged = _merge_findings(line, {name: findings[name] for name in names}, destinations)
-            link = DiffLink(affected[0].target.id, findings[names[0]].object)
+            merged = _merge_findings(line, {name: by_name[name] for name in names}, patterns)
+            link = DiffLink(affected[0].target.id, by_name[names[0]][0].finding.object)
             lines.append(
                 merged._replace(link=link).at(affected, destinations.locate_object(affected))
             )
@@ -166,6 +174,16 @@ def _identify_problem(finding: Finding) -> Text:
     return _generalize_use(finding).substitute({subject: ""})
 
 
+def _find_name_patterns(targets: Sequence[TargetRollup], destinations: Destinations) -> _Patterns:
+    """Map the objects that findings mention to their patterns, such as `web-<env>`, if any."""
+    pairs = []
+    for rollup in targets:
+        facts = (fact for finding in rollup.findings for fact in finding.text.facts)
+        pairs += [(fact, rollup) for fact in facts if isinstance(fact, ObjectKey)]
+    names = destinations.merge_names((key.styled, rollup) for key, rollup in pairs)
+    return {key: names[key.styled] for key, _ in pairs}
+
+
 def _generalize_use(finding: Finding) -> Text:
     """Return the text with "uses" as its verb. A missing object breaks all of its users alike."""
     if finding.check not in (Check.MISSING_OBJECT, Check.MISSING_KEY_OR_PORT):
@@ -174,17 +192,22 @@ def _generalize_use(finding: Finding) -> Text:
 
 
 def _merge_findings(
-    line: FindingLine, by_name: Mapping[str, Finding], destinations: Destinations
+    line: FindingLine, by_name: Mapping[str, Sequence[_Entry]], patterns: _Patterns
 ) -> FindingLine:
     """Return the line with the first object's finding, and with the names of the other objects."""
-    first, *others = by_name.values()
-    words = {fact for other in others for fact in other.text.facts if isinstance(fact, str)}
+    name, copies = next(iter(by_name.items()))
+    first = copies[0].finding
+    findings = (entries[0].finding for entries in by_name.values())
+    words = {fact for finding in findings for fact in finding.text.facts if isinstance(fact, str)}
     text = first.text if words <= set(first.text.facts) else _generalize_use(first)
+    mentioned = {fact.styled for fact in text.facts if isinstance(fact, ObjectKey)}
     if first.about:
-        text = text.substitute({first.about.short: destinations.identify(first.about)})
+        text = text.substitute({first.about.short: name})
+    problems = {_identify_problem(entry.finding) for entry in chain(*by_name.values())}
+    if len(problems) > 1:
+        text = text.substitute(patterns)
 
     line = line._replace(text=f": {text.styled}", claim=_make_claim(line, first, list(by_name)))
-    mentioned = {fact.styled for fact in text.facts if isinstance(fact, ObjectKey)}
     if names := [name for name in list(by_name)[1:] if name not in mentioned]:
         period = "" if line.text.endswith((".", "?")) else "."
         line = line.with_names(f"{period} The same applies to ", names)

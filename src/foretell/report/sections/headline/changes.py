@@ -120,7 +120,7 @@ def describe_changes(groups: Sequence[ChangeGroup], destinations: Destinations) 
 
 def _list_objects(groups: Sequence[ChangeGroup], destinations: Destinations) -> list[_Object]:
     """Return the objects: losses first, then those closest to production, then workloads."""
-    objects: dict[tuple[str, Verb], _Object] = {}
+    copies_by_verb = defaultdict[Verb, list[_Object]](list)
     for group in groups:
         significant = set(group.significant_changes)
         regenerated = {one.change.successor for one in group.changes if one.change.is_regenerated}
@@ -128,11 +128,18 @@ def _list_objects(groups: Sequence[ChangeGroup], destinations: Destinations) -> 
             verb = _CHANGES if shared.change.key in regenerated else _choose_verb(shared.change)
             for rollup in group.targets:
                 change = shared.variants[rollup.target.id].change
-                name = destinations.name_object(change)
-                obj = objects.setdefault((name, verb), _Object(name, verb))
-                obj.targets.append(rollup)
-                obj.changes.append(change)
-                obj.is_significant |= shared in significant
+                copy = _Object(destinations.name_object(change), verb, [rollup], [change])
+                copy.is_significant = shared in significant
+                copies_by_verb[verb].append(copy)
+
+    objects: dict[tuple[str, Verb], _Object] = {}
+    for verb, copies in copies_by_verb.items():
+        names = destinations.merge_names((copy.name, copy.targets[0]) for copy in copies)
+        for copy in copies:
+            obj = objects.setdefault((names[copy.name], verb), _Object(names[copy.name], verb))
+            obj.targets += copy.targets
+            obj.changes += copy.changes
+            obj.is_significant |= copy.is_significant
 
     for obj in objects.values():
         obj.scopes = destinations.list_scopes(obj.targets)
