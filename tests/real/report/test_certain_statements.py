@@ -43,8 +43,7 @@ async def test_copies_in_two_namespaces_are_two_objects(shop: Shop) -> None:
         return {f"{name}/a.yaml": workload("web", name, image=image) for name in ("eu", "us")}
 
     run = await plan(shop, cluster("eu", "us") | deploy("app:1.0"), deploy("app:1.1"))
-    assert "@@ Deployment eu/web " in run.comment
-    assert "# The same in Deployment us/web." in run.comment
+    assert "@@ Deployment web in eu and us " in run.comment
 
 
 async def test_a_duplicate_has_one_line(shop: Shop) -> None:

@@ -158,8 +158,29 @@ async def test_objects_of_one_name_have_their_namespaces(shop: Shop) -> None:
 
     run = await plan_chart(shop, old, old.replace("red", "blue"))
 
-    assert "@@ ConfigMap east/fares " in run.comment
-    assert "The same in ConfigMap north/fares and ConfigMap west/fares." in run.comment
+    assert "@@ ConfigMap fares in east, north and west " in run.comment
+    assert "The same in" not in run.comment
+
+
+@pytest.mark.parametrize(
+    ("stages", "place", "title"),
+    [
+        (["prod"], "in shop-prod", "shop-prod/web"),
+        (["dev", "prod"], "in shop-dev and shop-prod", "web in shop-dev and shop-prod"),
+        (["a", "b", "prod", "qa"], "in shop-prod and 3 other namespaces", "web in shop-prod and"),
+    ],
+)
+async def test_production_is_named_if_it_is_a_namespace(
+    shop: Shop, stages: list[str], place: str, title: str
+) -> None:
+    old = "".join(workload("web", f"shop-{stage}") for stage in stages)
+    files = write_inventory({"web": ["eks-dev"]}) | {"web/a.yaml": old}
+
+    run = await plan(shop, files, {"web/a.yaml": old.replace("app:1.0", "app:1.1")})
+
+    assert run.document["headline"] == f"Image `app` 1.0 → 1.1 {place} on eks-dev"
+    assert f"@@ Deployment {title} " in run.comment
+    assert all(f"shop-{stage}" in run.comment for stage in stages)
 
 
 async def test_a_diff_names_its_destination_if_others_lack_it(shop: Shop) -> None:

@@ -172,6 +172,7 @@ class World:
         """Yield each (cluster, title) of a statement. Only the headline may have its place."""
         lead = self.layout.headline.text.partition(", and ")[0]
         clusters = self.read_clusters(place) or self.read_clusters(lead)
+        objects = objects.replace("flags in blog and shop", "blog/flags, ConfigMap shop/flags")
         for kind, namespace, name in OBJECT.findall(objects):
             for cluster in clusters:
                 pattern = re.compile(f"{kind}/{namespace or '.*'}/{name}")

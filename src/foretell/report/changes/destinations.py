@@ -37,7 +37,7 @@ from foretell.report.changes.quoting import format_code, quote_name
 from foretell.report.changes.sentences import name_object, wrap_names
 from foretell.report.changes.target_status import is_application, is_stack
 from foretell.text.stages import is_production, rank_stage
-from foretell.text.wording import join_with_and
+from foretell.text.wording import format_count, join_with_and
 
 Scopes = frozenset[tuple[str, str]]
 """Pairs of (Terraform stack, destination), in each of which the names of objects are unique."""
@@ -45,6 +45,7 @@ _NO_STACK = ""
 _WIDTH = 100
 """Destinations whose names have more characters than this are counted."""
 _MAX_APPLICATIONS = 6
+MAX_NAMESPACES = 3
 
 
 class NameGroup(NamedTuple):
@@ -99,24 +100,52 @@ class Destinations:
     # Objects and applications
 
     @cached_property
-    def _ambiguous_keys(self) -> set[ObjectKey]:
-        """The short keys of objects with a namesake in their destination, or without a cluster."""
+    def _keys_with_own_place(self) -> set[ObjectKey]:
+        """The short keys of objects with a namesake in their destination, or with another stage."""
         namespaces = defaultdict[tuple[ObjectKey, str], set[str]](set)
-        ambiguous = set()
+        in_other_stage = set()
         for id, rollup in self._targets_by_id.items():
+            destination = self._by_target_id[id]
+            stages = {None, *map(rank_stage, (destination, rollup.target.environment_name))}
+            for key in _list_keys(rollup):
+                namespaces[key.short, destination].add(key.namespace)
+                if rank_stage(key.namespace) not in stages:  # `shop-prod` in the cluster `eks-dev`
+                    in_other_stage.add(key.short)
+        return in_other_stage | {key for (key, _), found in namespaces.items() if len(found) > 1}
+
+    @cached_property
+    def _ambiguous_keys(self) -> set[ObjectKey]:
+        """Those keys, and the short keys of objects whose cluster has no name."""
+        ambiguous = set(self._keys_with_own_place)
+        for rollup in self._targets_by_id.values():
             has_no_stage = is_guessed(rollup) and not (rollup.names and rollup.names.destination)
-            lacks_cluster = has_no_stage or self.is_unnamed(rollup)
-            messages: list[Message] = [*rollup.findings, *rollup.diagnostics]
-            subjects = (message.about for message in messages if message.about)
-            for key in (*subjects, *(change.key for change in rollup.resources)):
-                namespaces[key.short, self._by_target_id[id]].add(key.namespace)
-                if lacks_cluster and has_own_namespace(key):
-                    ambiguous.add(key.short)
-        return ambiguous | {key for (key, _), found in namespaces.items() if len(found) > 1}
+            if has_no_stage or self.is_unnamed(rollup):
+                ambiguous.update(key.short for key in _list_keys(rollup) if has_own_namespace(key))
+        return ambiguous
 
     def identify(self, key: ObjectKey) -> ObjectKey:
         """Drop an object's namespace, unless the reader needs it to tell which object is meant."""
         return key if key.short in self._ambiguous_keys else key.short
+
+    def locate_namespaces(self, copies: Iterable[tuple[ObjectKey, TargetRollup]]) -> str:
+        """Return " in shop-dev and shop-prod", if the destinations alone don't locate the objects.
+
+        Returns "" if the list wouldn't be true of each destination. A long one names production.
+        """
+        by_destination = defaultdict[str, set[str]](set)
+        for key, rollup in copies:
+            namespaces = by_destination[self._by_target_id[rollup.target.id]]
+            if key.namespace and key.short in self._keys_with_own_place:
+                namespaces.add(key.namespace)
+
+        first, *others = by_destination.values()
+        if not first or any(other != first for other in others):
+            return ""
+        ordered = sorted(first, key=lambda name: (rank_stage(name) or 0, name))
+        names = list(map(quote_name, ordered))
+        if len(names) > MAX_NAMESPACES:
+            names = [names[-1], format_count(len(names) - 1, "other namespace")]
+        return f" in {join_with_and(names)}"
 
     def name_object(self, change: ResourceChange) -> str:
         """Return "Deployment `web`", with the namespace if `identify` keeps it."""
@@ -385,6 +414,13 @@ def has_own_namespace(key: ObjectKey) -> bool:
 def is_guessed(rollup: TargetRollup) -> bool:
     """Return whether nothing declares where a target is deployed."""
     return bool(rollup.names and rollup.names.rendered_input)
+
+
+def _list_keys(rollup: TargetRollup) -> list[ObjectKey]:
+    """Return the objects that a report may name."""
+    messages: list[Message] = [*rollup.findings, *rollup.diagnostics]
+    subjects = (message.about for message in messages if message.about)
+    return [*subjects, *(change.key for change in rollup.resources)]
 
 
 def _number(count: str, number: int) -> str:

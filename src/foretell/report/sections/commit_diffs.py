@@ -19,7 +19,13 @@ from foretell.model.result import UNRENDERED, VALUES
 from foretell.model.rollup import TargetRollup
 from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import SharedChange
-from foretell.report.changes.destinations import Destinations, NameGroup, Scopes, has_own_namespace
+from foretell.report.changes.destinations import (
+    MAX_NAMESPACES,
+    Destinations,
+    NameGroup,
+    Scopes,
+    has_own_namespace,
+)
 from foretell.report.changes.sentences import name_object, wrap_names
 from foretell.report.changes.target_status import is_stack
 from foretell.report.changes.updates import changes_only_versions
@@ -69,12 +75,14 @@ def title_diffs(
     """
     for group in groups:
         first, *statements = _list_objects(group, destinations)
-        title = _format_title(group, first, destinations)
+        name, covered = _name_first_object(group, first, destinations)
+        title = _add_tags(name, group, first, destinations)
         if group.changes[0].change.result_kind != UNRENDERED:
             title += destinations.locate_unless(first.targets, implied)
 
+        rest = [name for name in first.names if name not in covered]
         others = []
-        for names, targets in (NameGroup(first.names[1:], first.targets), *statements):
+        for names, targets in (NameGroup(rest, first.targets), *statements):
             lines = wrap_names(names)
             where = destinations.locate_unless(targets, implied)
             if lines[1:]:
@@ -85,12 +93,12 @@ def title_diffs(
 
         is_plan = all(map(is_stack, first.targets))
         patch = group.patch if is_plan else _shorten_ciphertext(group.patch)
-        own_name = destinations.name_object(_list_copies(group)[0])
+        is_one_object = covered == {destinations.name_object(_list_copies(group)[0])}
         yield replace(
             group,
             title=_unquote(title),
             others=tuple(map(_unquote, others)),
-            patch=patch if own_name in first.names else _remove_names(patch, group),
+            patch=patch if is_one_object else _remove_names(patch, group),
             target_names=(),
         )
 
@@ -107,17 +115,45 @@ def _list_objects(group: DiffGroup, destinations: Destinations) -> list[NameGrou
     )
 
 
-def _format_title(group: DiffGroup, first: NameGroup, destinations: Destinations) -> str:
+def _name_first_object(
+    group: DiffGroup, first: NameGroup, destinations: Destinations
+) -> tuple[str, set[str]]:
+    """Return a title such as "Deployment shop/web", and the `first.names` that it stands for."""
+    change = group.changes[0].change
+    name = first.names[0]
+    if not change.is_object:
+        return "Helm values" if change.result_kind == VALUES else change.name, {name}
+
+    namesakes = _list_namesakes(group)
+    if change.name not in name:  # a pattern, such as `web-<env>`
+        return name, {name}
+    if all(copy.key == change.key for copy, _ in namesakes):
+        return name_object(change, with_namespace=has_own_namespace(change.key)), {name}
+
+    namesakes = [pair for pair in namesakes if destinations.name_object(pair[0]) in first.names]
+    names = {destinations.name_object(copy) for copy, _ in namesakes}
+    if len(names) < 2:
+        return name, {name}
+    where = destinations.locate_namespaces((copy.key, rollup) for copy, rollup in namesakes)
+    are_all_named = len(names) <= MAX_NAMESPACES
+    return name_object(change) + where, names if are_all_named else set()
+
+
+def _list_namesakes(group: DiffGroup) -> list[tuple[ResourceChange, TargetRollup]]:
+    """Return the copies of the first object, in all namespaces and on all targets."""
+    key = group.changes[0].change.key.short
+    return [
+        (shared.variants[rollup.target.id].change, rollup)
+        for shared in group.changes
+        for rollup in shared.targets
+        if shared.change.key.short == key
+    ]
+
+
+def _add_tags(name: str, group: DiffGroup, first: NameGroup, destinations: Destinations) -> str:
     """Return a title such as "Deployment shop/web (new)" or "values.yaml (changed input)"."""
     change = group.changes[0].change
-    copies = [copy for copy in _list_copies(group) if copy.key.short == change.key.short]
-    name = first.names[0]
-    is_one_object = change.name in name and all(copy.key == change.key for copy in copies)
-    if not change.is_object:
-        name = "Helm values" if change.result_kind == VALUES else change.name
-    elif is_one_object and has_own_namespace(change.key):
-        name = name_object(change, with_namespace=True)
-
+    copies = [copy for copy, _ in _list_namesakes(group)]
     tags = ["new"] if change.effect is Effect.CREATED and "new target" not in change.tags else []
     tags += list_tags_without_cluster(change)
     # A hub's clusters are named here, unless the destinations already tell them apart.

@@ -322,6 +322,9 @@ def _describe_version(objects: Sequence[_Object], destinations: Destinations) ->
         text = f"{subject} → {quote_name(updates[0].new)}"
 
     targets = [rollup for obj in lead for rollup in obj.targets]
+    keys = (change.key for obj in lead for change in obj.changes)
+    if subject not in _list_names(lead):  # or else it has its namespace already
+        text += destinations.locate_namespaces(zip(keys, targets, strict=True))
     version = _Object(
         subject, _CHANGES, targets, lead[0].changes, destinations.list_scopes(targets)
     )
