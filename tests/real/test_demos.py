@@ -67,7 +67,7 @@ def read_output(target: str, env: dict[str, str]) -> str:
 
 def test_one_report_has_the_clusters_and_the_stack(env: dict[str, str]) -> None:
     output = read_output("demo", env | {"TF_WORKSPACE": "of-another-project"})
-    assert re.search(r"gets the image 1.8.2 → 1.9.0 +.*production", output)
+    assert re.search(r"gets a new image: 1.8.2 → 1.9.0 +.*production", output)
     assert "`terraform_data.database` changes `input` from `small` to `large`" in output
     assert re.search("Denied .*on production by `two-replicas`", output)
     assert re.search(r"manifest +\+\d+ -\d+\n +values +\+\d+ -\d+", output)

@@ -79,7 +79,7 @@ async def test_releases_that_differ_by_their_environment_share_a_version(shop: S
     old = workload("NAME").replace("NAME", "{{ .Release.Name }}")
     files = CHART | write_inventory({"chart": entry}) | {TEMPLATE: old}
     run = await plan(shop, files, {TEMPLATE: old.replace("app:1.0", "app:1.1")})
-    assert run.document["headline"] == "Image `app` 1.0 → 1.1 on dev, prod and test"
+    assert run.document["headline"] == "Image `app` 1.0 → 1.1 on dev, test and prod"
     assert "@@ Deployment <env>-web · " in run.comment
 
 

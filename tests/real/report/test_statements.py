@@ -308,7 +308,7 @@ async def test_the_repository_is_not_called_a_cluster(shop: Shop) -> None:
 
     run = await plan(shop, files, write_both("blue"))
 
-    assert run.document["headline"].endswith(" in `cleanup` and `overlays/prod`")
+    assert run.document["headline"].endswith(" in `overlays/prod` and `cleanup`")
 
 
 async def test_a_new_container_is_one_change(shop: Shop) -> None:
@@ -599,3 +599,11 @@ async def test_names_that_all_environments_have_are_no_pattern(shop: Shop) -> No
     run = await plan_chart(shop, old, old.replace("red", "blue"))
 
     assert "<env>" not in run.comment
+
+
+async def test_a_new_object_is_not_said_to_change(shop: Shop) -> None:
+    run = await plan_chart(shop, WEB, workload("web", replicas=2) + config_map("flags"))
+
+    assert run.document["headline"] == (
+        "Deployment `web` changes on dev and prod, and ConfigMap `flags` is added"
+    )

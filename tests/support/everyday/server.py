@@ -63,7 +63,7 @@ class RepositoryServer:
         markup = await self.live.read_page(f"/w/shop/fleet/plans/{id}")
         page = html.unescape(re.sub("<[^>]*>", "", markup))
         assert plan["headline"].replace("`", "") in page
-        assert f"Check: {plan['conclusion']}." in page
+        assert ("The check fails." in page) is (plan["conclusion"] == "failure")
         return Run(0, plan, page, "".join(item.body for item in github.comments.values()))
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:

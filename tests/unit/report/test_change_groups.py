@@ -37,7 +37,7 @@ def test_equal_targets_share_a_group_and_each_title_is_true_by_itself() -> None:
     common = [make_cluster(f"eu-{number}", release) for number in range(5)]
     groups = group_targets(*common, make_cluster("us-1", release, limits), make_cluster("us-2"))
     assert [(group.title, len(group.targets)) for group in groups] == [
-        ("Deployment `web` gets the image 1 → 2", 5),
+        ("Deployment `web` gets a new image: 1 → 2", 5),
         ("Deployment `payments` loses `limits.memory` (and 1 other change)", 1),
         ("No changes", 1),
     ]
@@ -180,7 +180,7 @@ def test_a_review_covers_hidden_content(value: str, suppressed: int, is_preserve
 def test_a_title_lists_or_counts_the_objects_with_the_same_change(names: str, subject: str) -> None:
     updates = (make_update(name, IMAGE) for name in names)
     (group,) = group_targets(make_cluster("eu", *updates, make_update("z", MEMORY)))
-    assert group.title == f"{subject} get the image web 1 → 2 (and 1 other change)"
+    assert group.title == f"{subject} get a new image: web 1 → 2 (and 1 other change)"
 
 
 def test_unchanged_targets_share_a_row_whatever_their_kinds() -> None:

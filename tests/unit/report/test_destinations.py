@@ -25,8 +25,8 @@ def test_destinations_are_counted_only_if_their_names_do_not_fit() -> None:
     assert destinations.describe(STAGING[:4], width=20) == "4 clusters"
     assert destinations.describe(STAGING[1:], width=20) == "4 clusters (set 2)"
     assert list(destinations.list_counted()) == [
-        "4 clusters: stage-0, stage-1, stage-2 and stage-3",
-        "4 clusters (set 2): stage-1, stage-2, stage-3 and stage-4",
+        "4 clusters with unknown changes: stage-0, stage-1, stage-2 and stage-3",
+        "4 clusters (set 2) with unknown changes: stage-1, stage-2, stage-3 and stage-4",
     ]
 
 

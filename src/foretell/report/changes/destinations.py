@@ -36,7 +36,7 @@ from foretell.prose import ObjectKey
 from foretell.report.changes.quoting import format_code, quote_name
 from foretell.report.changes.sentences import name_object, wrap_names
 from foretell.report.changes.target_status import is_application, is_stack
-from foretell.text.stages import is_production, rank_stage
+from foretell.text.stages import is_production, rank_rollout, rank_stage
 from foretell.text.wording import format_count, join_with_and
 
 Scopes = frozenset[tuple[str, str]]
@@ -67,10 +67,9 @@ class Destinations:
     """
 
     def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
-        self._counted: dict[str, dict[frozenset[str], int]] = {}
+        self._counted: dict[str, dict[frozenset[str], tuple[str, str]]] = {}
         self._deployment = deployment
         self._targets_by_id = {rollup.target.id: rollup for rollup in targets}
-        self._positions = {id: position for position, id in enumerate(self._targets_by_id)}
         self._root_names = _name_unnamed_clusters(targets)
         self._remote_names = {
             rollup.target.id: name for rollup in targets if (name := _find_remote_cluster(rollup))
@@ -82,6 +81,8 @@ class Destinations:
             self._by_target_id[rollup.target.id] = name
             if not is_guessed(rollup):
                 self._by_environment[rollup.target.environment_name].add(name)
+        by_stage = sorted(targets, key=self._rank_rollout)
+        self._positions = {rollup.target.id: index for index, rollup in enumerate(by_stage)}
         self._count = len(set(self._by_target_id.values()))
 
         # A target without an agent could be of either type, so it belongs to both sets.
@@ -215,6 +216,14 @@ class Destinations:
             else:
                 yield f"{environment}/{cluster}"
 
+    def _rank_rollout(self, rollup: TargetRollup) -> tuple[int, int]:
+        destination = self._by_target_id[rollup.target.id]
+        return rank_rollout(rollup.target.environment_name), rank_rollout(destination)
+
+    def _sort(self, targets: Iterable[TargetRollup]) -> list[TargetRollup]:
+        """Return the targets in rollout order, as in the tables of a page."""
+        return sorted(targets, key=lambda rollup: self._positions[rollup.target.id])
+
     def _get_substitute_name(self, rollup: TargetRollup) -> str | None:
         """Return the destination of a target whose own names don't identify one."""
         if rollup.names and rollup.names.rendered_input:
@@ -273,15 +282,16 @@ class Destinations:
         return ", and ".join(phrases)
 
     def _describe_named(self, targets: Sequence[TargetRollup], width: int) -> str:
-        targets = sorted(targets, key=lambda rollup: self._positions[rollup.target.id])
+        targets = self._sort(targets)
         names = list(map(quote_name, self.list_names(targets)))
-        return self._join(self._list_labels(targets), width, self._choose_noun(targets), names)
+        nouns = self._choose_noun(targets)
+        return self._join(self._list_labels(targets), width, nouns, names, targets=targets)
 
     def _describe_guessed(
         self, targets: Sequence[TargetRollup], width: int
     ) -> Iterator[tuple[str, str]]:
         """Yield a preposition and a phrase for the rendered paths, and for the values files."""
-        all_names = [rollup.names for rollup in targets if rollup.names]
+        all_names = [rollup.names for rollup in self._sort(targets) if rollup.names]
         paths = dict.fromkeys(names.rendered_path for names in all_names)
         files = dict.fromkeys(names.rendered_values for names in all_names)
         for preposition, noun, inputs in (
@@ -289,24 +299,33 @@ class Destinations:
             ("with", "sets of values", files),
         ):
             if labels := [format_code(name) for name in inputs if name]:
-                yield preposition, self._join(labels, width, noun, labels)
+                yield preposition, self._join(labels, width, noun, labels, targets=targets)
 
-    def _join(self, labels: Sequence[str], width: int, nouns: str, names: Sequence[str]) -> str:
+    def _join(
+        self,
+        labels: Sequence[str],
+        width: int,
+        nouns: str,
+        names: Sequence[str],
+        *,
+        targets: Sequence[TargetRollup],
+    ) -> str:
         """Join the labels if they fit. Otherwise, count the names, and record them."""
         text = join_with_and(labels)
         if len(text) <= width or len(labels) <= 2:
             return text
         count = f"{len(names):,} {nouns}"
         sets = self._counted.setdefault(count, {})
-        number = sets.setdefault(frozenset(names), len(sets) + 1)
-        return _number(count, number)
+        label = _number(count, len(sets) + 1)
+        label, _ = sets.setdefault(frozenset(names), (label, _describe_results(targets)))
+        return label
 
     def list_counted(self) -> Iterator[str]:
-        """Yield lines such as "12 clusters: a, b, c" for each count that a method has returned."""
-        for count, sets in self._counted.items():
-            for names, number in sets.items():
+        """Yield lines such as "12 clusters with changes: a, b, c" for each returned count."""
+        for sets in self._counted.values():
+            for names, (label, results) in sets.items():
                 first, *others = wrap_names(sorted(names))
-                yield from (f"{_number(count, number)}: {first}", *others)
+                yield from (f"{label}{results}: {first}", *others)
 
     def _list_labels(self, targets: Sequence[TargetRollup]) -> list[str]:
         """Return quoted destinations, replacing those that make up an environment with its name."""
@@ -314,19 +333,18 @@ class Destinations:
         if len(names) == 1:
             return [quote_name(names[0])]
 
-        remaining = set(names)
         peers = self._find_peers(targets)
-        labels = []
+        environments: dict[str, str] = {}  # by destination
         for environment in dict.fromkeys(rollup.target.environment_name for rollup in targets):
             members = self._by_environment[environment] & peers
             # The name of an environment adds nothing if it has one destination, or all of them.
-            if not (1 < len(members) < len(peers) and members <= remaining):
+            is_whole = members <= set(names) - environments.keys()
+            if not (is_whole and 1 < len(members) < len(peers)):
                 continue
             # In `clusters/fleet/{staging,production}`, the environment `fleet` is only a directory.
             if is_production(environment) or not any(map(is_production, members)):
-                labels.append(quote_name(environment))
-                remaining -= members
-        return labels + [quote_name(name) for name in names if name in remaining]
+                environments |= dict.fromkeys(members, environment)
+        return list(dict.fromkeys(quote_name(environments.get(name, name)) for name in names))
 
     def _find_peers(self, targets: Sequence[TargetRollup]) -> set[str]:
         """Return all destinations of the same type as these targets: stacks, clusters or both."""
@@ -373,7 +391,7 @@ class Destinations:
         names = [name for statement in statements for name in statement.names]
         if len(names) > _MAX_APPLICATIONS:
             noun = "stacks" if all(map(is_stack, targets)) else "applications"
-            count = self._join(names, 0, noun, names)
+            count = self._join(names, 0, noun, names, targets=targets)
             return f" in {count}{self.locate(targets, width=width) if len(statements) == 1 else ''}"
 
         phrases = (
@@ -421,6 +439,13 @@ def _list_keys(rollup: TargetRollup) -> list[ObjectKey]:
     messages: list[Message] = [*rollup.findings, *rollup.diagnostics]
     subjects = (message.about for message in messages if message.about)
     return [*subjects, *(change.key for change in rollup.resources)]
+
+
+def _describe_results(targets: Sequence[TargetRollup]) -> str:
+    """Return a suffix such as " without changes", or "" if the results differ."""
+    flag, *others = {rollup.has_changes for rollup in targets}
+    suffixes = {True: " with changes", False: " without changes", None: " with unknown changes"}
+    return "" if others else suffixes[flag]
 
 
 def _number(count: str, number: int) -> str:

@@ -3,7 +3,7 @@
 `list_facts` turns a change into facts: statements that have a subject and a predicate.
 
     subject             predicate
-    Deployment `web`    gets the image 1.8.2 → 1.9.0
+    Deployment `web`    gets a new image: 1.8.2 → 1.9.0
     Service `web`       gets `clusterIP: None`, and loses `type`
 
 The two stay separate until `format_sentence`, so that objects with the same predicate can share a
@@ -25,7 +25,7 @@ from foretell.model.change import (
 )
 from foretell.model.change_summary import shorten_path, shorten_value
 from foretell.model.impact import is_metadata, rank_by_risk
-from foretell.model.result import PLAN_KIND, UNRENDERED
+from foretell.model.result import PLAN_KIND, UNRENDERED, VALUES
 from foretell.model.update import Update
 from foretell.model.versions import NewVersions, is_checksum
 from foretell.report.changes.quoting import format_code, quote_change, quote_name
@@ -108,10 +108,10 @@ def list_facts(change: ResourceChange, subject: str, versions: NewVersions) -> I
 
     image_updates = list(dict.fromkeys(list_image_updates(change)))
     for update in image_updates:
-        image = f"the image {format_update(update, change.name)}"
+        image = f"a new image: {format_update(update, change.name)}"
         yield Fact(subject, (Phrase(_GETS, image),), rank)
     for update in list_declared_updates(change):
-        yield Fact(subject, (Phrase(_GETS, f"the version {format_versions(update)}"),), rank)
+        yield Fact(subject, (Phrase(_GETS, f"a new version: {format_versions(update)}"),), rank)
 
     fields = [field for field in list_other_fields(change, versions) if not is_checksum(field)]
     if REENCRYPTED in change.notes:
@@ -168,6 +168,8 @@ def wrap_names(names: Sequence[str]) -> list[str]:
 
 def name_object(change: ResourceChange, *, with_namespace: bool = False) -> str:
     """Return "Deployment `web`", or a Terraform address. It's whole, so it tells objects apart."""
+    if not change.is_object and change.result_kind == VALUES:
+        return "The chart's input"
     if not change.is_object:
         is_file = change.result_kind == UNRENDERED
         return f"The input {format_code(change.name)}" if is_file else format_code(change.name)

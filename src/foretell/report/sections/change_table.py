@@ -1,7 +1,7 @@
 """The "Change / Where" table of a commit's report, with a row for each distinct change.
 
     Change                                            Where
-    Deployment `web` gets the image 1.8.2 → 1.9.0     production and staging
+    Deployment `web` gets a new image: 1.8.2 → 1.9.0  staging and production
     Service `web` and Ingress `web` are added         production
 
 A row's sentence has subjects (the objects) and a *predicate* ("are added"). Objects share a row if

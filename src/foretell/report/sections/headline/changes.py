@@ -439,6 +439,8 @@ def _describe_objects(objects: Sequence[_Object], destinations: Destinations) ->
     lead = [obj for obj in shown if obj.scopes == first.scopes]
     if first.is_lost:
         lead = [obj for obj in lead if obj.is_lost and obj.fate == first.fate]
+    elif len(lead) <= _MAX_NAMED or first.verb is not _CHANGES:  # a new object doesn't "change"
+        lead = [obj for obj in lead if obj.verb is first.verb]
 
     claim = _claim(_state(join_objects(_list_names(lead), _MAX_NAMED), lead), lead, destinations)
     return _add_rest(claim, lead, _subtract(shown, lead), destinations)
