@@ -7,6 +7,11 @@ Each *entry* maps a path, a glob or the URL of a chart to its environments:
       charts/web:                            two targets
         environments: [staging, prod]
         valuesFiles: ["values-{{ environment.name }}.yaml"]
+      charts/service:                        two targets, which are deployments of their own
+        environments: [prod]
+        releases:
+          orders: {namespace: orders}
+          billing: {namespace: billing}
 
 A target has only what its entry states. The files determine just its tool and its default name, and
 an import rule keeps this module apart from the code that guesses.
@@ -17,8 +22,11 @@ A mistake in an entry isn't raised, because the pull request that repairs it mus
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property
+from itertools import combinations
 from typing import Any, NamedTuple
 
 from pydantic import ValidationError
@@ -41,6 +49,7 @@ from foretell.inventory.load.schema import (
     AppListModel,
     AppOptionsModel,
     AppPathModel,
+    AppReleaseModel,
     is_chart_url,
 )
 from foretell.inventory.template import render_in_process
@@ -60,10 +69,11 @@ EntryProblems = dict[tuple[str, ...], str]
 
 
 class _OptionLayers(NamedTuple):
-    """The three levels of `discovery.apps` that can set options. Later ones take precedence."""
+    """The four levels of `discovery.apps` that can set options. Later ones take precedence."""
 
     defaults: AppOptionsModel
     entry: AppPathModel
+    release: AppReleaseModel
     environment: AppEnvironmentModel
 
 
@@ -72,10 +82,11 @@ class AppList:
 
     Args:
         other_values: The values files of each chart, besides `values.yaml`. The entry of such a
-            chart must set `valuesFiles`.
+            chart must set `valuesFiles`, unless releases use all of them.
 
     Attributes:
         targets: The targets of the valid entries, in each revision that has their path.
+        errors: The mistake of each invalid entry or release, by its path and its key in `releases`.
     """
 
     def __init__(
@@ -86,8 +97,6 @@ class AppList:
     ) -> None:
         self._defaults: AppOptionsModel = model
         self._layout = layout
-        self._other_values = other_values
-        self._errors: dict[str, str] = {}  # by path
 
         entries = model.paths or {}
         self._paths_by_key = {key: self._expand(key) for key in entries}
@@ -96,12 +105,12 @@ class AppList:
         for key in sorted(entries, key=lambda key: not has_wildcard(key)):
             entries_by_path |= dict.fromkeys(self._paths_by_key[key], entries[key])
 
+        used = set(self._list_files_of_releases(entries_by_path))
         self.targets: list[DiscoveredTarget] = []
+        self.errors: dict[tuple[str, str], str] = {}
         for path, entry in sorted(entries_by_path.items()):
-            try:
-                self.targets += self._choose_chart_tool(list(self._build_targets(path, entry)))
-            except InvalidRequest as error:
-                self._errors[path] = error.message
+            unused = [file for file in other_values.get(path, ()) if file not in used]
+            self._add_entry(path, entry, unused)
 
     @property
     def paths(self) -> set[str]:
@@ -113,23 +122,24 @@ class AppList:
         tree = self._layout.files.revisions[revision]
         targets = [target for target in self.targets if target.revision == revision]
         problems: EntryProblems = {
-            ("invalid", path): f"the entry `{path or '.'}` {error}"
-            for path, error in self._errors.items()
+            ("invalid", path, release): f"{_name_entry(path, release)} {error}"
+            for (path, release), error in self.errors.items()
         }
 
-        matched = {*self._errors, *(target.path for target in targets)}
+        matched = {path for path, _ in self.errors} | {target.path for target in targets}
         for key, paths in self._paths_by_key.items():
             if matched.isdisjoint(paths):
                 problems["unmatched", key] = _describe_unmatched(key, tree)
 
         for target in targets:
+            subject = _name_entry(target.path, target.release)
             for file in set(target.files) - tree.files:
-                problems["missing", target.path, file] = (
-                    f"the entry `{target.path or '.'}` has the values file `{file}`, which doesn't "
+                problems["missing", target.path, target.release, file] = (
+                    f"{subject} has the values file `{file}`, which doesn't "
                     "exist: correct or remove it. A path starts in the chart's directory, or with "
                     f"`/` at the top of the repository{_name_closest_path(file, tree)}"
                 )
-        return problems
+        return problems | _find_duplicate_releases(targets)
 
     def _expand(self, key: str) -> list[str]:
         """Return the paths of an entry. A helmfile's directory stands for that helmfile."""
@@ -172,12 +182,58 @@ class AppList:
         candidates = [path, *(child for parent in parents for child in files.list_children(parent))]
         return Helmfiles(files, files.files.intersection(candidates))
 
-    def _build_targets(self, path: str, entry: AppPathModel) -> Iterator[DiscoveredTarget]:
-        """Yield a target for each environment and revision. Raises InvalidRequest."""
-        for environment in entry.environments:
-            layers = _OptionLayers(self._defaults, entry, environment)
+    def _list_files_of_releases(self, entries: Mapping[str, AppPathModel]) -> Iterator[str]:
+        for path, entry in entries.items():
+            for key in entry.releases or ():
+                with suppress(InvalidRequest):  # `_add_entry` records it
+                    for target in self._build_targets(path, entry, key, other_values=()):
+                        yield from target.files
+
+    def _add_entry(self, path: str, entry: AppPathModel, other_values: Sequence[str]) -> None:
+        """Add an entry's targets and errors. A wrong release doesn't affect the other releases."""
+        if error := self._find_unusable_releases(path, entry):
+            self.errors[path, ""] = error
+            return
+
+        for key in entry.releases or [""]:
+            try:
+                targets = list(self._build_targets(path, entry, key, other_values))
+                self.targets += self._choose_chart_tool(targets)
+            except InvalidRequest as invalid:
+                self.errors[path, key] = invalid.message
+
+    def _find_unusable_releases(self, path: str, entry: AppPathModel) -> str | None:
+        if entry.releases is None:
+            return None
+        if not entry.releases:
+            return "has no release in `releases`: add one, such as `web: {}`, or remove the key"
+        if entry.name:
+            return "has both `name` and `releases`, whose keys are the names: remove `name`"
+
+        sources = [] if is_chart_url(path) else build_path_targets(self._layout, path)
+        if not all(source.is_chart for source in sources):
+            return "isn't a chart, and only a chart takes `releases`: remove them"
+        return None
+
+    def _build_targets(
+        self, path: str, entry: AppPathModel, key: str, other_values: Sequence[str]
+    ) -> Iterator[DiscoveredTarget]:
+        """Yield a target for each environment and revision. Raises InvalidRequest.
+
+        Args:
+            key: A key of the entry's `releases`, or "" if it has none.
+        """
+        release = entry.releases[key] if entry.releases else AppReleaseModel()
+        if key and key != make_slug(key):
+            raise InvalidRequest(f"has an invalid name: expected one like `{make_slug(key)}`")
+        environments = release.environments or entry.environments
+        if not environments:
+            raise InvalidRequest("has no `environments`: set them for the release or for its entry")
+
+        for environment in environments:
+            layers = _OptionLayers(self._defaults, entry, release, environment)
             for source in self._identify_source(path, environment):
-                yield self._apply_options(source, layers)
+                yield self._apply_options(replace(source, release=key), layers, other_values)
 
     def _choose_chart_tool(self, targets: list[DiscoveredTarget]) -> list[DiscoveredTarget]:
         """Plan a chart as an app of apps if it may render a Flux or Argo CD object."""
@@ -217,8 +273,10 @@ class AppList:
             return _build_helmfile(helmfiles, path, environment)
         return build_path_targets(self._layout, path)
 
-    def _apply_options(self, source: DiscoveredTarget, layers: _OptionLayers) -> DiscoveredTarget:
-        declared_name = layers.entry.name
+    def _apply_options(
+        self, source: DiscoveredTarget, layers: _OptionLayers, other_values: Sequence[str]
+    ) -> DiscoveredTarget:
+        declared_name = source.release or layers.entry.name
         label = layers.environment.name
         environment, _, cluster = label.partition("/")
         # `default` stands for "no environment", except in helmfile, where it's a real one.
@@ -241,10 +299,10 @@ class AppList:
         if not source.is_chart:
             return target
 
-        if options.values_files is None and (others := self._other_values.get(source.path)):
+        if options.values_files is None and other_values:
             raise InvalidRequest(
-                f"must set `valuesFiles`, because the chart also has {join_names(others)}. If you "
-                "deploy it with none of them, write `valuesFiles: []`"
+                f"must set `valuesFiles`, because the chart also has {join_names(other_values)}. "
+                "If you deploy it with none of them, write `valuesFiles: []`"
             )
         is_remote = source.tool is Tool.REMOTE_CHART
         if is_remote and not options.version:
@@ -258,6 +316,31 @@ class AppList:
             values=merge_values(_make_placeholders(options.placeholders), options.values),
             chart_version=options.version if is_remote else "",
         )
+
+
+def _name_entry(path: str, release: str) -> str:
+    entry = f"the entry `{path or '.'}`"
+    return f"the release `{release}` of {entry}" if release else entry
+
+
+def _find_duplicate_releases(targets: Sequence[DiscoveredTarget]) -> EntryProblems:
+    """Return a problem for each two targets that would be the same Helm release."""
+    owners = defaultdict[tuple[str, str, str], list[tuple[str, str]]](list)
+    for target in targets:
+        if target.is_chart and target.cluster is not None:
+            identity = target.cluster, target.namespace, target.release_name
+            owners[identity].append((target.path, target.release))
+
+    problems: EntryProblems = {}
+    for (cluster, namespace, name), members in owners.items():
+        for (path, key), (other_path, other_key) in combinations(sorted(members), 2):
+            if key or other_key:
+                problems["duplicate", path, key, other_path, other_key, cluster] = (
+                    f"{_name_entry(path, key)} and {_name_entry(other_path, other_key)} both "
+                    f"install `{name}` in the namespace `{namespace}` on `{cluster}`: give one of "
+                    "them another `releaseName` or `namespace`"
+                )
+    return problems
 
 
 def _make_placeholders(keys: list[str]) -> dict[str, Any]:
@@ -308,7 +391,8 @@ def _build_helmfile(
 
 
 def _reject_unusable_options(source: DiscoveredTarget, layers: _OptionLayers) -> None:
-    for layer in (layers.entry, layers.environment):  # the defaults may be meant for other paths
+    # The defaults may be meant for other paths.
+    for layer in (layers.entry, layers.release, layers.environment):
         if not source.is_chart and (layer.values or layer.values_files or layer.placeholders):
             raise InvalidRequest("has no Chart.yaml, and only a chart takes values: remove them")
         if layer.version and source.tool is not Tool.REMOTE_CHART:

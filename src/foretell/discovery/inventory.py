@@ -109,7 +109,7 @@ def describe_targets(
 def describe_peers(
     targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
 ) -> dict[str, tuple[ClusterPeer, ...]]:
-    """Return for each listed target, by identifier, the other paths of its cluster."""
+    """Return for each listed target, by identifier, the other paths and releases of its cluster."""
     clusters: dict[str, dict[str, list[DiscoveredTarget]]] = {}
     for target in targets:
         if target.cluster is not None:
@@ -135,8 +135,9 @@ def _describe_peer(versions: Sequence[DiscoveredTarget], settings: DiscoveryMode
     agent = _describe_agent(target.tool, [target], settings)
     config = render_in_process(agent["config"], {"resource": _describe_resource(target)})
     revisions = {version.revision for version in versions}
+    path = target.path or "."
     return ClusterPeer(
-        target.path or ".",
+        f"{path} ({target.release})" if target.release else path,
         str(agent["type"]),
         config,
         is_in_base=BASE in revisions,

@@ -9,10 +9,14 @@ objects only if it gives a path other options or environments:
     edits an entry                           compares the old options with the new ones
     removes a path with its entry            shows its objects as deleted
     removes only the entry                   names the target that is no longer planned
+
+Each of an entry's `releases` is compared on its own. A new one of a listed chart shows its objects
+as added, and a removed one shows them as deleted if the change also removes its values file.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import partial
+from itertools import product
 
 from foretell.discovery.apps import AppList
 from foretell.discovery.target import DiscoveredTarget, Tool
@@ -20,8 +24,8 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
 from foretell.text.paths import join
 
-_Slot = tuple[str, str, str]
-"""A target's path, environment and cluster."""
+_Slot = tuple[str, str, str, str]
+"""A target's path, key in `releases`, environment and cluster."""
 _LOCAL_CHARTS = {Tool.HELM, Tool.APP_OF_APPS}
 
 
@@ -80,13 +84,16 @@ def pair_targets(
     old_targets = _index_targets(old, BASE) if old else {}
     old_paths = {target.path for target in old_targets.values()}
     unmatched = {slot: target for slot, target in old_targets.items() if slot not in head_targets}
+    added = {slot: target for slot, target in head_targets.items() if slot not in old_targets}
+    baselines = old_targets | _pop_release_predecessors(unmatched, added)
 
     for slot, target in head_targets.items():
         yield target
 
-        baseline = old_targets.get(slot) or _pop_predecessor(unmatched, target)
+        baseline = baselines.get(slot) or _pop_predecessor(unmatched, target)
         is_repaired = baseline is not None and not _has_its_files(baseline, files)
-        is_newly_listed = baseline is None and target.path not in old_paths
+        was_invalid = old is not None and (target.path, target.release) in old.errors
+        is_newly_listed = baseline is None and (was_invalid or target.path not in old_paths)
         # A remote chart without values files leaves no trace of having been deployed.
         has_files = target.tool is not Tool.REMOTE_CHART or bool(target.files)
         if is_repaired or (is_newly_listed and has_files):
@@ -115,10 +122,35 @@ def pair_targets(
 
 def _index_targets(apps: AppList, revision: int) -> dict[_Slot, DiscoveredTarget]:
     return {
-        (target.path, target.environment, target.resource): target
+        (target.path, target.release, target.environment, target.resource): target
         for target in apps.targets
         if target.revision == revision
     }
+
+
+def _pop_release_predecessors(
+    unmatched: dict[_Slot, DiscoveredTarget], added: dict[_Slot, DiscoveredTarget]
+) -> dict[_Slot, DiscoveredTarget]:
+    """Remove and return the old target of each added one, if either is in `releases`.
+
+    Releases can share their chart and values files. So each key is tried for all targets before the
+    next, or a new release could take the predecessor of another.
+    """
+    keys: list[Callable[[DiscoveredTarget], Hashable]] = [
+        lambda one: (one.names, one.tool),  # the chart has moved
+        lambda one: (one.path, one.cluster, one.release_name, one.namespace),  # another key
+        lambda one: (one.path, one.files, one.release_name, one.namespace),  # another cluster
+        lambda one: (one.path, one.files, one.deployment),  # that, and another namespace
+    ]
+    predecessors = {}
+    for key, (slot, target) in product(keys, added.items()):
+        if slot in predecessors:
+            continue
+        for old_slot, candidate in unmatched.items():
+            if (target.release or candidate.release) and key(candidate) == key(target):
+                predecessors[slot] = unmatched.pop(old_slot)
+                break
+    return predecessors
 
 
 def _pop_predecessor(
@@ -137,7 +169,7 @@ def _pop_predecessor(
 
 
 def _identify_source(target: DiscoveredTarget) -> Hashable:
-    return target.path, target.files, target.helmfile_environment
+    return target.path, target.release, target.files, target.helmfile_environment
 
 
 def _has_its_files(target: DiscoveredTarget, files: RepositoryFiles) -> bool:
@@ -221,13 +253,18 @@ def compare_targets(
         key for key, target in new.items() if key not in old or old[key].path != target.path
     }
 
-    successors = {_identify_source(new[key]): new[key] for key in sorted(new_targets)}
+    candidates = [new[key] for key in sorted(new_targets)]
+    successors = {_identify_source(target): target for target in candidates}
+    in_same_cluster = {(_identify_source(target), target.cluster): target for target in candidates}
     dropped = []
     for target in original:
         kept = new.get(target.identifier)
         if target.revision != HEAD or (kept and kept.path == target.path):
             continue
-        successor = successors.get(_identify_source(target))
+        identity = _identify_source(target)
+        successor = successors.get(identity)
+        if target.cluster is not None:
+            successor = in_same_cluster.get((identity, target.cluster), successor)
         outcome = f"becomes {successor.title}" if successor else "is no longer planned"
         source = " with ".join((target.path or ".", *target.files[-1:]))
         dropped.append(f"the target {target.title} ({source}) {outcome}")

@@ -216,7 +216,7 @@ def _keep_names_of_moved_targets(
         tree = files.revisions[target.revision]
         paths = {*files.list_files(target.path), *graph.list_parts(target.path)}
         contents = frozenset(filter(None, map(tree.read, paths)))
-        return target.tool, target.environment, target.resource, contents
+        return target.tool, target.release, target.environment, target.resource, contents
 
     added_by_fingerprint = {fingerprint(target): target for target in added}
 
@@ -269,7 +269,13 @@ def _choose_report_names(target: DiscoveredTarget, slug: str) -> TargetNames | N
         destination = DEFAULTS_DESTINATION
     if destination:
         destination = shorten(destination)
-    return TargetNames(slug, destination, target.has_declared_name, is_listed=target.is_listed)
+    return TargetNames(
+        slug,
+        destination,
+        target.has_declared_name,
+        is_listed=target.is_listed,
+        is_release=bool(target.release),
+    )
 
 
 def _resolve_clashes(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarget]:

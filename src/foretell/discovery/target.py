@@ -54,7 +54,8 @@ class DiscoveredTarget:
         is_listed: It comes from an entry of `discovery.apps`, and so isn't a guess.
         cluster: That entry's name for its cluster, such as `prod` or `prod/eu`. It's None for
             `default`, which may stand for any cluster.
-        has_declared_name: That entry sets `name`.
+        has_declared_name: That entry sets `name` or `releases`.
+        release: Its key in that entry's `releases`, or "" if the entry has none.
         is_beside_values_files: It renders the defaults of a chart whose values files have their
             own targets.
         is_installed_by_ci: A helm command in the base's CI installs it.
@@ -82,6 +83,7 @@ class DiscoveredTarget:
     is_listed: bool = False
     cluster: str | None = None
     has_declared_name: bool = False
+    release: str = ""
     is_beside_values_files: bool = False
     is_installed_by_ci: bool = False
     original_path: str | None = None

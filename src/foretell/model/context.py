@@ -275,6 +275,7 @@ class ClusterPeer:
     """Another path that `discovery.apps` lists for a target's cluster.
 
     Attributes:
+        path: Identifies the peer, so a release has its name appended: `charts/service (orders)`.
         config: The config of its agent, with the values of its resource filled in.
     """
 

@@ -14,6 +14,7 @@ _APPLICATION: Final = "foretell/application"
 _DESTINATION: Final = "foretell/place"
 _DECLARED: Final = "foretell/declared"
 _LISTED: Final = "foretell/listed"
+_RELEASE: Final = "foretell/release"
 _RENDERED_PATH: Final = "foretell/rendered-path"
 _RENDERED_VALUES: Final = "foretell/rendered-values"
 
@@ -52,6 +53,7 @@ class TargetNames:
         rendered_path: If nothing declares the destination, the end of the path that was rendered,
             such as `overlays/prod`. Reports show it in place of `destination`.
         rendered_values: Likewise, a chart's values file.
+        is_release: Whether the application is one of the `releases` of a listed chart.
     """
 
     application: str
@@ -60,6 +62,7 @@ class TargetNames:
     is_listed: bool = False
     rendered_path: str = ""
     rendered_values: str = ""
+    is_release: bool = False
 
     @property
     def rendered_input(self) -> str:
@@ -73,6 +76,8 @@ class TargetNames:
             metadata[_DECLARED] = "true"
         if self.is_listed:
             metadata[_LISTED] = "true"
+        if self.is_release:
+            metadata[_RELEASE] = "true"
         if self.rendered_path:
             metadata[_RENDERED_PATH] = self.rendered_path
         if self.rendered_values:
@@ -91,6 +96,7 @@ class TargetNames:
             is_listed=_LISTED in metadata,
             rendered_path=metadata.get(_RENDERED_PATH, ""),
             rendered_values=metadata.get(_RENDERED_VALUES, ""),
+            is_release=_RELEASE in metadata,
         )
 
 

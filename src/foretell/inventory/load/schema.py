@@ -25,11 +25,12 @@ from pydantic import (
     BaseModel,
     BeforeValidator,
     Field,
+    ValidationError,
     field_serializer,
     field_validator,
     model_validator,
 )
-from pydantic_core import PydanticCustomError
+from pydantic_core import InitErrorDetails, PydanticCustomError
 
 from foretell.inventory.validation import STRICT, Duration, suggest
 from foretell.model.approvers import ApproverRule
@@ -449,13 +450,40 @@ def _require_environment(environments: list[Any]) -> list[Any]:
     return _reject_duplicates(environments)
 
 
+class AppReleaseModel(AppOptionsModel):
+    """One of several releases of a chart. Its options override those of the chart's entry."""
+
+    environments: Annotated[list[AppEnvironment], AfterValidator(_require_environment)] = []
+    """The environments that the release is deployed to. Default: those of the entry."""
+
+
+def _read_blank_as_map(value: Any) -> Any:
+    return {} if value is None else value
+
+
+AppRelease = Annotated[
+    AppReleaseModel,
+    BeforeValidator(_read_blank_as_map, json_schema_input_type=AppReleaseModel | None),
+]
+
+
 class AppPathModel(AppOptionsModel):
     """A chart, an overlay, a helmfile or plain manifests. Without options, write only a list."""
 
     name: Name | None = None
     """The application's name in reports. Default: a name from the path."""
-    environments: Annotated[list[AppEnvironment], AfterValidator(_require_environment)]
-    """The environments that the path is deployed to."""
+    environments: Annotated[list[AppEnvironment], AfterValidator(_require_environment)] = []
+    """The environments that the path is deployed to. Required, unless each release has its own."""
+    releases: Annotated[dict[Name, AppRelease] | None, BeforeValidator(_read_blank_as_map)] = None
+    """The releases of a chart that is installed several times. Each key names a deployment, and is
+    the default for its `releaseName`. The entry's options are the defaults of its releases."""
+
+    @model_validator(mode="after")
+    def _require_environments(self) -> Self:
+        if self.releases is None and not self.environments:
+            missing = InitErrorDetails(type="missing", loc=("environments",), input={})
+            raise ValidationError.from_exception_data(type(self).__name__, [missing])
+        return self
 
 
 AppPath = Annotated[

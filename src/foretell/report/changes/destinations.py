@@ -102,17 +102,24 @@ class Destinations:
 
     @cached_property
     def _keys_with_own_place(self) -> set[ObjectKey]:
-        """The short keys of objects with a namesake in their destination, or with another stage."""
+        """The short keys of the objects that their destination alone doesn't locate."""
         namespaces = defaultdict[tuple[ObjectKey, str], set[str]](set)
-        in_other_stage = set()
+        keys = set()
         for id, rollup in self._targets_by_id.items():
-            destination = self._by_target_id[id]
-            stages = {None, *map(rank_stage, (destination, rollup.target.environment_name))}
             for key in _list_keys(rollup):
-                namespaces[key.short, destination].add(key.namespace)
-                if rank_stage(key.namespace) not in stages:  # `shop-prod` in the cluster `eks-dev`
-                    in_other_stage.add(key.short)
-        return in_other_stage | {key for (key, _), found in namespaces.items() if len(found) > 1}
+                namespaces[key.short, self._by_target_id[id]].add(key.namespace)
+                if self._may_have_unchanged_namesake(key, rollup):
+                    keys.add(key.short)
+        return keys | {key for (key, _), found in namespaces.items() if len(found) > 1}
+
+    def _may_have_unchanged_namesake(self, key: ObjectKey, rollup: TargetRollup) -> bool:
+        """Return whether another release of its chart, or another stage, may have this name too."""
+        if _is_release(rollup) and self.name_application(rollup) not in key.name:
+            return has_own_namespace(key)
+
+        # For example, the cluster `eks-dev` has the namespace `shop-prod`.
+        names = (self._by_target_id[rollup.target.id], rollup.target.environment_name)
+        return rank_stage(key.namespace) not in {None, *map(rank_stage, names)}
 
     @cached_property
     def _ambiguous_keys(self) -> set[ObjectKey]:
@@ -391,6 +398,8 @@ class Destinations:
         names = [name for statement in statements for name in statement.names]
         if len(names) > _MAX_APPLICATIONS:
             noun = "stacks" if all(map(is_stack, targets)) else "applications"
+            if all(map(_is_release, targets)):
+                noun = "releases"
             count = self._join(names, 0, noun, names, targets=targets)
             return f" in {count}{self.locate(targets, width=width) if len(statements) == 1 else ''}"
 
@@ -446,6 +455,10 @@ def _describe_results(targets: Sequence[TargetRollup]) -> str:
     flag, *others = {rollup.has_changes for rollup in targets}
     suffixes = {True: " with changes", False: " without changes", None: " with unknown changes"}
     return "" if others else suffixes[flag]
+
+
+def _is_release(rollup: TargetRollup) -> bool:
+    return bool(rollup.names and rollup.names.is_release) and not is_application(rollup)
 
 
 def _number(count: str, number: int) -> str:
