@@ -55,6 +55,8 @@ _SECRET_REF_KEY: Final = re.compile(
 )
 # Normalized keys that select an entry of a Secret: `_password_secret_key_`, but not `_secret_key_`.
 _PASSWORD_REF_KEY: Final = re.compile(r"_passwords?_secret_(?:[a-z]+_)?key_\Z")
+# Likewise for the entry that holds a key: `_api_key_key_`, but not `_key_encryption_key_`.
+_KEY_REF_KEY: Final = re.compile(r"key_(?:id_)?key_\Z")
 
 
 class _Condition(Enum):
@@ -175,6 +177,10 @@ def _is_reference_key(key: str, fields: Mapping[str, Any]) -> bool:
         return True
     if _PASSWORD_REF_KEY.search(normalize_name(key)) and str(fields[key]).endswith("-password"):
         return True  # `keyPasswordSecretKey: key-password`
+    if _KEY_REF_KEY.search(normalize_name(key)):
+        entry = str(fields[key])
+        if has_secret_word(entry, is_variable=True) or not may_be_credential(entry):
+            return True  # `apiKeyKey: S3_API_KEY`
 
     siblings = ("secretName", *_SECRET_REF_SIBLINGS.get(key, ()))
     return not fields.keys().isdisjoint(siblings)

@@ -505,6 +505,7 @@ EXAMPLES = {
     "secret_fields._PASSWORD_REF_KEY": search(
         ["_password_secret_key_", "_passwords_secret_keystore_key_"], ["_secret_key_"]
     ),
+    "secret_fields._KEY_REF_KEY": search(["_api_key_key_"], ["_key_encryption_key_"]),
     "tracing._DELIMITERS": search(["v1«|»abc,eu"], ["plum7-harbor"]),
     "tracing._LETTERS": search(["«Xk»!pQ"], ["123"]),
     "tracing._SEPARATORS": search(["a«-»b", "a«_»b", "a«\n  »b"], ["a.b"]),
