@@ -119,6 +119,8 @@ NAMING_ATTRIBUTE: Final = (
 _VARIABLE_OR_HEADER: Final = re.compile(
     r"[A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+|(?:Proxy-)?Authorization|(?:Set-)?Cookie"
 )
+# `_dbpassword_` or `_db_pw_2_`, but not `_password_env_`.
+_PASSWORD_NAME: Final = re.compile(r"(?:pass[a-z\d]*|_pwd?\d*)_(?:\d+_)?\Z")
 _MAX_NAME_LENGTH: Final = 200
 # Before and after `CA` in `clientCASecret`, but nowhere in `PASSWORD`.
 _CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
@@ -219,6 +221,11 @@ def is_non_secret_key(name: str) -> bool:
 
     last_word = words.strip("_0123456789").rpartition("_")[2]
     return last_word in _NON_SECRET_SUFFIXES or bool(_NON_SECRET_NAME.search(words))
+
+
+def is_password_name(name: str) -> bool:
+    """Return whether a name is that of a password, which may look like a name or a sentence."""
+    return _PASSWORD_NAME.search(normalize_name(name)) is not None
 
 
 @lru_cache(maxsize=4096)

@@ -20,11 +20,12 @@ from foretell.secrets.names import (
     SecretNames,
     has_secret_word,
     is_non_secret_key,
+    is_password_name,
     normalize_name,
 )
 from foretell.secrets.randomness import resembles_name
 from foretell.secrets.readable import is_name, is_ordinary_setting
-from foretell.secrets.tracing import may_be_credential
+from foretell.secrets.tracing import is_prose, may_be_credential
 
 _JSON_SCHEMA_TYPES: Final = ("string", "object", "array", "integer", "number", "boolean")
 
@@ -137,7 +138,7 @@ class SecretFieldFinder:
             case _Condition.IF_SECRET_VARIABLE:
                 return self._is_secret_variable(fields)
             case _Condition.UNLESS_DESCRIPTIVE:
-                return not _only_describes_secret(key, fields)
+                return not (_only_describes_secret(key, fields) or _is_sentence(key, fields[key]))
             case _Condition.UNLESS_PATH:
                 return not (_only_describes_secret(key, fields) or _is_plain_path(fields[key]))
             case _Condition.IF_TOKEN:
@@ -184,6 +185,13 @@ def _is_reference_key(key: str, fields: Mapping[str, Any]) -> bool:
 
     siblings = ("secretName", *_SECRET_REF_SIBLINGS.get(key, ()))
     return not fields.keys().isdisjoint(siblings)
+
+
+def _is_sentence(key: str, value: Any) -> bool:
+    """Return whether a field is a sentence with a colon: `token is optional: it's for the API`."""
+    if " " not in key or any(map(is_password_name, key.split())):
+        return False
+    return isinstance(value, str) and is_prose(value)
 
 
 def _is_plain_path(value: Any) -> bool:

@@ -42,3 +42,42 @@ def test_the_key_of_a_key_is_a_name(key: str) -> None:
 @pytest.mark.parametrize("key", ["secretAccessKey", "secretKey", "tokenKey", "keyEncryptionKey"])
 def test_a_key_itself_is_secret(key: str) -> None:
     assert_absent("my-secret-key", show(custom({key: "my-secret-key"}), copy("my-secret-key")))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "secretRef is Optional: SecretRef is reference to the secret for User, default is empty.",
+        "secretFile is Optional: SecretFile is the path to key ring, default is /etc/ceph/a.secret",
+        "passwordRef is optional: points to the object for OpenStack.",
+        "Token is required: it's sent to the plugin scripts.",
+        "API key: The name of an entry in OpenStack",
+    ],
+)
+def test_a_description_is_not_an_assignment(text: str) -> None:
+    last_word = text.split()[-1]
+    diff = show(custom({"description": f"{text}\nMore info: https://a.test"}), copy(last_word))
+    assert text in diff
+    assert "***" not in diff
+
+
+def test_the_last_word_of_a_masked_sentence_is_readable_elsewhere() -> None:
+    diff = show(custom({"note": "password: the one for OpenStack."}), copy("OpenStack."))
+    assert "password: ***" in diff
+    assert "run OpenStack." in diff
+
+
+@pytest.mark.parametrize(
+    ("label", "canary"),
+    [
+        ("secretRef is Optional", TOKEN),
+        ("the token is", f"the same as for {TOKEN}"),
+        ("API key", "it is still plum7-harbor"),
+        ("Admin password", "the cat is on a roof"),
+        ("the passphrase is", "The cat is on a roof."),
+        ("secret recovery phrase", "abandon ability able about"),
+        ("secret", "the cat is on a roof"),
+    ],
+)
+def test_a_labeled_secret_is_not_a_description(label: str, canary: str) -> None:
+    assert_absent(canary, show(custom({"note": f"{label}: {canary}"}), copy(canary)))

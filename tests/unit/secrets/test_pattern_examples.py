@@ -435,6 +435,7 @@ EXAMPLES = {
         ["_bypass_", "_kube_config_map_"],
     ),
     "names._SECRET_VARIABLE": search(["_stripe_key_", "_stripe_key_2_"], ["_key_buffer_"]),
+    "names._PASSWORD_NAME": search(["_dbpassword_", "_db_pw_2_"], ["_password_env_"]),
     "names._ANY_SPELLING": Examples("find_matching", ["API-Key", "bypass"], ["replicas"]),
     **table("notations._NAME_AND_VALUE", NOTATIONS),
     **table("notations._COMMANDS", COMMANDS),
