@@ -26,15 +26,15 @@ from foretell.secrets.common_values import (
 )
 from foretell.secrets.documents import is_config_file, parse_fields
 from foretell.secrets.identifiers import is_public_identifier
-from foretell.secrets.names import SecretNames, is_non_secret_key
-from foretell.secrets.object_names import ObjectNames
+from foretell.secrets.names import SecretNames, is_non_secret_key, is_password_name
+from foretell.secrets.object_names import ObjectNames, list_used_names
 from foretell.secrets.randomness import UUID, find_random_words, find_tokens
-from foretell.secrets.readable import field_holds_name, is_account_or_host_field
+from foretell.secrets.readable import field_holds_name, is_account_or_host_field, is_name
 from foretell.secrets.scanner import scan_string
 from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.secret_set import SecretSet, is_url_or_multiline
 from foretell.secrets.sensitivity import SpecialFlag
-from foretell.secrets.tracing import RenderInputs
+from foretell.secrets.tracing import RenderInputs, find_in_entries
 from foretell.secrets.walker import Walker, list_descendants
 from foretell.text.encoded_text import decode_text, find_base64_blocks
 from foretell.text.exact_json import parse_json_container
@@ -63,6 +63,9 @@ class SecretCollection:
         scan: Returns the offsets of secrets inside a string. The masking pass shares its cache.
         object_names: Names that aren't collected from later documents.
         inputs: The Helm values and Flux variables that the documents were rendered from.
+        manifests: The rendered objects.
+        guesses: Values such as `secret: shop-tls`. They're secret unless `manifests` use them as
+            names, and no sensitive value contains them.
         untraced_values: Sensitive values that haven't been searched for `inputs` yet.
         seen_strings, seen_secrets: Texts that are already collected, and needn't be parsed again.
     """
@@ -73,6 +76,9 @@ class SecretCollection:
         self.scan = cache(partial(scan_string, names=names))
         self.object_names = ObjectNames()
         self.inputs = RenderInputs()
+        self.manifests: list[Any] = []
+        self.guesses = SecretSet(self.object_names)
+        self.sensitive_values: set[str] = set()
         self.untraced_values: set[str] = set()
         self.seen_strings: set[str] = set()
         self.seen_secrets: set[tuple[str, str, bool]] = set()
@@ -86,8 +92,13 @@ class SecretCollection:
         """Add the inputs that ended up in a sensitive value, and return all secrets so far."""
         for credential in self.inputs.find_credentials(self.untraced_values):
             self.secrets.add_fragment(credential)
+        self.sensitive_values |= self.untraced_values
         self.untraced_values.clear()
-        return self.secrets.freeze()
+
+        guesses = self.guesses.freeze()
+        if guesses and (names := guesses.intersection(list_used_names(self.manifests))):
+            guesses -= names - find_in_entries(names, self.sensitive_values)
+        return self.secrets.freeze() | guesses
 
 
 class Collector(Walker):
@@ -139,7 +150,12 @@ class Collector(Walker):
     def visit_secret_by_name(self, value: Any, key: str) -> Any:
         """Collect a value such as the `abc` in `password: abc` or `passwords: {db: abc}`."""
         self.walk(value)
-        self._collect_text(self._decode_and_collect_base64(value), key, is_under_secret_name=True)
+        text = self._decode_and_collect_base64(value)
+        is_guess = self.names.is_secret(key) and self.names.get_override(key) is None
+        if is_guess and not is_password_name(key) and text == value and is_name(text):
+            self._collection.guesses.add(text, is_password=True)
+        else:
+            self._collect_text(text, key, is_under_secret_name=True)
         return value
 
     def visit_string(self, text: str, key: str = "") -> str:

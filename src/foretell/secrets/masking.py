@@ -101,6 +101,11 @@ class Secrets:
         """Keep the names of objects readable, unless they look random. Call it before `collect`."""
         self._collection.object_names.update(name for name in names if isinstance(name, str))
 
+    def add_manifests(self, manifests: Iterable[Any]) -> None:
+        """Register rendered objects, which can show that `secret: shop-tls` is only a name."""
+        self._collection.manifests.extend(manifests)
+        self._masker = None
+
     def set_inputs(self, values: Any, outside_git: Collection[str] | None = None) -> None:
         """Register Helm values or Flux variables, to mask those that end up in a Secret.
 

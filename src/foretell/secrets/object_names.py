@@ -6,12 +6,15 @@ sensitive tag. So these names aren't collected as secrets, unless they look rand
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Any, Final
 
+from foretell.secrets.names import has_secret_word
 from foretell.secrets.readable import is_name, may_be_object_name
+from foretell.text.nested import find_maps, find_strings, get_field
 
 _NAME_SEPARATOR: Final = re.compile(r"([-_./])")  # in `shop-db` or `shop/db`, but not in `shopDb`
 _MAX_NAME_SPLITS: Final = 8  # the number of parts is quadratic in the number of words
+_FREE_FORM_KEYS: Final = ("data", "stringData", "values", "valuesObject")
 
 
 class ObjectNames:
@@ -40,6 +43,16 @@ class ObjectNames:
         if self._parts is None:
             self._parts = {part for name in self._names for part in _list_parts(name)}
         return text in self._parts
+
+
+def list_used_names(manifests: list[Any]) -> Iterator[str]:
+    """Yield the names of objects, variables and keys in fields such as `name` and `secretName`."""
+    for fields in find_maps(manifests, _FREE_FORM_KEYS):
+        yield from find_strings(get_field(fields, "secretKeyRef", "key"))
+        for key, value in fields.items():
+            names_something = key == "name" or (key.endswith("Name") and has_secret_word(key))
+            if names_something and isinstance(value, str):
+                yield value
 
 
 def _list_parts(name: str) -> Iterator[str]:

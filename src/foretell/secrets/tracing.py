@@ -120,6 +120,12 @@ class RenderInputs:
         return candidates
 
 
+def find_in_entries(values: Collection[str], secret_entries: Iterable[str]) -> set[str]:
+    """Return the values that occur in the decoded text of an entry of a Secret."""
+    layers = (layer for entry in secret_entries for layer in _decode_layers(entry))
+    return find_substrings(values, "\0".join(layers))
+
+
 def may_be_credential(text: str) -> bool:
     """Return whether a text has at least 8 characters, and looks random or contains a digit.
 

@@ -210,3 +210,24 @@ async def test_only_the_objects_of_another_release_show_that_a_value_is_public(
     assert "GREETING: pg16-primary" in output
     assert "looks like a secret" not in output
     assert_absent("Tr0ub4dor", output)
+
+
+INGRESS = """\
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: web}
+spec: {tls: [{secretName: {{ .Values.ingress.tls.secret }}}]}
+"""
+
+
+@pytest.mark.parametrize("deployer", ROUTES)
+async def test_the_name_of_a_secret_is_readable(shop: Shop, deployer: str) -> None:
+    def write(year: int) -> dict[str, str]:
+        values = {"ingress": {"tls": {"secret": f"shop-tls-{year}"}}, "password": f"plum-{year}"}
+        return ROUTES[deployer]({"web": App(values, files={"templates/ingress.yaml": INGRESS})})
+
+    run = await shop.plan(write(2024), write(2025), "--no-validate")
+
+    assert "secretName: shop-tls-2024" in run.comment
+    assert "secretName: shop-tls-2025" in run.comment
+    assert_absent("plum-202", run.text)

@@ -1,5 +1,6 @@
 """Names and descriptions stay readable, and the secrets that resemble them don't."""
 
+from base64 import b64encode
 from typing import Any
 
 import pytest
@@ -81,3 +82,52 @@ def test_the_last_word_of_a_masked_sentence_is_readable_elsewhere() -> None:
 )
 def test_a_labeled_secret_is_not_a_description(label: str, canary: str) -> None:
     assert_absent(canary, show(custom({"note": f"{label}: {canary}"}), copy(canary)))
+
+
+NAME = "shop-tls-2024"
+REFERRER = custom({"tls": [{"secretName": NAME}]})
+
+
+@pytest.mark.parametrize("key", ["secret", "SECRET", "client_secret", "credentials", "tokenKey"])
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"tls": [{"secretName": NAME}]},
+        {"tls": {"credentialName": NAME}},
+        {"envFrom": [{"secretRef": {"name": NAME}}]},
+        {"env": [{"name": NAME, "value": "1"}]},
+        {"valueFrom": {"secretKeyRef": {"name": "db", "key": NAME}}},
+    ],
+)
+def test_a_guess_that_the_render_uses_as_a_name_is_readable(key: str, spec: Any) -> None:
+    assert NAME in show(custom(spec), values={"tls": {key: NAME}})
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        make("v1/Secret", "db", stringData={"a": NAME}),
+        make("v1/Secret", "db", data={"a": b64encode(f"v1|id{NAME}x".encode()).decode()}),
+        custom({"password": NAME}, "other"),
+        custom({"DB_PWD": NAME}, "other"),
+        custom({"passwords": {"db": NAME}}, "other"),
+        custom({"env": [{"name": "CLIENT_SECRET", "value": NAME}]}, "other"),
+        custom({"args": ["--secret", NAME]}, "other"),
+        custom({"url": f"postgres://app:{NAME}@db"}, "other"),
+    ],
+)
+def test_a_name_that_is_also_a_secret_is_masked(other: Any) -> None:
+    assert_absent(NAME, show(REFERRER, other, values={"secret": NAME}))
+
+
+@pytest.mark.parametrize(
+    "spec", [{"key": NAME}, {"userName": NAME}, {"values": {"name": NAME}}, {"arg": NAME}]
+)
+def test_a_guess_in_another_field_is_masked(spec: Any) -> None:
+    assert_absent(NAME, show(custom(spec), values={"secret": NAME}))
+
+
+def test_a_random_or_configured_name_is_masked() -> None:
+    assert_absent(TOKEN, show(custom({"secretName": TOKEN}), values={"secret": TOKEN}))
+    names = SecretNames(mask=("secret",))
+    assert_absent(NAME, show(REFERRER, values={"secret": NAME}, names=names))

@@ -200,6 +200,7 @@ def _collect_secrets(base: _RenderedRevision, head: _RenderedRevision, secrets: 
     # Register the names first, so that `collect` keeps them readable.
     for key in ("name", "namespace"):
         secrets.add_object_names(value["metadata"].get(key) for value in distinct)
+    secrets.add_manifests(distinct)
     for value in distinct:
         secrets.collect(value)
 

@@ -157,6 +157,7 @@ def _find_copies(
     names = get_name_patterns(settings)
     shared = Secrets(names)
     shared.set_inputs(secret_inputs, outside_git)
+    shared.add_manifests(application_objects.values())
     shared.collect(shared_values)
     for obj in shared_objects:
         shared.collect(obj)
