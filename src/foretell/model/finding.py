@@ -198,8 +198,8 @@ class Check(StrEnum):
     Correct the pod template, or change the quota or policy that the message names."""
     IMMUTABLE_FIELD = "immutable-field"
     """Your change edits a field that Kubernetes can't update, such as a Deployment's
-    `spec.selector`, so the deployment fails. Hooks aren't reported, because they're recreated
-    anyway.
+    `spec.selector`, or shrinks a PersistentVolumeClaim, so the deployment fails. Hooks aren't
+    reported, because they're recreated anyway.
 
     The finding is only a `note` if you restore a value that the field had in one of the last 20
     commits of the target branch. The cluster probably rejected the later edit, and still has the

@@ -17,6 +17,7 @@ from foretell.kubernetes.diff.identity import GroupKind, KubeObject
 from foretell.kubernetes.diff.quantities import parse_quantity
 from foretell.text.nested import MISSING, FieldPath, get_dotted, replace_at
 
+CLAIM_SIZE = "spec.resources.requests.storage"
 _IMMUTABLE: dict[GroupKind, tuple[str, ...]] = {
     ("apps", "Deployment"): ("spec.selector",),
     ("apps", "DaemonSet"): ("spec.selector",),
@@ -193,12 +194,11 @@ def _find_allowed_job_changes(old: KubeObject, new: KubeObject) -> list[str]:
 
 
 def _find_storage_decrease(old: KubeObject, new: KubeObject) -> list[str]:
-    field = "spec.resources.requests.storage"
-    old_size = parse_quantity(get_dotted(old, field))
-    new_size = parse_quantity(get_dotted(new, field))
+    old_size = parse_quantity(get_dotted(old, CLAIM_SIZE))
+    new_size = parse_quantity(get_dotted(new, CLAIM_SIZE))
     if old_size is None or new_size is None:
         return []
-    return [field] if new_size < old_size else []
+    return [CLAIM_SIZE] if new_size < old_size else []
 
 
 def _select_immutable_pod_spec(pod: KubeObject) -> object:

@@ -9,6 +9,7 @@ Source: the Kubernetes docs, "Deprecated API Migration Guide".
 from collections.abc import Iterator, Mapping
 
 from foretell.kubernetes.diff.identity import CRD, GroupKind, read_crd_scopes
+from foretell.kubernetes.diff.immutable import CLAIM_SIZE
 from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.pods import is_unresolved
@@ -90,7 +91,8 @@ def check_immutable_fields(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         for path in change.immutable_fields:
-            message = compose("{}: `{}` is immutable", new, path)
+            limit = "can't shrink" if path == CLAIM_SIZE else "is immutable"
+            message = compose("{}: `{}` {}", new, path, limit)
             severity = Severity.FAILS
             if caveat := _find_caveat(old, new, path):
                 message += compose(". The update fails {}", caveat)

@@ -150,3 +150,14 @@ def test_an_object_can_opt_in_to_server_side_apply() -> None:
     (finding,) = run_checks(cluster, Validation(DryRunResult("1.34.3", {0: failure})))[""]
 
     assert finding.severity is Severity.FAILS
+
+
+def test_a_claim_can_grow_but_not_shrink() -> None:
+    small, large = (
+        make("v1/PersistentVolumeClaim", "db", spec={"resources": {"requests": {"storage": size}}})
+        for size in ("900Mi", "1Gi")
+    )
+    (finding,) = find([large], [small])
+    assert summarize([finding]) == ["fails immutable-field"]
+    assert finding.message.endswith("`spec.resources.requests.storage` can't shrink")
+    assert not find([small], [large])
