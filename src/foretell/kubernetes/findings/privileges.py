@@ -13,6 +13,7 @@ from foretell.model.finding import Check, Severity
 from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import FieldPath, find_strings, get_field, get_map, get_maps
 
+_HOST_NAMESPACES = ("hostNetwork", "hostPID", "hostIPC")
 _POWERFUL_ROLES = ("cluster-admin", "admin", "edit")
 _POWERFUL_WORDS = frozenset({"*", "secrets", "pods/exec", "bind", "escalate", "impersonate"})
 """Verbs and resources with which a subject can read Secrets or raise its own rights."""
@@ -32,7 +33,7 @@ def check_new_privileges(cluster: Transition) -> Iterator[RawFinding]:
         if new.pod:
             old_privileges = _list_pod_privileges(old) if old else set()
             gains = _list_pod_privileges(new) - old_privileges
-            yield from _report_gains(new, new.pod_path, "now has", _quote(gains))
+            yield from _report_gains(new, new.pod_path, "now has", sorted(gains))
         elif new.identity.kind.endswith("WebhookConfiguration"):
             old_webhooks = _list_webhooks(old) if old else set()
             gains = _list_webhooks(new) - old_webhooks
@@ -67,20 +68,21 @@ def _quote(names: set[str]) -> list[str]:
 
 
 def _list_pod_privileges(workload: ClusterObject) -> set[str]:
-    """Return descriptions such as `hostPID`, `hostPath /` and `privileged in app`."""
+    """Return descriptions such as "`hostPID`" and "`privileged` in the container `app`"."""
     spec = get_map(workload.pod, "spec")
-    privileges = {key for key in ("hostNetwork", "hostPID", "hostIPC") if spec.get(key) is True}
+    privileges = {f"`{key}`" for key in _HOST_NAMESPACES if spec.get(key) is True}
     host_paths = (get_field(volume, "hostPath", "path") for volume in get_maps(spec, "volumes"))
-    privileges.update(f"hostPath {path}" for path in host_paths if path)
+    privileges.update(f"`hostPath {path}`" for path in host_paths if path)
 
     for _, container in list_containers(workload.pod):
         context = get_map(container, "securityContext")
         flags = [key for key in ("privileged", "allowPrivilegeEscalation") if context.get(key)]
         capabilities = find_strings(get_field(context, "capabilities", "add"))
-        privileges.update(f"{name} in {container.get('name')}" for name in (*flags, *capabilities))
+        for name in (*flags, *capabilities):
+            privileges.add(f"`{name}` in the container `{container.get('name')}`")
 
         host_ports = (port.get("hostPort") for port in get_maps(container, "ports"))
-        privileges.update(f"hostPort {port}" for port in host_ports if port)
+        privileges.update(f"`hostPort {port}`" for port in host_ports if port)
     return privileges
 
 

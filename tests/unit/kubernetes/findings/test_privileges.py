@@ -71,7 +71,7 @@ HOST = {"hostPID": True, "volumes": [{"name": "a", "hostPath": {"path": "/"}}]}
         (
             [],
             [workload(container={"securityContext": {"privileged": True}})],
-            "`privileged in app`",
+            "now has `privileged` in the container `app`",
         ),
         ([webhooks("a")], [webhooks("a", "b")], "adds the admission webhook `b`"),
     ],
