@@ -24,6 +24,7 @@ from foretell.kubernetes.findings.pods import (
 )
 from foretell.kubernetes.findings.renames import find_successor, is_typo
 from foretell.kubernetes.findings.transition import Transition
+from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Check, Severity
 from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import (
@@ -92,17 +93,30 @@ def check_service_selectors(cluster: Transition) -> Iterator[RawFinding]:
         if is_unresolved(selector) or _has_unresolved_labels(cluster, old_backends):
             continue
 
-        message = compose(
-            "The selector of {} no longer matches {}", service, join_facts(old_backends)
-        )
+        message = _describe_lost_backends(cluster, service, old_backends)
         if may_exist_elsewhere(cluster, service.identity.namespace, list(find_strings(selector))):
             severity = Severity.NOTE
-            message += Text.of(", or any other known pod")
+            message += Text.of(". It selects no other known pod")
         else:
             severity = Severity.BREAKS
             message += Text.of(", so it has no endpoints")
         cause = service if cluster.is_changed(service) else old_backends[0]
         yield service.report(severity, Check.EMPTY_SELECTOR, _SELECTOR, message, cause=cause)
+
+
+def _describe_lost_backends(
+    cluster: Transition, service: ClusterObject, backends: Sequence[ClusterObject]
+) -> Text:
+    lasting = [backend for backend in backends if backend.identity in cluster.head.objects]
+    if lasting:
+        return compose("The selector of {} no longer matches {}", service, join_facts(lasting))
+
+    message = compose(
+        "{} loses the pods of {}, which this change deletes", service, join_facts(backends)
+    )
+    if any(map(cluster.needs_pruning, backends)):
+        message += compose(" {}", IF_PRUNED)
+    return message
 
 
 def check_new_services(cluster: Transition) -> Iterator[RawFinding]:

@@ -340,3 +340,21 @@ def test_a_rollout_hangs_on_one_node_only_with_a_claim_for_one_pod(
     (finding,) = (item for item in find([claim, old], [claim, new]) if item.check == "shared-claim")
 
     assert ("on another node" in finding.message) is has_condition
+
+
+@pytest.mark.parametrize(
+    ("after", "expected"),
+    [
+        ([], "Service/api loses the pods of Deployment/api, which this change deletes"),
+        ([workload("web")], "Service/api loses the pods of Deployment/api, which this change"),
+        (
+            [workload(labels={"app": "web"})],
+            "The selector of Service/api no longer matches Deployment/api",
+        ),
+    ],
+)
+def test_a_service_loses_its_backend(after: list[KubeObject], expected: str) -> None:
+    findings = find([API, service()], [*after, service()])
+    (finding,) = (finding for finding in findings if finding.check == "empty-selector")
+    assert finding.severity == "breaks"
+    assert finding.message.startswith(expected)
