@@ -243,9 +243,12 @@ class Check(StrEnum):
     projects, and Flux's sources and `dependsOn`. It also covers MetalLB pools and Traefik
     middlewares in annotations.
 
-    Two cases are only a `note`:
+    These cases are only a `note`:
 
     - A container or a ConfigMap still contains the host name of a removed Service.
+
+    - You add the first object to a namespace, and the cluster's manifests define only other
+      namespaces. This doesn't apply if Helm or Argo CD's `CreateNamespace` may create it.
 
     - You add a reference to an unknown object, and the manifests contain other objects of that
     kind.

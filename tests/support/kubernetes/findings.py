@@ -11,7 +11,7 @@ from foretell.kubernetes.findings.table import run_checks
 from foretell.model.finding import Finding
 from tests.support.kubernetes.lookups import list_unreliable_checks
 
-_NEEDS_ALL = "don't have the namespace"
+_NEEDS_ALL = "Did you mean"
 """No lookup key leads from a misspelled namespace to the right one, so that needs `--all`."""
 
 

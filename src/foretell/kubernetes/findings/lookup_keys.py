@@ -31,6 +31,7 @@ from foretell.kubernetes.findings.lookups import (
 )
 from foretell.kubernetes.findings.managed_namespaces import make_states
 from foretell.kubernetes.findings.policies.evaluation import list_policy_lookup_keys
+from foretell.kubernetes.findings.references import list_undefined_namespaces
 from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.validation.dry_run import (
@@ -48,6 +49,7 @@ from foretell.text.nested import get_map
 
 _ADMISSION_POLICIES = LookupKey(names=("ValidatingAdmissionPolicy",))
 _STORAGE_CLASSES = LookupKey(names=("StorageClass", "provisioner"))
+_NAMESPACES = LookupKey(kind="Namespace")
 _EVERYTHING = LookupKey()
 
 
@@ -70,6 +72,8 @@ def list_lookup_keys(
         key_functions.update(ADMISSION)
 
     keys = list_policy_lookup_keys(base, head) if validates else set()
+    if list_undefined_namespaces(base, head):
+        keys.add(_NAMESPACES)
     for identity in base.objects.keys() | head.objects.keys():
         old = base.objects.get(identity)
         new = head.objects.get(identity)

@@ -8,9 +8,10 @@ The manifests aren't the whole cluster. If an operator, or a chart or directory 
 `new_references.py` checks new references to unknown objects.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from foretell.kubernetes.diff.identity import NAMESPACE
+from foretell.kubernetes.diff.releases import DeployTool
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import (
@@ -30,6 +31,7 @@ from foretell.text.nested import get_field
 
 _PART_NOUNS = {"ConfigMap": "key", "Secret": "key", "Service": "port", "Gateway": "listener"}
 _NO_NAMESPACE = ""
+_BUILT_IN_NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease", "flux-system")
 
 
 def check_removed_objects(cluster: Transition) -> Iterator[RawFinding]:
@@ -151,24 +153,21 @@ def _guess_intended(cluster: Transition, old: Address, new: Address) -> ClusterO
 
 
 def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
-    """Find objects in an undefined namespace whose name is a typo of one that stays in use.
+    """Find objects in a new namespace that no manifest defines.
 
         metadata: {name: flags, namespace: biling}  # was `billing`
 
     The object is deleted from `billing`, and is refused or ends up in the wrong namespace. An
-    entirely new object gets only a note, because Helm or Argo CD may create its namespace.
+    entirely new object, or a name that isn't a typo, gets only a note, because something outside
+    the manifests may create the namespace.
     """
-    old_names = _list_namespaces(cluster.base)
-    new_names = _list_namespaces(cluster.head)
-    lasting_names = sorted(old_names & new_names)
-    for name in sorted(new_names - old_names - {_NO_NAMESPACE}):
-        if is_unresolved(name) or cluster.head.find_namespace_manifest(name):
-            continue
-        intended = next((other for other in lasting_names if is_typo(name, other)), None)
-        if intended is None:
+    lasting_names = sorted(_list_namespaces(cluster.base) & _list_namespaces(cluster.head))
+    for name in list_undefined_namespaces(cluster.base, cluster.head):
+        misplaced = [new for new in cluster.added if new.address.namespace == name]
+        intended = next((other for other in lasting_names if is_typo(name, other)), "")
+        if not intended and not _needs_manifest(cluster, name, misplaced):
             continue
 
-        misplaced = [new for new in cluster.added if new.address.namespace == name]
         removed = {old.identity for old in cluster.removed}
         is_move = any(new.identity._replace(namespace=intended) in removed for new in misplaced)
         is_certain = (
@@ -180,10 +179,31 @@ def check_new_namespaces(cluster: Transition) -> Iterator[RawFinding]:
         message = compose(
             "The manifests don't have the namespace `{}` of {}", name, join_facts(misplaced)
         )
-        message += compose(". Did you mean `{}`?", intended)
+        if intended:
+            message += compose(". Did you mean `{}`?", intended)
         severity = Severity.BREAKS if is_certain else Severity.NOTE
         path = ("metadata", "namespace")
         yield misplaced[0].report(severity, Check.MISSING_OBJECT, path, message)
+
+
+def list_undefined_namespaces(base: ClusterState, head: ClusterState) -> list[str]:
+    """Return the namespaces that get their first object, and are neither defined nor built in."""
+    names = _list_namespaces(head) - _list_namespaces(base) - {_NO_NAMESPACE, *_BUILT_IN_NAMESPACES}
+    return sorted(
+        name for name in names if not is_unresolved(name) and not head.find_namespace_manifest(name)
+    )
+
+
+def _needs_manifest(cluster: Transition, namespace: str, objects: Sequence[ClusterObject]) -> bool:
+    """Return whether the manifests define other namespaces, and nothing else creates this one."""
+    for release in filter(None, (resource.release for resource in objects)):
+        rules = release.deployer_rules
+        needs_it_first = release.deployer and release.deployer.namespace == namespace
+        if (rules.creates_namespace or rules.tool is DeployTool.HELM) and not needs_it_first:
+            return False
+
+    defines_others = any(other.has_manifest for other in cluster.head.list_kind(NAMESPACE))
+    return defines_others and not operators.may_exist_elsewhere(cluster, _NO_NAMESPACE, [namespace])
 
 
 def _list_namespaces(state: ClusterState) -> set[str]:

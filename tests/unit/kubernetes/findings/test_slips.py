@@ -97,7 +97,7 @@ CASES: dict[str, tuple[list[KubeObject], list[KubeObject], str]] = {
         "",
     ),
     "everything moves": ([config("billing")], [config("billings")], ""),
-    "other namespace": ([BILLING], [BILLING, config("billing-2")], ""),
+    "other namespace": ([BILLING], [BILLING, config("billing-2")], "note missing-object"),
     "new selector": ([WEB], [WEB, front("storefrnt")], f"note {NO_PODS}"),
     "new namesake": ([API], [API, front("backend", "api")], f"note {NO_PODS}"),
     "new selector takes over": (
