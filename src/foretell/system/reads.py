@@ -17,7 +17,8 @@ import re
 import sys
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import cache, partial
-from pathlib import Path
+from itertools import takewhile
+from pathlib import Path, PurePosixPath
 from typing import Self
 
 from foretell.frozen import Frozen
@@ -28,6 +29,7 @@ _MAX_LINKS = 40
 _MAX_SEARCHED_BYTES = 1024**2
 _VARIABLE_START = re.compile(r"[{$*?%\[]")
 """The first character of a variable or a wildcard, as in `${ENV}`, `{{ env }}` or `*.yaml`."""
+_PLAIN_NAME = re.compile(r"\w[\w.-]*+")
 _PATH_TO_PARENT = re.compile(
     rb"""
     \. (?<![\w.-]\.) \.           # `..`, unless it continues a word, as in `1..5`
@@ -92,6 +94,9 @@ class FrozenCheckout:
                 return None, tuple(visited)
             pending += target.split("/")[::-1]
         return current, tuple(visited)
+
+    def is_plain_file(self, path: str) -> bool:
+        return self._read_link(path) is None and not self.is_directory(path)
 
     def _find_paths_to_parents(self, path: str) -> list[str] | None:
         """Return the paths such as `../base` in a file, or None for a directory."""
@@ -201,7 +206,7 @@ class Reads:
         """Record the files that an unknown tool may read if it starts at `pattern`.
 
         These are the files below that path, and the paths that they link to or name as `../…`,
-        recursively. A variable or a wildcard in `pattern` matches the rest of any path.
+        recursively. For a variable or a wildcard in `pattern`, see `_expand`.
 
         Args:
             follows_root: Whether a path that leads to the top, as in `cd ..`, adds all files.
@@ -227,6 +232,7 @@ class Reads:
         """Return the files that a pattern may match, or the pattern itself if it's a plain path.
 
         For `envs/prod-${REGION}.yaml`, these are all files whose path starts with `envs/prod-`.
+        For `sites/${SITE}/app`, they're the files in any directory `app` below `sites`.
         """
         fixed_prefix, *variable_part = _VARIABLE_START.split(pattern, maxsplit=1)
         if not variable_part:
@@ -238,7 +244,14 @@ class Reads:
             return [pattern]
 
         real_prefix = posixpath.join(directory, name_prefix)
-        return [file for file in self.list_files(directory) if file.startswith(real_prefix)]
+        files = [file for file in self.list_files(directory) if file.startswith(real_prefix)]
+        if not pattern.startswith("${", len(fixed_prefix)):
+            return files  # an ApplicationSet can deploy any parent of its generator's matches
+
+        last_names = list(takewhile(_PLAIN_NAME.fullmatch, reversed(PurePosixPath(pattern).parts)))
+        fixed_end = posixpath.join("/", *reversed(last_names), "")
+        is_plain = self._checkout.is_plain_file  # a link or a submodule may lead to a match
+        return [file for file in files if fixed_end in f"/{file}/" or not is_plain(file)]
 
 
 class Changes(Frozen):

@@ -38,6 +38,15 @@ def test_possible_inputs_are_the_files_below_and_those_they_name(
     }
 
 
+def test_a_variable_keeps_the_end_of_its_path_and_follows_links(tmp_path: Path) -> None:
+    matches = {"sites/eu/old/app/a": "", "sites/us/west/old/app/a": "", "linked/old/app/a": ""}
+    others = {"sites/eu/old/apps/a": "", "sites/eu/new/app/a": ""}
+    write_files(tmp_path, {**matches, **others, "sites/asia": Path("../linked")})
+    reads = Reads(tmp_path)
+    reads.add_possible_inputs("sites/${SITE}/old/app")
+    assert {path for path in reads.paths if (tmp_path / path).is_file()} == {*matches}
+
+
 @pytest.fixture
 def checkouts(tmp_path: Path) -> PlannedCheckouts:
     return PlannedCheckouts(
