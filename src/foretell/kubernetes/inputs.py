@@ -55,6 +55,8 @@ class Inputs(Frozen):
         has_remote_charts: It also reads a remote chart, whose content is unknown here.
         has_remote_files: The same for other remote files.
         watched: Files and directories whose change affects it, although it doesn't read them.
+        loaded: Files of its chart that no template refers to. Their change affects it only if it
+            may use `.Files`, or if its renders differ.
         excluded: Files and directories that it finds, but leaves out on purpose.
         includes_charts: `paths` includes the local charts of its HelmReleases, which are unchanged.
     """
@@ -65,6 +67,7 @@ class Inputs(Frozen):
     has_remote_charts: bool = False
     has_remote_files: bool = False
     watched: frozenset[str] = frozenset()
+    loaded: frozenset[str] = frozenset()
     excluded: frozenset[str] = frozenset()
     includes_charts: bool = False
 
@@ -76,6 +79,7 @@ class Inputs(Frozen):
             has_remote_charts=self.has_remote_charts or other.has_remote_charts,
             has_remote_files=self.has_remote_files or other.has_remote_files,
             watched=self.watched | other.watched,
+            loaded=self.loaded | other.loaded,
             excluded=self.excluded | other.excluded,
             includes_charts=self.includes_charts or other.includes_charts,
         )
@@ -87,7 +91,8 @@ class Inputs(Frozen):
     def are_changed_by(self, changes: Changes) -> bool:
         """Return whether one of the inputs differs between the revisions."""
         is_watched = any(
-            path in changes.files or path in changes.directories for path in self.watched
+            path in changes.files or path in changes.directories
+            for path in self.watched | self.loaded
         )
         return is_watched or not self.paths.isdisjoint(changes.paths)
 

@@ -2,13 +2,17 @@
 
 import pytest
 
-from tests.support.everyday.lists import list_changes
+from tests.support.everyday.lists import list_changes, write_inventory, write_manifest
 from tests.support.everyday.manifests import config_map, write
-from tests.support.everyday.plans import Shop
+from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import write_flux
+from tests.support.everyday.sources import CHART, TEMPLATE
 from tests.support.git import Files
 
 SOURCE = {"kind": "GitRepository", "name": "flux-system"}
+PLACEHOLDER = write_manifest("v1", "ConfigMap", "b", data={"a": "{{ required `a` .Values.a }}"})
+RANDOM = write_manifest("v1", "Secret", "c", stringData={"a": "{{ randAlphaNum 20 }}"})
+READ = '{{ .Files.Get (printf "values-%s.yaml" .Values.a) }}'
 
 
 def write_kustomization(name: str, path: str) -> str:
@@ -45,3 +49,59 @@ async def test_a_path_with_a_variable_reaches_only_what_its_matches_refer_to(
 
     assert "prod: modify ConfigMap/web" in list_changes(run)
     assert ("{SITE}" in run.comment) is is_reached, run.comment
+
+
+async def edit_prod_values(shop: Shop, files: Files) -> Run:
+    chart = CHART | {
+        TEMPLATE: write_manifest("v1", "ConfigMap", "web", data={"color": "{{ .Values.color }}"}),
+        "chart/values-prod.yaml": "color: red",
+        "chart/values-test.yaml": "color: green",
+    }
+    edits = {"chart/values-prod.yaml": "color: blue"}
+    return await shop.plan({**chart, **files}, edits, "--no-validate")
+
+
+@pytest.mark.parametrize("template", [PLACEHOLDER, f"{PLACEHOLDER}---\n{RANDOM}", "{{ fail `a` }}"])
+async def test_a_values_file_doesnt_reach_the_charts_other_targets(
+    shop: Shop, template: str
+) -> None:
+    run = await edit_prod_values(shop, {"chart/templates/b.yaml": template})
+
+    assert "values-prod.yaml" in run.comment
+    assert "values-test.yaml" not in run.comment
+
+
+@pytest.mark.parametrize(
+    "reader",
+    [
+        {"chart/templates/c.yaml": READ},
+        {"chart/values-test.yaml": f"script: '{READ}'"},
+        {
+            "chart/Chart.yaml": CHART["chart/Chart.yaml"]
+            + "\ndependencies: [{name: lib, version: 1.0.0, repository: 'file://../lib'}]",
+            "lib/Chart.yaml": "{apiVersion: v2, name: lib, version: 1.0.0, type: library}",
+            "lib/templates/_a.tpl": "{{ define `a` }}" + READ + "{{ end }}",
+        },
+    ],
+)
+async def test_a_chart_that_reads_files_stays_unknown(shop: Shop, reader: Files) -> None:
+    run = await edit_prod_values(shop, {"chart/templates/b.yaml": PLACEHOLDER, **reader})
+
+    assert "**Unknown** with `values-test.yaml`" in run.comment
+
+
+async def test_values_outside_of_the_chart_can_read_its_files(shop: Shop) -> None:
+    entry = {"environments": ["test"], "valuesFiles": ["../test.yaml"]}
+    files = {"chart/templates/b.yaml": "{{ fail `a` }}", "test.yaml": f"script: '{READ}'"}
+
+    run = await edit_prod_values(shop, files | write_inventory({"chart": entry}))
+
+    assert "test" in [target["environmentName"] for target in run.targets]
+
+
+async def test_a_checksum_of_the_whole_chart_changes_on_each_target(shop: Shop) -> None:
+    template = write_manifest("v1", "ConfigMap", "b", data={"a": "{{ toJson . | sha256sum }}"})
+
+    run = await edit_prod_values(shop, {"chart/templates/b.yaml": template})
+
+    assert "test: modify ConfigMap/b" in list_changes(run)

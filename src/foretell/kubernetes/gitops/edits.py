@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.chart_versions import ChartVersion, digest_stable_lines
+from foretell.kubernetes.diff.chart_versions import ChartVersion
 from foretell.kubernetes.gitops.pairs import FileEffects, Render, SourcePair, SourcePairs
 from foretell.kubernetes.helm.edits import (
     ChartFile,
@@ -46,7 +46,7 @@ class EditTracer(Frozen):
 
     async def trace(self, pairs: SourcePairs) -> SourcePairs:
         """Return the pairs, with the `effects` of each affected one."""
-        has_diff = any(map(_changes_objects, pairs.affected))
+        has_diff = any(pair.changes_objects for pair in pairs.affected)
         changes_values = any(map(_changes_values, pairs.affected))
 
         traced = []
@@ -56,7 +56,7 @@ class EditTracer(Frozen):
                 continue
 
             paths = pair.changed_files
-            if not pairs.tracks_files and _list_directories(pair) and not _changes_objects(pair):
+            if not pairs.tracks_files and _list_directories(pair) and not pair.changes_objects:
                 paths = await self._run(_compare_charts, _list_directories(pair))
             files = await self._classify(pair, paths)
             effects = await self._trace_charts(pair, files)
@@ -119,7 +119,7 @@ class EditTracer(Frozen):
 
 def _select_shown(pair: SourcePair, files: Mapping[str, ChartFile]) -> frozenset[str]:
     """Return the files that a changed object of the source may come from."""
-    if not (files and _changes_objects(pair)):
+    if not (files and pair.changes_objects):
         return frozenset()
 
     old, new = ({item for chart in side for item in chart.outputs.items()} for side in pair.charts)
@@ -173,13 +173,3 @@ def _has_only_charts(render: Render) -> bool:
 def _changes_values(pair: SourcePair) -> bool:
     old, new = pair.charts
     return [chart.values for chart in old] != [chart.values for chart in new]
-
-
-def _changes_objects(pair: SourcePair) -> bool:
-    def digest_objects(render: Render | None) -> Mapping[str, str]:
-        if render is None:
-            return {}
-        first = [(obj.title, obj.text) for obj in render.objects]
-        return digest_stable_lines(first, [(obj.title, obj.text) for obj in render.second_render])
-
-    return digest_objects(pair.base) != digest_objects(pair.head)

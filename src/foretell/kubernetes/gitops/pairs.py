@@ -13,7 +13,7 @@ from typing import Any, Self
 import msgspec
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.diff.chart_versions import ChartVersion, ClusterRead
+from foretell.kubernetes.diff.chart_versions import ChartVersion, ClusterRead, digest_stable_lines
 from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.diff.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import UnrenderedPolicies
@@ -213,6 +213,20 @@ class SourcePair(Sides[Render]):
     def charts(self) -> tuple[Sequence[ChartVersion], Sequence[ChartVersion]]:
         """The charts of the base and of the head."""
         return self.base.charts if self.base else (), self.head.charts if self.head else ()
+
+    @property
+    def changes_objects(self) -> bool:
+        """Whether the renders differ in more than their random lines."""
+
+        def digest_objects(render: Render | None) -> Mapping[str, str]:
+            if render is None:
+                return {}
+            first = [(obj.title, obj.text) for obj in render.objects]
+            return digest_stable_lines(
+                first, [(obj.title, obj.text) for obj in render.second_render]
+            )
+
+        return digest_objects(self.base) != digest_objects(self.head)
 
     @property
     def is_incomplete_or_empty(self) -> bool:

@@ -25,14 +25,14 @@ class _ChartScan(Frozen):
 async def find_chart_inputs(finder: InputFinder, root: Path, path: str) -> Inputs:
     """Return the inputs of the chart at `path`.
 
-    A file such as `values-prod.yaml`, which no template seems to read, is only `watched`: an edit
+    A file such as `values-prod.yaml`, which no template seems to read, is only `loaded`: an edit
     renders the chart again, but that render doesn't count as showing the edit's effect.
     """
     inputs, scan = await finder.run(root, _record_chart, path)
     return replace(
         inputs,
         paths=inputs.paths - scan.unused_data_files,
-        watched=scan.unused_data_files,
+        loaded=scan.unused_data_files,
         has_remote_charts=scan.has_remote_dependencies,
     )
 

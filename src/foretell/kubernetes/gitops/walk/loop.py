@@ -170,7 +170,8 @@ def _group_by_render(state: WalkState) -> list[list[Node]]:
     finished = {_make_render_key(node): node for node in state.nodes if node.render}
     groups: dict[_RenderKey | Node, list[Node]] = {}
     for node in state.pending:
-        if state.is_affected(node) or state.renders_all:
+        may_differ = state.reasons[node.fingerprint] in (RenderReason.AFFECTED, RenderReason.LOADED)
+        if may_differ or state.renders_all:
             groups[node] = [node]
             continue
 

@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
 
+from foretell.frozen import replace
 from foretell.kubernetes.argocd.clusters import may_use_clusters
 from foretell.kubernetes.diff.deleted_scopes import DeletedScope
 from foretell.kubernetes.findings.surroundings import LookupKey
@@ -23,6 +24,7 @@ from foretell.kubernetes.flux.references import (
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.compare.application_names import APPLICATION_KINDS
 from foretell.kubernetes.gitops.pairs import PEER_KIND, list_objects
+from foretell.kubernetes.gitops.problem_changes import list_differing_problems
 from foretell.kubernetes.gitops.walk.cluster_facts import reads_cluster_apis
 from foretell.kubernetes.gitops.walk.own_repositories import find_missing_repositories
 from foretell.kubernetes.gitops.walk.related import (
@@ -37,6 +39,7 @@ from foretell.kubernetes.gitops.walk.word_search import (
     may_define_clusters,
     may_deploy_files,
     may_provide_any,
+    may_read_chart_files,
     may_refer_to_any,
 )
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -77,6 +80,7 @@ def _list_selectors(state: WalkState) -> Iterator[_Selector]:
     # By the specs of the deployers. A pending render may still complete or add some.
     if state.pending:
         return
+    yield _select_readers_of_loaded_files
     yield _select_missing_definitions
     yield _select_releases_of_unclear_repositories
     yield _select_cluster_secrets
@@ -102,9 +106,33 @@ def _list_selectors(state: WalkState) -> Iterator[_Selector]:
 
 async def _select_changed_inputs(state: WalkState) -> Reasons:
     """The sources that read a changed file, or all if the changed files are unknown."""
-    nodes = state.nodes
-    if state.finder:
-        nodes = [node for node in nodes if node.inputs.are_changed_by(state.finder.changes)]
+    if state.finder is None:
+        return with_reason(state.nodes, RenderReason.AFFECTED)
+
+    changes = state.finder.changes
+    nodes = [node for node in state.nodes if node.inputs.are_changed_by(changes)]
+    readers = [
+        node for node in nodes if replace(node.inputs, loaded=frozenset()).are_changed_by(changes)
+    ]
+    return with_reason(nodes, RenderReason.LOADED) | with_reason(readers, RenderReason.AFFECTED)
+
+
+async def _select_readers_of_loaded_files(state: WalkState) -> Reasons:
+    """The charts that may read a changed file with `.Files`, or that do, as by `toJson .`."""
+    nodes = [
+        node for node in state.nodes if state.reasons.get(node.fingerprint) is RenderReason.LOADED
+    ]
+    if not (nodes and state.finder):
+        return {}
+
+    inputs = {node.fingerprint: node.inputs for node in nodes}
+    readers = await state.finder.select(state.finder.changes.head, inputs, may_read_chart_files)
+    differing = {
+        pair.source.key
+        for pair in state.pairs.pairs
+        if pair.changes_objects or list_differing_problems(pair)
+    }
+    nodes = [node for node in nodes if node.fingerprint in readers or node.source.key in differing]
     return with_reason(nodes, RenderReason.AFFECTED)
 
 

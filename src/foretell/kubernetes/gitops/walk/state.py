@@ -41,6 +41,7 @@ class RenderReason(StrEnum):
     Some reasons also change how it's rendered:
 
         AFFECTED          each side has its own render, with the file of each object
+        LOADED            each side has its own render
         UNPAIRED          the render has the file of each object
         `is_for_checks`   random values aren't detected
         `uses_budget`     a remote chart counts towards the limit in `related.py`
@@ -50,6 +51,7 @@ class RenderReason(StrEnum):
     """
 
     AFFECTED = "the change affects it"
+    LOADED = "its chart has a changed file that no template refers to"
     ALL = "this plan renders all sources"
     DEPLOYS_FILES = "it may deploy other files of this repository"
     UNPAIRED = "the change adds, edits or removes its deployer"
