@@ -261,8 +261,7 @@ class ReportLayout:
     @cached_property
     def guess_notice(self) -> str:
         """A line that points to the list of targets if a shown target is guessed, or else ""."""
-        has_list = any(rollup.names and rollup.names.is_listed for rollup in self.report.targets)
-        if has_list or not any(map(is_guessed, self.targets)):
+        if self.destinations.has_list or not any(map(is_guessed, self.targets)):
             return ""
         return "Foretell guessed what you deploy. For exact plans, run `foretell init`."
 

@@ -69,6 +69,7 @@ class Destinations:
     def __init__(self, targets: Sequence[TargetRollup], deployment: str = "") -> None:
         self._counted: dict[str, dict[frozenset[str], tuple[str, str]]] = {}
         self._deployment = deployment
+        self.has_list = any(rollup.names and rollup.names.is_listed for rollup in targets)
         self._targets_by_id = {rollup.target.id: rollup for rollup in targets}
         self._root_names = _name_unnamed_clusters(targets)
         self._remote_names = {

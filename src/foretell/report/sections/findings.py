@@ -23,6 +23,7 @@ from foretell.model.rollup import TargetRollup
 from foretell.model.summary_text import format_denial_note
 from foretell.model.verdict import Verdict
 from foretell.prose import ObjectKey, Text
+from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.sentences import Verb, join_objects, wrap_names
 from foretell.report.sections.headline_model import Clause, DisplayStatus
@@ -128,19 +129,24 @@ def list_finding_lines(
 ) -> list[FindingLine]:
     """Return a line for each distinct finding, except for restarts and standing notes."""
     causes_by_message = find_causes(files)
-    by_problem = defaultdict[tuple[FindingLine, Text], list[_Entry]](list)
+    by_problem = defaultdict[tuple[FindingLine, Text, bool], list[_Entry]](list)
     patterns = _find_name_patterns(targets, destinations)
     for rollup in targets:
         for finding in _list_alerting_findings(rollup):
             causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
             line = _make_line(finding, _describe_check(finding, rollup))
             line = line._replace(text="", causes=causes, fails_check=_blocks(finding, rollup))
+            # With a list, a path that isn't in it is probably not deployed.
+            is_guess = destinations.has_list and _is_standalone(rollup) and not line.fails_check
+            if is_guess and line.severity is Severity.FAILS:
+                line = line._replace(severity=Severity.BREAKS)
+
             name = destinations.identify(finding.about).styled if finding.about else ""
             problem = _identify_problem(finding).substitute(patterns)
-            by_problem[line, problem].append(_Entry(name, rollup, finding))
+            by_problem[line, problem, is_guess].append(_Entry(name, rollup, finding))
 
     lines = []
-    for (line, _), entries in by_problem.items():
+    for (line, _, is_guess), entries in by_problem.items():
         pairs = [(entry.name, entry.rollup) for entry in entries]
         merged_names = destinations.merge_names(pairs)
         by_name = defaultdict[str, list[_Entry]](list)
@@ -149,11 +155,17 @@ def list_finding_lines(
 
         for names, affected in destinations.group_by_scopes(pairs):
             merged = _merge_findings(line, {name: by_name[name] for name in names}, patterns)
+            if is_guess:
+                merged = merged._replace(claim=None)
             link = DiffLink(affected[0].target.id, by_name[names[0]][0].finding.object)
             lines.append(
                 merged._replace(link=link).at(affected, destinations.locate_object(affected))
             )
     return sort_lines(lines)
+
+
+def _is_standalone(rollup: TargetRollup) -> bool:
+    return any(diagnostic.reason is Reason.RENDERED_STANDALONE for diagnostic in rollup.diagnostics)
 
 
 def _list_alerting_findings(rollup: TargetRollup) -> Iterator[Finding]:
