@@ -38,7 +38,7 @@ class Coverage(StrEnum):
     CONFIGURATION = "configuration"
     """The file configures Foretell itself: it's part of the inventory, or a policy rule."""
     NOT_COVERED = "not-covered"
-    """The file looks like deployment input, but no plan shows its effect."""
+    """The file looks like deployment input, but no plan covers it."""
     OTHER_DEPLOYMENT = "other-deployment"
     """The file may belong to a deployment that the user didn't select."""
     EXCLUDED = "excluded"
@@ -55,6 +55,8 @@ class ChangedFile:
         path: Relative to the repository's root.
         targets: The targets that read the file.
         note: Text for the report: why the file isn't planned, or an effect that no diff shows.
+        advice: How to get an uncovered file planned.
+        directory: The chart or overlay of an unread file, if it has one below the root.
         updates: The file's changed chart dependencies.
         charts: Only in old rows: the `updates` as text, such as `redis 1.9.0 → 2.0.0`.
         is_unread: Whether it may be deployment input, but no target reads it, not even a disabled
@@ -87,6 +89,8 @@ class ChangedFile:
     causes: tuple[tuple[str, int], ...] = ()
     is_overridden: bool = False
     updates: tuple[Update, ...] = ()
+    advice: str = ""
+    directory: str = ""
 
     def __post_init__(self) -> None:
         if self.charts:

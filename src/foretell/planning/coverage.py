@@ -42,7 +42,7 @@ from foretell.text.wording import join_names
 
 _FILE_FROM_VARIABLE = re.compile(r'[eE]nv "[^\n]{0,80}?\.ya?ml')
 """Matches a helmfile's `{{ env "VALUES" | default "dev.yaml" }}`, which can select any file."""
-_PASSED_NOTE = "your CI may pass it to helm, but no plan has that release: review it yourself"
+_PASSED_NOTE = "your CI may pass it to helm, but no plan has that release"
 _NEWLY_LISTED_NOTE = "only this pull request's inventory plans it: merge that change first"
 
 
@@ -150,9 +150,9 @@ def flag_edited_pipelines(
     notes = {}
     for path in select_edited_pipelines(repository, candidates) if candidates else ():
         if runs_deploying_command(repository, path):
-            notes[path] = "a plan doesn't run it: review it yourself"
+            notes[path] = "a plan doesn't run it"
         elif named := _select_target_inputs(change, reports, list_named_files(repository, path)):
-            notes[path] = f"it names `{min(named)}`, and a plan doesn't run it: review it yourself"
+            notes[path] = f"it names `{min(named)}`, and a plan doesn't run it"
 
     return tuple(
         ChangedFile(file.path, Coverage.NOT_COVERED, note=notes[file.path])

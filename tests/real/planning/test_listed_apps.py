@@ -58,7 +58,7 @@ async def test_an_unlisted_path_is_rendered_but_not_covered(plan: Plan) -> None:
 
     assert (run.code, run.uncovered_paths) == (0, ["k8s/prod/web.yaml"])
     assert "(if deployed)" in run.document["headline"]
-    assert "`discovery.apps`" in run.changed_files["k8s/prod/web.yaml"]["note"]
+    assert "`discovery.apps`" in run.changed_files["k8s/prod/web.yaml"]["advice"]
 
 
 async def test_a_pattern_matches_an_application_beside_its_kustomization(shop: Shop) -> None:
@@ -171,7 +171,7 @@ async def test_a_flux_object_beside_a_listed_kustomization_must_be_listed(shop: 
     run = await shop.plan(files | inventory, {"roots/core/sync.yaml": write_sync("1Gi")})
 
     assert run.risk == "unknown"
-    assert "list it in `discovery.apps`" in run.changed_files["roots/core/sync.yaml"]["note"]
+    assert "`discovery.apps`" in run.changed_files["roots/core/sync.yaml"]["advice"]
 
 
 async def test_a_headline_counts_only_the_releases_whose_objects_change(shop: Shop) -> None:

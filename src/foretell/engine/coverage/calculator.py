@@ -39,6 +39,7 @@ from foretell.model.update import Update
 from foretell.model.versions import list_new_dependencies
 from foretell.policy.suite_files import is_example_of, is_rule_file, read_example
 from foretell.text.diff.fields import LocatedValue, find_field_changes
+from foretell.text.paths import list_parents
 from foretell.text.yaml import load_documents
 
 _NON_KUBERNETES_TYPES = (
@@ -125,11 +126,15 @@ class CoverageCalculator:
         return ChangedFile(
             path,
             Coverage.NOT_COVERED,
-            note=f"{input_type}; no planned deployment reads it: review it yourself",
+            note=f"{input_type}; no planned deployment reads it",
             is_unread=True,
             input_type=str(input_type),
             may_have_objects=may_have_objects(input_type),
+            directory=next(filter(self._is_chart_or_overlay, list_parents(path)), ""),
         )
+
+    def _is_chart_or_overlay(self, directory: str) -> bool:
+        return any(name in _FILES_WITH_CHARTS for name in self._files.list_names(directory))
 
     def _is_configuration(self, path: str) -> bool:
         """Return whether a file is a policy rule or a part of the inventory."""

@@ -12,6 +12,7 @@ input isn't covered, even if a fallback render shows its change.
 """
 
 import fnmatch
+import os
 from collections.abc import Sequence, Set
 from pathlib import Path
 
@@ -31,7 +32,7 @@ from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any
 
 _VALUES_TYPES = (InputType.VALUES, InputType.YAML)
-_LIST_ADVICE = "list it in `discovery.apps` if it's deployed on its own, or else exclude it"
+_LIST_ADVICE = "list each path in `discovery.apps` if it's deployed on its own, or else exclude it"
 
 
 def find_listed_files(change: PlannedChange) -> frozenset[str]:
@@ -86,7 +87,9 @@ def mark_excluded(draft: DraftReport, ignored_globs: Sequence[str]) -> DraftRepo
     return replace(draft, files=tuple(files))
 
 
-def keep_uncovered(draft: DraftReport, before_fallback: Sequence[ChangedFile]) -> DraftReport:
+def keep_uncovered(
+    draft: DraftReport, before_fallback: Sequence[ChangedFile], head: Path
+) -> DraftReport:
     """Report the Kubernetes input that no listed target reads, whatever a fallback has shown."""
     files = []
     for old, new in zip(before_fallback, draft.files, strict=True):
@@ -94,7 +97,8 @@ def keep_uncovered(draft: DraftReport, before_fallback: Sequence[ChangedFile]) -
         if old.is_unread and old.coverage is Coverage.NOT_COVERED and can_be_listed:
             has_explanation = new.coverage is Coverage.NOT_COVERED and new.note != old.note
             cause = new.note if has_explanation else f"{old.input_type}; no listed target reads it"
-            new = replace(old, targets=new.targets, note=f"{cause}; {_LIST_ADVICE}")
+            advice = _LIST_ADVICE if os.path.lexists(head / old.path) else ""
+            new = replace(old, targets=new.targets, note=cause, advice=advice)
         files.append(new)
     return replace(draft, files=tuple(files))
 

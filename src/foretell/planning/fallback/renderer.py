@@ -93,7 +93,9 @@ async def render_remaining_files(
         unrendered = {**_find_unrecognized_files(draft, ignored_globs), **unrendered}
     draft = await _render_without_deployers(change, planner, draft, unrendered)
 
-    return keep_uncovered(draft, before_standalone) if change.lists_apps else draft
+    if change.lists_apps:
+        draft = keep_uncovered(draft, before_standalone, change.changes.head)
+    return draft
 
 
 def _dismiss_other_repositories(

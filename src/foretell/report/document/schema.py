@@ -304,10 +304,13 @@ class TerraformPlanDocument(Document, kw_only=True):
 class ChangedFileDocument(Document, kw_only=True):
     """A changed file, and the ids of the plan's targets that read it.
 
-    `blocks` is set if it fails the check, because no rule can see its effect.
+    `blocks` is set if it fails the check, because no rule can see its effect. An uncovered file
+    may have `advice`, and the `directory` of its chart or overlay.
     """
 
     blocks: Omittable[bool] = UNSET
+    advice: Omittable[str] = UNSET
+    directory: Omittable[str] = UNSET
 
 
 @derive(PlanReport, omit="deployment_id deployment_slug deployment_name tag url")

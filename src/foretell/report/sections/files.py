@@ -4,6 +4,7 @@ A file is *covered* if a planned target reads it. An uncovered file that looks l
 gets an alert, because it may have an effect that the report doesn't show.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from foretell.model.changed_file import ChangedFile, Coverage
@@ -67,7 +68,7 @@ def _list_uncovered_lines(report: CommitReport) -> Iterator[FindingLine]:
             Severity.FAILS,
             "Blocked",
             ": no target reads these changed files, so mandatory rules can't see their effect",
-            items=tuple(map(_format_file, blocking)),
+            items=tuple(_list_items(blocking)),
             claim=Clause(f"No rule can check {_join_files(blocking)}", DisplayStatus.BLOCKED),
             fails_check=True,
             advice=advice if report.lists_files else "",  # a server's own inventory has no branch
@@ -75,17 +76,23 @@ def _list_uncovered_lines(report: CommitReport) -> Iterator[FindingLine]:
 
     if others := [file for file in report.uncovered_files if not file.blocks]:
         claim = Clause(f"Can't tell: no plan covers {_join_files(others)}", DisplayStatus.UNKNOWN)
-        yield FindingLine(
-            Severity.BREAKS,
-            "Not covered",
-            ": no plan shows the effect of these changed files:",
-            items=tuple(map(_format_file, others)),
-            claim=claim,
-        )
+        for advice in dict.fromkeys(file.advice for file in others):
+            text = f": {advice or 'review these changed files yourself'}:"
+            items = tuple(_list_items([file for file in others if file.advice == advice]))
+            yield FindingLine(Severity.BREAKS, "Not covered", text, items=items, claim=claim)
 
 
-def _format_file(file: ChangedFile) -> str:
-    return f"{_quote_path(file)} ({file.note})" if file.note else _quote_path(file)
+def _list_items(files: Sequence[ChangedFile]) -> Iterator[str]:
+    """Yield one item for the files of a chart or overlay that have the same note."""
+    groups = defaultdict[tuple[str, str], list[ChangedFile]](list)
+    for file in files:
+        groups[file.directory or file.path, file.note].append(file)
+
+    for (path, note), group in groups.items():
+        name = _quote_path(group[0])
+        if group[1:]:
+            name = f"{len(group)} files in {format_code(path, limit=len(path))}"
+        yield f"{name} ({note})" if note else name
 
 
 def _quote_path(file: ChangedFile) -> str:
