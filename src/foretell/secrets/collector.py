@@ -151,8 +151,8 @@ class Collector(Walker):
         """Collect a value such as the `abc` in `password: abc` or `passwords: {db: abc}`."""
         self.walk(value)
         text = self._decode_and_collect_base64(value)
-        is_guess = self.names.is_secret(key) and self.names.get_override(key) is None
-        if is_guess and not is_password_name(key) and text == value and is_name(text):
+        may_be_a_name = self.names.is_secret(key) and self.names.get_override(key) is None
+        if may_be_a_name and not is_password_name(key) and text == value and is_name(text):
             self._collection.guesses.add(text, is_password=True)
         else:
             self._collect_text(text, key, is_under_secret_name=True)

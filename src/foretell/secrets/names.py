@@ -119,8 +119,8 @@ NAMING_ATTRIBUTE: Final = (
 _VARIABLE_OR_HEADER: Final = re.compile(
     r"[A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+|(?:Proxy-)?Authorization|(?:Set-)?Cookie"
 )
-# `_dbpassword_` or `_db_pw_2_`, but not `_password_env_`.
-_PASSWORD_NAME: Final = re.compile(r"(?:pass[a-z\d]*|_pwd?\d*)_(?:\d+_)?\Z")
+# `_dbpassword_prod_` or `_db_pw_2_`, but not `_secret_`.
+_PASSWORD_NAME: Final = re.compile(r"pass|_pwd?\d*+_")
 _MAX_NAME_LENGTH: Final = 200
 # Before and after `CA` in `clientCASecret`, but nowhere in `PASSWORD`.
 _CAMEL_CASE_BOUNDARY: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")

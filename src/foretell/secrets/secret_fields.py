@@ -25,7 +25,7 @@ from foretell.secrets.names import (
 )
 from foretell.secrets.randomness import resembles_name
 from foretell.secrets.readable import is_name, is_ordinary_setting
-from foretell.secrets.tracing import is_prose, may_be_credential
+from foretell.secrets.tracing import may_be_credential
 
 _JSON_SCHEMA_TYPES: Final = ("string", "object", "array", "integer", "number", "boolean")
 
@@ -57,7 +57,9 @@ _SECRET_REF_KEY: Final = re.compile(
 # Normalized keys that select an entry of a Secret: `_password_secret_key_`, but not `_secret_key_`.
 _PASSWORD_REF_KEY: Final = re.compile(r"_passwords?_secret_(?:[a-z]+_)?key_\Z")
 # Likewise for the entry that holds a key: `_api_key_key_`, but not `_key_encryption_key_`.
-_KEY_REF_KEY: Final = re.compile(r"key_(?:id_)?key_\Z")
+_KEY_REF_KEY: Final = re.compile(r"_(?:api)?key_(?:id_)?key_\Z")
+# The start of a description: `secretRef is Optional`, but not the label `client secret`.
+_CLAUSE: Final = re.compile(r"(\S++) (?:is|are) [a-zA-Z]++")
 
 
 class _Condition(Enum):
@@ -189,9 +191,11 @@ def _is_reference_key(key: str, fields: Mapping[str, Any]) -> bool:
 
 def _is_sentence(key: str, value: Any) -> bool:
     """Return whether a field is a sentence with a colon: `token is optional: it's for the API`."""
-    if " " not in key or any(map(is_password_name, key.split())):
+    clause = _CLAUSE.fullmatch(key)
+    if not (clause and isinstance(value, str) and " " in value):
         return False
-    return isinstance(value, str) and is_prose(value)
+    is_plain = not (is_password_name(key) or any(map(may_be_credential, value.split())))
+    return is_non_secret_key(clause[1]) or is_plain
 
 
 def _is_plain_path(value: Any) -> bool:

@@ -22,7 +22,6 @@ from foretell.secrets.documents import list_unquoted_parts
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.object_names import ObjectNames
 from foretell.secrets.randomness import find_random_words, find_tokens
-from foretell.secrets.tracing import is_prose
 from foretell.text.encoded_text import decode_text
 
 # A line such as `Bearer TOKEN`, `NAME=TOKEN` or `db:5432:shop:me:PASSWORD`, but not `https://host`.
@@ -102,8 +101,7 @@ class SecretSet:
         # The excerpt may include a prefix (`user:`, `Bearer `, or a line with YAML's `|`) or a
         # comment, which a copy of the secret wouldn't have.
         if text.count("\n") <= 1:
-            if not is_prose(text):
-                self.add(_PREFIX_SEPARATOR.split(text)[-1])
+            self.add(_PREFIX_SEPARATOR.split(text)[-1])
             self.add(_TRAILING_COMMENT.split(text)[0].strip(" \"'"))
 
     def is_identifier(self, text: str) -> bool:

@@ -40,8 +40,6 @@ _URL_HOST: Final = re.compile(r"(?<=://)[a-z\d.-]++(?=(?::\d++)?(?:/|\s|$))")
 _CONNECTION_KEY: Final = re.compile(r"(?i)(?:host|user|login|database|db|bucket)_?(?:name)?\Z")
 # Keys that suggest a secret only if their value ends up in a Secret: `bindpw`, but not `receiver`.
 SUSPICIOUS_KEY: Final = re.compile(r"(?i)(?:pw|pass|pin|salt|seed|pepper|phrase|community)\Z")
-_FUNCTION_WORDS: Final = frozenset({"a", "an", "the", "is", "of", "to", "for"})
-_MIN_PROSE_WORDS: Final = 4
 
 
 class RenderInputs:
@@ -140,13 +138,6 @@ def may_be_credential(text: str) -> bool:
     # `is_random` expects no separators, so turn `team-billing` into `TeamBilling`.
     camel_case = "".join(word[0].upper() + word[1:] for word in _LETTERS.findall(text))
     return is_random(camel_case)
-
-
-def is_prose(text: str) -> bool:
-    """Return whether a text reads like a sentence, and none of its words may be a credential."""
-    words = text.split()
-    is_sentence = len(words) >= _MIN_PROSE_WORDS and not _FUNCTION_WORDS.isdisjoint(words)
-    return is_sentence and not any(map(may_be_credential, words))
 
 
 def _list_possible_credentials(value: str) -> list[str]:

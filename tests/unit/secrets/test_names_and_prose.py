@@ -52,7 +52,7 @@ def test_a_key_itself_is_secret(key: str) -> None:
         "secretFile is Optional: SecretFile is the path to key ring, default is /etc/ceph/a.secret",
         "passwordRef is optional: points to the object for OpenStack.",
         "Token is required: it's sent to the plugin scripts.",
-        "API key: The name of an entry in OpenStack",
+        "tokenRef is Optional: points at base64-encoded credentials for OpenStack",
     ],
 )
 def test_a_description_is_not_an_assignment(text: str) -> None:
@@ -62,10 +62,9 @@ def test_a_description_is_not_an_assignment(text: str) -> None:
     assert "***" not in diff
 
 
-def test_the_last_word_of_a_masked_sentence_is_readable_elsewhere() -> None:
-    diff = show(custom({"note": "password: the one for OpenStack."}), copy("OpenStack."))
-    assert "password: ***" in diff
-    assert "run OpenStack." in diff
+def test_a_copy_of_the_last_word_of_a_labeled_secret_is_masked() -> None:
+    secret = make("v1/Secret", "db", stringData={"a": "token: the one for prod is plum-harbor"})
+    assert_absent("plum-harbor", show(secret, copy("plum-harbor")))
 
 
 @pytest.mark.parametrize(
@@ -77,6 +76,8 @@ def test_the_last_word_of_a_masked_sentence_is_readable_elsewhere() -> None:
         ("Admin password", "the cat is on a roof"),
         ("the passphrase is", "The cat is on a roof."),
         ("secret recovery phrase", "abandon ability able about"),
+        ("client secret", "the cat is on a roof"),
+        ("token is optional", "it is still plum7-harbor"),
         ("secret", "the cat is on a roof"),
     ],
 )
@@ -110,6 +111,7 @@ def test_a_guess_that_the_render_uses_as_a_name_is_readable(key: str, spec: Any)
         make("v1/Secret", "db", data={"a": b64encode(f"v1|id{NAME}x".encode()).decode()}),
         custom({"password": NAME}, "other"),
         custom({"DB_PWD": NAME}, "other"),
+        custom({"DB_PASSWORD_PROD": NAME}, "other"),
         custom({"passwords": {"db": NAME}}, "other"),
         custom({"env": [{"name": "CLIENT_SECRET", "value": NAME}]}, "other"),
         custom({"args": ["--secret", NAME]}, "other"),

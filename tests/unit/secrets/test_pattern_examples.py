@@ -435,7 +435,7 @@ EXAMPLES = {
         ["_bypass_", "_kube_config_map_"],
     ),
     "names._SECRET_VARIABLE": search(["_stripe_key_", "_stripe_key_2_"], ["_key_buffer_"]),
-    "names._PASSWORD_NAME": search(["_dbpassword_", "_db_pw_2_"], ["_password_env_"]),
+    "names._PASSWORD_NAME": search(["_dbpassword_prod_", "_db_pw_2_"], ["_secret_"]),
     "names._ANY_SPELLING": Examples("find_matching", ["API-Key", "bypass"], ["replicas"]),
     **table("notations._NAME_AND_VALUE", NOTATIONS),
     **table("notations._COMMANDS", COMMANDS),
@@ -506,7 +506,10 @@ EXAMPLES = {
     "secret_fields._PASSWORD_REF_KEY": search(
         ["_password_secret_key_", "_passwords_secret_keystore_key_"], ["_secret_key_"]
     ),
-    "secret_fields._KEY_REF_KEY": search(["_api_key_key_"], ["_key_encryption_key_"]),
+    "secret_fields._KEY_REF_KEY": search(
+        ["_api_key_key_"], ["_key_encryption_key_", "_turnkey_key_"]
+    ),
+    "secret_fields._CLAUSE": search(["secretRef is Optional"], ["client secret"]),
     "tracing._DELIMITERS": search(["v1«|»abc,eu"], ["plum7-harbor"]),
     "tracing._LETTERS": search(["«Xk»!pQ"], ["123"]),
     "tracing._SEPARATORS": search(["a«-»b", "a«_»b", "a«\n  »b"], ["a.b"]),
