@@ -99,7 +99,7 @@ class ReportLayout:
     @cached_property
     def groups(self) -> tuple[ChangeGroup, ...]:
         """The shown targets, grouped by identical changes."""
-        return group_by_changes(self.targets)
+        return group_by_changes(self.destinations.sort(self.targets))
 
     @cached_property
     def _shared_changes(self) -> list[SharedChange]:

@@ -167,7 +167,11 @@ async def test_objects_of_one_name_have_their_namespaces(shop: Shop) -> None:
     [
         (["prod"], "in shop-prod", "shop-prod/web"),
         (["dev", "prod"], "in shop-dev and shop-prod", "web in shop-dev and shop-prod"),
-        (["a", "b", "prod", "qa"], "in shop-prod and 3 other namespaces", "web in shop-prod and"),
+        (
+            ["a", "x-non-prod", "prod", "qa"],
+            "in shop-prod and 3 other namespaces",
+            "web in shop-prod and",
+        ),
     ],
 )
 async def test_production_is_named_if_it_is_a_namespace(

@@ -150,7 +150,7 @@ class Destinations:
         first, *others = by_destination.values()
         if not first or any(other != first for other in others):
             return ""
-        ordered = sorted(first, key=lambda name: (rank_stage(name) or 0, name))
+        ordered = sorted(first, key=lambda name: (is_production(name), rank_stage(name) or 0, name))
         names = list(map(quote_name, ordered))
         if len(names) > MAX_NAMESPACES:
             names = [names[-1], format_count(len(names) - 1, "other namespace")]
@@ -228,7 +228,7 @@ class Destinations:
         destination = self._by_target_id[rollup.target.id]
         return rank_rollout(rollup.target.environment_name), rank_rollout(destination)
 
-    def _sort(self, targets: Iterable[TargetRollup]) -> list[TargetRollup]:
+    def sort(self, targets: Iterable[TargetRollup]) -> list[TargetRollup]:
         """Return the targets in rollout order, as in the tables of a page."""
         return sorted(targets, key=lambda rollup: self._positions[rollup.target.id])
 
@@ -290,7 +290,7 @@ class Destinations:
         return ", and ".join(phrases)
 
     def _describe_named(self, targets: Sequence[TargetRollup], width: int) -> str:
-        targets = self._sort(targets)
+        targets = self.sort(targets)
         names = list(map(quote_name, self.list_names(targets)))
         nouns = self._choose_noun(targets)
         return self._join(self._list_labels(targets), width, nouns, names, targets=targets)
@@ -299,7 +299,7 @@ class Destinations:
         self, targets: Sequence[TargetRollup], width: int
     ) -> Iterator[tuple[str, str]]:
         """Yield a preposition and a phrase for the rendered paths, and for the values files."""
-        all_names = [rollup.names for rollup in self._sort(targets) if rollup.names]
+        all_names = [rollup.names for rollup in self.sort(targets) if rollup.names]
         paths = dict.fromkeys(names.rendered_path for names in all_names)
         files = dict.fromkeys(names.rendered_values for names in all_names)
         for preposition, noun, inputs in (
