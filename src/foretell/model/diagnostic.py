@@ -30,7 +30,7 @@ class Diagnostic(Message):
         detail: Text for the user, such as `secrets.yaml is encrypted with git-crypt`.
         subject: The affected object or release, such as `Kustomization/flux-system/apps`.
         is_preexisting: Whether the base has the same problem, and the change doesn't touch the
-            affected objects. Such a *standing note* is left out of the comment.
+            affected objects. The comment leaves it out, unless it's an assumption of a shown diff.
         is_certain: For `Reason.NEW_ERROR`, whether the render would fail however it's deployed, as
             with a kustomization that lists a missing file.
         brief: For reports, the detail without the rest of a long list, if it has one.

@@ -125,6 +125,7 @@ def _passes_checks(rollup: TargetRollup) -> bool:
 def _is_routine(finding: Finding) -> bool:
     # Restarts are normal for an update. So is a check that the base skips too, as without a CRD.
     if finding.check == Check.NOT_CHECKED:
+        # A temporary failure, such as an API server that didn't start, has no `reason`.
         return finding.severity is Severity.NOTE and bool(finding.reason)
     return finding.check in (Check.RESTART, Check.DOWNTIME)
 

@@ -198,8 +198,8 @@ def _needs_manifest(cluster: Transition, namespace: str, objects: Sequence[Clust
     """Return whether the manifests define other namespaces, and nothing else creates this one."""
     for release in filter(None, (resource.release for resource in objects)):
         rules = release.deployer_rules
-        needs_it_first = release.deployer and release.deployer.namespace == namespace
-        if (rules.creates_namespace or rules.tool is DeployTool.HELM) and not needs_it_first:
+        contains_deployer = release.deployer and release.deployer.namespace == namespace
+        if (rules.creates_namespace or rules.tool is DeployTool.HELM) and not contains_deployer:
             return False
 
     defines_others = any(other.has_manifest for other in cluster.head.list_kind(NAMESPACE))

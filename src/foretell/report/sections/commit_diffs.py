@@ -125,7 +125,8 @@ def _name_first_object(
         return "Helm values" if change.result_kind == VALUES else change.name, {name}
 
     namesakes = _list_namesakes(group)
-    if change.name not in name:  # a pattern, such as `web-<env>`
+    is_pattern = name != destinations.name_object(change)  # such as `web-<env>`
+    if is_pattern:
         return name, {name}
     if all(copy.key == change.key for copy, _ in namesakes):
         return name_object(change, with_namespace=has_own_namespace(change.key)), {name}

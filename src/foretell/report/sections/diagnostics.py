@@ -93,8 +93,8 @@ def _make_line(diagnostics: Sequence[Diagnostic]) -> FindingLine:
         texts[_MAX_OBSERVATIONS:] = [f"and {count} more: see `--output json`"]
     text = f": {'; '.join(texts)}"
     advice = get_advice(first)
-    is_usual = first.is_preexisting and first.reason is not Reason.RENDERED_STANDALONE
-    if is_usual or first.reason is Reason.REPAIRED:
+    is_standing = first.is_preexisting and first.reason is not Reason.RENDERED_STANDALONE
+    if is_standing or first.reason is Reason.REPAIRED:
         return FindingLine(Severity.NOTE, "Note", text, advice=advice)
     label = "Unknown" if first.hides_objects else "Warning"
     return FindingLine(Severity.BREAKS, label, text, advice=advice)

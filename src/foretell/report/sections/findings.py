@@ -137,16 +137,16 @@ def list_finding_lines(
             line = _make_line(finding, _describe_check(finding, rollup))
             line = line._replace(text="", causes=causes, fails_check=_blocks(finding, rollup))
             # With a list, a path that isn't in it is probably not deployed.
-            is_guess = destinations.has_list and _is_standalone(rollup) and not line.fails_check
-            if is_guess and line.severity is Severity.FAILS:
+            is_unlisted = destinations.has_list and _is_standalone(rollup) and not line.fails_check
+            if is_unlisted and line.severity is Severity.FAILS:
                 line = line._replace(severity=Severity.BREAKS)
 
             name = destinations.identify(finding.about).styled if finding.about else ""
             problem = _identify_problem(finding).substitute(patterns)
-            by_problem[line, problem, is_guess].append(_Entry(name, rollup, finding))
+            by_problem[line, problem, is_unlisted].append(_Entry(name, rollup, finding))
 
     lines = []
-    for (line, _, is_guess), entries in by_problem.items():
+    for (line, _, is_unlisted), entries in by_problem.items():
         pairs = [(entry.name, entry.rollup) for entry in entries]
         merged_names = destinations.merge_names(pairs)
         by_name = defaultdict[str, list[_Entry]](list)
@@ -155,7 +155,7 @@ def list_finding_lines(
 
         for names, affected in destinations.group_by_scopes(pairs):
             merged = _merge_findings(line, {name: by_name[name] for name in names}, patterns)
-            if is_guess:
+            if is_unlisted:
                 merged = merged._replace(claim=None)
             link = DiffLink(affected[0].target.id, by_name[names[0]][0].finding.object)
             lines.append(

@@ -118,7 +118,7 @@ async def _select_changed_inputs(state: WalkState) -> Reasons:
 
 
 async def _select_readers_of_loaded_files(state: WalkState) -> Reasons:
-    """The charts that may read a changed file with `.Files`, or that do, as by `toJson .`."""
+    """The charts with a changed file that mention `.Files`, or whose renders differ."""
     nodes = [
         node for node in state.nodes if state.reasons.get(node.fingerprint) is RenderReason.LOADED
     ]
