@@ -70,7 +70,10 @@ def is_stated_assumption(diagnostic: Diagnostic, rollup: TargetRollup) -> bool:
     """Return whether an assumption gets an alert. A headline's condition always has one."""
     if not diagnostic.is_assumption:
         return False
-    if not (diagnostic.is_preexisting or diagnostic.reason is Reason.RENDERED_STANDALONE):
+    if diagnostic.reason is Reason.RENDERED_STANDALONE:
+        if rollup.has_changes is None:  # it says why the path was tried at all
+            return True
+    elif not diagnostic.is_preexisting:
         return True
     if diagnostic.reason is Reason.PLACEHOLDER and is_guessed(rollup):
         return False  # the line about `foretell init` stands for all guessed values
