@@ -33,8 +33,8 @@ async def test_files_are_grouped_and_share_their_advice(shop: Shop) -> None:
 
     run = await shop.plan(LISTED, CHART | OVERLAY | single, "--no-validate")
 
-    assert ">   - 3 files in `chart` (" in run.comment
-    assert ">   - 2 files in `apps/web/prod` (" in run.comment
+    assert ">   - 3 files in `chart`: `Chart.yaml`, " in run.comment
+    assert ">   - 2 files in `apps/web/prod`: " in run.comment
     assert ">   - `jobs/a.yaml` (" in run.comment
     assert run.comment.count("`discovery.apps`") == 1
     assert "no plan shows" not in run.comment

@@ -14,7 +14,9 @@ from foretell.model.plan import PlanStatus
 from foretell.report.changes.quoting import format_code, quote_name
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline_model import Clause, DisplayStatus
-from foretell.text.wording import format_count
+from foretell.text.wording import format_count, join_names
+
+_MAX_NAMED_FILES = 5
 
 
 def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
@@ -91,7 +93,9 @@ def _list_items(files: Sequence[ChangedFile]) -> Iterator[str]:
     for (path, note), group in groups.items():
         name = _quote_path(group[0])
         if group[1:]:
-            name = f"{len(group)} files in {format_code(path, limit=len(path))}"
+            names = [format_code(file.path.removeprefix(f"{path}/")) for file in group]
+            directory = format_code(path, limit=len(path))
+            name = f"{len(group)} files in {directory}: {join_names(names, _MAX_NAMED_FILES)}"
         yield f"{name} ({note})" if note else name
 
 
