@@ -36,6 +36,6 @@ def assert_argo_cd_example(plan: dict[str, Any], comment: str) -> None:
     assert "**Summary:** 4 of 20 targets affected (1 resource modified)" in comment, comment
     assert plan["summary"]["resourceChanges"]["modify"] == 4
     assert [len(group["targets"]) for group in plan["changeGroups"]] == [4, 16]
-    clusters = "dev-1, production-1, qa-1 and staging-1"
+    clusters = "dev-1, qa-1, staging-1 and production-1"
     assert plan["headline"] == f"Image `payments` v1.2.3 → v1.2.4 on {clusters}", plan["headline"]
     assert plan["images"] == ["payments v1.2.3 → v1.2.4"]

@@ -53,7 +53,8 @@ async def run_cli(*arguments: str) -> int:
 
 
 def read_output(capsys: pytest.CaptureFixture[str]) -> list[str]:
-    return [line for line in capsys.readouterr().out.splitlines() if "[info" not in line]
+    lines = capsys.readouterr().out.splitlines()
+    return [line for line in lines if "[info" not in line and "[debug" not in line]
 
 
 @pytest.mark.slow

@@ -93,7 +93,7 @@ async def test_all_of_many_required_values_are_listed(shop: Shop) -> None:
 
     assert (result.code, len(result.changes)) == (0, 1)
     assert all(key in list_assumptions(result) for key in keys)
-    assert "values that your CI sets: key0, key1, key10 and 9 more\n" in result.comment
+    assert "values that your CI sets: key0, key1, key10 and 9 more" in result.log
 
 
 @pytest.mark.parametrize(("new_keys", "code"), [(["key"], 0), ([], 1)])
@@ -333,7 +333,7 @@ async def test_an_edit_of_a_value_that_ci_sets_may_have_no_effect(
 
     assert (result.code, result.risk) == (0, "review")
     assert "site: south" in result.comment
-    assert ("your CI sets sites" in result.comment.partition("<details>")[0]) is is_set
+    assert ("your CI sets sites" in result.comment) is is_set
     assert ("(unless CI overrides it)" in result.comment) is is_set
 
 
@@ -343,8 +343,8 @@ async def test_a_name_that_ci_passes_in_a_variable_is_assumed(shop: Shop, name: 
 
     result = await plan_edit(shop, files, "  home: {{ .Release.Namespace }}")
 
-    assert ("assumes the namespace `default`" in result.comment) is (name == "$NAME")
-    assert ("assumes the release name `web`" in result.comment) is (name == "$NAME")
+    assert ("assumes the namespace `default`" in result.log) is (name == "$NAME")
+    assert ("assumes the release name `web`" in result.log) is (name == "$NAME")
 
 
 @pytest.mark.parametrize(("file", "count"), [("chart/values-dev.yaml", 1), ("$FILE", 2)])
@@ -356,7 +356,7 @@ async def test_the_keys_of_another_release_do_not_count(shop: Shop, file: str, c
 
     result = await plan_edit(shop, files, ONLY_IN_PROD, old="small")
 
-    assert sum("lacks `stage`" in note.detail for note in result.diagnostics) == count
+    assert sum("`--set`: `stage`" in note.detail for note in result.diagnostics) == count
 
 
 @pytest.mark.parametrize(("key", "restarts"), [("seed", False), ("", True)])
@@ -370,8 +370,8 @@ async def test_a_random_field_predicts_a_restart_only_with_the_real_values(
 
     result = await plan_edit(shop, workflow(key), workload)
 
-    assert "1 field differs on each render" in result.messages
-    assert ("a sync will restart" in result.messages) is restarts
+    assert "1 field differs on each render" in result.log
+    assert ("a sync will restart" in result.log) is restarts
 
 
 @pytest.mark.parametrize(

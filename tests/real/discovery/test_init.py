@@ -56,11 +56,11 @@ def test_the_full_inventory_gives_the_same_plan(capsys) -> None:
     commit_files(Path(), CHART | OVERLAY | {"tools/a.yaml": DEPLOYMENT}, tag="first")
     write_files(Path(), SCALED | {"charts/web/values.yaml": "a: b"})
     changed_line = re.compile(r"^[+-] .*", re.MULTILINE)
-    report = plan(capsys).partition("About this plan")[0]
+    report = plan(capsys)
     assert run(["inventory", "discover", "--output=yaml"]) == 0
     write_files(Path(), {"foretell.yaml": capsys.readouterr().out})
     assert "+  replicas: 2" in report
-    listed_report = plan(capsys).partition("About this plan")[0]
+    listed_report = plan(capsys)
     assert changed_line.findall(listed_report) == changed_line.findall(report)
 
 

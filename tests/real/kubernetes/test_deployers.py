@@ -18,7 +18,13 @@ from foretell.model.result import Done
 from foretell.reasons import Reason
 from foretell.testing.agents import agent_tools
 from tests.support.git import Files, write_files
-from tests.support.kubernetes.gitops import URL, Planner, join_details, manifest
+from tests.support.kubernetes.gitops import (
+    URL,
+    Planner,
+    describe_preexisting,
+    join_details,
+    manifest,
+)
 
 ROOT = "cluster/root.yaml"
 SOURCE = {"kind": "GitRepository", "name": "flux-system", "namespace": "default"}
@@ -219,7 +225,7 @@ async def test_the_changed_one_of_two_definitions_is_shown(planner: Planner, pat
     files = {ROOT: root, f"{path}/a.yaml": settings("slow"), "b/b.yaml": settings("other")}
     done = await planner.commit(files, {f"{path}/a.yaml": settings("fast")})
     assert [change.summary for change in done.results[0].resources] == ["mode slow → fast"]
-    assert done.message == (
+    assert describe_preexisting(done) == (
         "ConfigMap/default/settings: Application/default/a and Application/default/b both deploy "
         "this object, and overwrite each other"
     )

@@ -320,7 +320,7 @@ async def test_a_schema_cannot_read_files(
     charts.write("charts/web/values.schema.json", schema)
     outcome = await run_plan(tools, checkout=charts.commit())
     assert CANARY not in repr(outcome)
-    assert (Reason.NOT_CHECKED, "") in list_reasons(outcome)
+    assert (Reason.NOT_CHECKED, "") in list_reasons(outcome, preexisting=True)
     charts.write("charts/web/values.schema.json", '{"properties": {"tag": {"const": "x"}}}')
     assert "/tag" in (await get_plan_error(tools, charts.commit(), CONFIG)).message
 

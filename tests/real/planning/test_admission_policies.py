@@ -206,14 +206,13 @@ async def test_an_image_update(shop: Shop, runs: list[object], case: str) -> Non
     assert run.findings == (await shop.plan_on_laptop("--all")).findings
 
 
-async def test_the_note_is_folded_and_appears_once(shop: Shop) -> None:
+async def test_a_policy_that_may_refuse_is_named_once(shop: Shop) -> None:
     signed = policy(rule(verifyImages=[{"imageReferences": ["*"]}]))
 
     run = await shop.plan(make_cluster(constraint(), signed), BUMP)
 
-    opening, _, about = run.comment.partition("About this plan")
-    assert ("Gatekeeper" in opening, about.count("Gatekeeper")) == (False, 1)
-    assert "an image registry (policy-not-evaluated)" in about
+    assert run.comment.count("Gatekeeper") == 1
+    assert "an image registry" in run.comment
 
 
 @pytest.mark.parametrize(("objects", "expected"), [([], ["routine"]), ([policy()], BLOCKED)])

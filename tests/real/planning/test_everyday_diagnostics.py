@@ -44,7 +44,6 @@ spec:
     metadata: {labels: {app: web}}
     spec: {containers: [{name: app, image: "web:%s"}]}
 """
-ABOUT = "About this plan"
 
 
 def with_files(apps: Apps, files: Files) -> Apps:
@@ -75,10 +74,9 @@ async def test_a_malformed_object_does_not_hide_the_others(shop: Shop, route: st
     assert (run.risk, list_changes(run)) == (risk, ["Deployment/web"])
     assert list_diagnostics(run) == {("malformed-yaml", True)}
     assert "unknown" not in get_headline(run).lower()
-    opening, about = run.comment.split(ABOUT)
     detail = run.get_diagnostic(Reason.MALFORMED_YAML).detail
-    assert detail not in opening
-    assert about.count(detail) == 1
+    assert detail not in run.comment
+    assert detail in run.log
 
 
 async def test_a_malformed_object_that_changes_is_unknown(shop: Shop) -> None:
@@ -306,8 +304,8 @@ async def test_policies_of_kyverno_are_said_not_to_be_evaluated(shop: Shop) -> N
     policy = "apiVersion: kyverno.io/v1\nkind: ClusterPolicy\nmetadata: {name: tags}\nspec: {}\n"
     branches = shop.propose(write_flux(APPS) | {"apps/api/policy.yaml": policy}, write_flux(BUMPED))
     run = await shop.plan_pull_request(branches)
-    opening, about = run.comment.split(ABOUT)
-    assert (run.risk, "Kyverno" in opening, "foretell render" in about) == ("routine", False, True)
+    assert (run.risk, "Kyverno" in run.comment) == ("routine", False)
+    assert "foretell render" in run.log
 
 
 MALFORMED_ANNOTATION = "  annotations:\n    op: !=\n"

@@ -114,7 +114,7 @@ async def test_each_run_of_a_tool_can_fail_without_hiding_a_change(
         return code, output.out or output.err
 
     _, healthy = await plan_anew()
-    assert "1.0.1 on prod and staging" in healthy
+    assert "1.0.1 on staging and prod" in healthy
     assert {"helm", "kustomize"} <= set(toolchain)
     for failing_run in range(1, len(toolchain) + 1):
         code, text = await plan_anew()

@@ -67,6 +67,7 @@ class Review:
     branches: Branches
     github: FakeGithub
     pull: Pull
+    log: str = ""
 
     @property
     def report(self) -> str:
@@ -98,6 +99,7 @@ class Review:
         code = await asyncio.to_thread(run, ["plan", "--comment", "--no-validate", "-o", "json"])
         output = self.shop.capsys.readouterr()
         assert_absent("canary", "".join(output) + str([call.body for call in self.github.calls]))
+        self.log = output.err
         document = json.loads(output.out)
         risk = str(document["risk"])
         assert bool(code) == (risk == "blocked")
@@ -214,7 +216,8 @@ async def test_an_error_cannot_be_overridden(review: Review, monkeypatch) -> Non
 async def test_a_team_without_a_key_learns_how_to_get_one(review: Review, monkeypatch) -> None:
     monkeypatch.delenv("FORETELL_PLAN_KEY")
     assert (await review.plan(), review.offers) == ("blocked", [])
-    assert "openssl rand -hex 32" in review.report
+    assert "says how to add one" in review.report
+    assert "openssl rand -hex 32" in review.log
 
 
 async def test_an_earlier_target_branch_does_not_evaluate_the_change(review: Review) -> None:

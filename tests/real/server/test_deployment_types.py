@@ -108,7 +108,7 @@ async def test_the_targets_are_those_of_the_default_branch(shop: HostedRepositor
     (target,) = (await shop.server.client.get(f"{WEB}/targets")).json()["targets"]
 
     assert (target["deployment"], target["resourceName"]) == ("storefront", "eu-cluster")
-    assert "<b>eu-cluster</b>" in await shop.server.read_page("/w/shop/web")
+    assert '<b class="name">eu-cluster</b>' in await shop.server.read_page("/w/shop/web")
     matrix = await shop.server.read_page("/w/shop")
     assert "1 target from the repository" in matrix
     assert "Not recorded" not in matrix

@@ -383,7 +383,7 @@ def test_without_isolation_plan_and_apply_warn(repo: Repository, monkeypatch) ->
     for module in (plan_environment, approved):
         monkeypatch.setattr(module, "can_isolate", cannot_isolate)
     repo.commit({"infra/main.tf": resource("1")})
-    assert "can't isolate Terraform" in repo.plan()["message"]
+    assert "can't isolate Terraform" in str(repo.plan()["agents"][0]["notes"])
     assert "warning: this machine can't isolate Terraform" in repo.apply(repo.approve())
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.reasons import Reason
-from tests.support.terraform.stack_plans import Plan, get_message, join_details, summarize
+from tests.support.terraform.stack_plans import Plan, join_details, summarize
 from tests.support.terraform.stack_repository import PASSWORD, StackRepository
 
 DATABASE = """\
@@ -56,7 +56,8 @@ def test_files_for_variables_and_the_backend_survive_a_rename(
     shop.write("live/orders/cache.tf", 'resource "terraform_data" "cache" {}')
     targets = plan()
     assert summarize(targets) == {"prod/db": "completed False", "prod/orders": "add"}
-    assert ".opentofu-version asks for version 1.6.2" in get_message(targets, "prod/orders")
+    (agent,) = targets["prod/orders"]["agents"]
+    assert ".opentofu-version asks for version 1.6.2" in str(agent["notes"])
 
 
 @pytest.mark.parametrize("name", ["private.auto.tfvars", "dist/function.zip"])

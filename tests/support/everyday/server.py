@@ -113,7 +113,6 @@ async def plan_in_both(
 def _get_common_text(comment: str) -> str:
     """Leave out the hidden marker, which names the writer, and the steps, which differ."""
     text = re.sub(r"- To allow overrides.*\n", "", comment.partition("\n")[2])
-    text = text.replace("<details>\n<summary>About this plan</summary>\n\n\n</details>\n\n", "")
     return re.sub(rf"(?s){re.escape(NEXT)}.*?(?=<details>|<sub>)", "", text)
 
 

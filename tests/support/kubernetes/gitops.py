@@ -68,7 +68,7 @@ def manifest(kind: str, name: str, **fields: Any) -> str:
 
 
 def describe_preexisting(done: Done) -> str:
-    """Return what a report says under "About this plan"."""
+    """Return the standing notes that the diagnostics become."""
     return "\n".join(
         str(text)
         for text in describe_diagnostics(

@@ -22,6 +22,7 @@ from tests.support.engine.harness import EngineHarness, make_resources
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
+WITH_GITHUB = PlanRequest("v2", github=CommitRef("acme", "shop", "a" * 40, 7))
 
 
 async def test_a_plan_with_an_unsettled_invocation_is_not_complete(harness: EngineHarness) -> None:
@@ -119,14 +120,16 @@ async def test_the_reporter_gets_the_completed_plan(harness: EngineHarness) -> N
     harness.reporter = reporter
     harness.agents = FakeAgents(ScriptedAgent(UNCHANGED))
     await harness.save_inventory()
-    plan, report = await harness.run_plan()
-    assert reporter.calls == [(plan, report)]
+    plan, report = await harness.run_plan(WITH_GITHUB)
+    reported, shown = reporter.calls[-1]
+    assert (reported.id, reported.status) == (plan.id, PlanStatus.COMPLETED)
+    assert shown.targets == report.targets
 
 
 async def test_a_failing_reporter_is_retried(harness: EngineHarness) -> None:
     harness.reporter = failing = RecordingReporter(ValueError("502"))
     await harness.save_inventory()
-    plan = await harness.fan_out()
+    plan = await harness.fan_out(WITH_GITHUB)
     await harness.run_jobs(Step.INVOKE)
     await harness.run_jobs(Step.SETTLE)
     with pytest.raises(ValueError, match="502"):

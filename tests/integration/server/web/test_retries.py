@@ -40,7 +40,7 @@ async def test_a_retry_plans_the_errored_targets_and_reports_all_targets(fleet: 
     assert fleet.planned == ["me-central-01"]
     text = await read_page(client, get_page_path(second))
     assert "The rule memory-limits denies Storefront on eu-central-02 Denied" in text
-    assert "2.30.4 → 2.31.0 Diff production and stage-02" in text
+    assert "2.30.4 → 2.31.0 Diff stage-02 and production" in text
     await report(fleet.api.store, reporter, second.id)
     assert len(reporter.calls) == 1
     for page in ("/w/shop", "/w/shop/pulls/acme/shop/482"):
