@@ -33,6 +33,7 @@ from foretell.testing.agents import (
     agent_tools,
     make_context,
     make_side,
+    plan_until_done,
 )
 from tests.support.canary import assert_absent
 from tests.support.forges.git_server import serve_git
@@ -613,16 +614,34 @@ async def test_a_chart_is_read_once_for_targets_with_different_values(
 
 
 @HELM_4_ONLY
+async def test_each_distinct_output_is_parsed_once(tools: AgentTools, charts: Charts) -> None:
+    template = DEPLOYMENT.replace(".Values.greeting", '.Capabilities.APIVersions.Has "a.test/v1"')
+    charts.write("charts/web/templates/deployment.yaml", template)
+    isolation = CountingIsolation()
+    agent = HelmAgent(replace(tools, isolation=isolation))
+
+    has_api = []
+    for api in ("b.test/v1", "c.test/v1", "a.test/v1"):
+        side = make_side({**CONFIG, "apiVersions": [api]})
+        done, _ = await plan_until_done(agent, make_context("helm", current=None, proposed=side))
+        has_api.append('value: "true"' in done.results[0].proposed)
+
+    assert has_api == [False, False, True]
+    assert isolation.calls["read_release_output"] == 2
+
+
+@HELM_4_ONLY
 async def test_the_next_plan_reads_an_edited_directory_again(
     tools: AgentTools, charts: Charts
 ) -> None:
+    agent = HelmAgent(tools)
     side = make_side(CONFIG)
-    await plan_results(tools, make_context("helm", current=None, proposed=side))
+    await plan_until_done(agent, make_context("helm", current=None, proposed=side))
 
     charts.write("charts/web/templates/deployment.yaml", DEPLOYMENT.replace("GREETING", "EDITED"))
     context = make_context("helm", current=None, proposed=side, plan="p-2")
-    manifest, _ = await plan_results(tools, context)
-    assert "EDITED" in manifest.proposed
+    done, _ = await plan_until_done(agent, context)
+    assert "EDITED" in done.results[0].proposed
 
 
 INVALID_CONFIGS: list[tuple[JsonObject, str]] = [

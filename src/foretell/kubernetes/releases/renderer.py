@@ -25,7 +25,7 @@ from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.helm.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import read_switches
-from foretell.kubernetes.inputs import GIT_CRYPT_HEADER, Inputs
+from foretell.kubernetes.inputs import GIT_CRYPT_HEADER, Inputs, encode
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.ci_commands import (
@@ -201,15 +201,25 @@ async def _parse_output(
     context: RenderContext, release: Release, chart: Chart, output: HelmOutput
 ) -> RenderResult:
     """Parse helm's output. Keep its second render only if random values make the objects differ."""
-    run_isolated = context.tools.isolation.run
-    first = await run_isolated(read_release_output, output.text, release, chart)
+    first = await _parse_text(context, release, chart, output.text)
     if output.second_render in (None, output.text):
         return first
 
-    second = await run_isolated(read_release_output, output.second_render, release, chart)
+    second = await _parse_text(context, release, chart, output.second_render)
     if second.documents == first.documents:  # often, only a skipped test is random
         return first
     return replace(first, second_render=second.documents)
+
+
+async def _parse_text(
+    context: RenderContext, release: Release, chart: Chart, text: str
+) -> RenderResult:
+    """Parse one render, once per plan. Most charts repeat it when the cluster's APIs change."""
+    # The plan's id covers the files in `chart.root`, where the parser looks for the templates.
+    key = digest("helm-objects", context.plan_id, text, encode((release, chart.name, chart.root)))
+    return await context.shared_state.parsed_outputs.get_or_create(
+        key, partial(context.tools.isolation.run, read_release_output, text, release, chart)
+    )
 
 
 async def _load_chart_and_values(context: RenderContext, release: Release) -> HelmInputs:
@@ -274,7 +284,7 @@ async def _render_variants(
 
     documents: list[YamlDocument] = []
     for text in filter(None, (other.text, other.second_render)):
-        output = await context.tools.isolation.run(read_release_output, text, release, inputs.chart)
+        output = await _parse_text(context, release, inputs.chart, text)
         if output.problems:
             raise AmbiguousYaml(output.problems[0].message)
         documents += output.documents
