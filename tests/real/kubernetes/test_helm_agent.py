@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,6 +19,8 @@ from foretell.errors import AgentError, AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import UNKNOWN_CURRENT_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
+from foretell.kubernetes.helm import chart_info
+from foretell.kubernetes.helm.fingerprint import fingerprint_chart
 from foretell.model.change import Action
 from foretell.model.context import Checkout, DispatchContext
 from foretell.model.inventory import CompareSettings, IgnoreEntry
@@ -611,6 +614,17 @@ async def test_a_chart_is_read_once_for_targets_with_different_values(
     shutil.rmtree(tools.settings.cache_dir / "charts")
     side = make_side({**CONFIG, "chart": "charts/web"}, tag="v4", checkout=head)
     assert await plan_results(trusted, make_context("helm", current=None, proposed=side))
+
+
+@HELM_4_ONLY
+async def test_a_chart_is_inspected_once(
+    tools: AgentTools, charts: Charts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    inspect = Mock(wraps=fingerprint_chart)
+    monkeypatch.setattr(chart_info, "fingerprint_chart", inspect)
+    trusted = replace(tools, settings=replace(tools.settings, trusted=True))  # it may pull charts
+    await run_plan(trusted, checkout=charts.commit())
+    assert inspect.call_count == 1
 
 
 @HELM_4_ONLY

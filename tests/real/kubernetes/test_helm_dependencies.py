@@ -10,6 +10,7 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm.chart import open_chart
+from foretell.kubernetes.helm.chart_info import read_chart, read_missing_dependencies
 from foretell.kubernetes.helm.helmignore import list_chart_files
 from foretell.model.finding import Check
 from foretell.reasons import Reason
@@ -253,3 +254,20 @@ async def test_a_value_that_a_dependency_drops_is_reported(planner: Planner) -> 
     (finding,) = done.results[0].findings
     assert finding.check == Check.UNKNOWN_VALUES
     assert re.findall(r"`(site\.\w+)`", finding.message) == ["site.a"]
+
+
+@pytest.mark.parametrize(
+    ("files", "is_missing"),
+    [
+        ({}, True),
+        ({"web/charts/other/Chart.yaml": "name: other"}, True),
+        ({"web/charts/renamed/Chart.yaml": QUEUE % "1.0.0"}, False),
+    ],
+)
+def test_missing_dependencies_are_found_without_an_inspection(
+    tmp_path: Path, files: Files, is_missing: bool
+) -> None:
+    write_files(tmp_path, {**CHARTS, **files})
+    missing = read_missing_dependencies(tmp_path / "web")
+    assert missing == read_chart(tmp_path / "web").missing_dependencies
+    assert bool(missing) == is_missing

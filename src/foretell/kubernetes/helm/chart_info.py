@@ -3,7 +3,7 @@
 import hashlib
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence, Set
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -11,7 +11,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
 from foretell.kubernetes.diff.chart_versions import ValuesFingerprint
 from foretell.kubernetes.helm.apis import list_asked_apis
-from foretell.kubernetes.helm.archives import ChartReader
+from foretell.kubernetes.helm.archives import ChartReader, read_chart_files
 from foretell.kubernetes.helm.fingerprint import (
     ChartFingerprint,
     fingerprint_chart,
@@ -90,21 +90,7 @@ class ChartInfo(Frozen):
     @property
     def missing_dependencies(self) -> tuple[Dependency, ...]:
         """Return the dependencies that are not in `charts/`."""
-        return tuple(entry for entry in self.dependencies if not self._is_vendored(entry))
-
-    def _is_vendored(self, dependency: Dependency) -> bool:
-        """Return whether `charts/` has the dependency.
-
-        Normally the name is enough. But if the chart needs both redis 1.0.0 and redis 2.0.0, the
-        version must match too, because Helm would silently skip the version that is missing
-        (`getAliasDependency` in pkg/chartutil/dependencies.go, Helm 3.19.0).
-        """
-        name = dependency.name
-        version = dependency.version
-        versions = {other.version for other in self.dependencies if other.name == name}
-        if len(versions) > 1 and EXACT_VERSION.fullmatch(version):
-            return _format_versioned(name, version.removeprefix("v")) in self.vendored_names
-        return name in self.vendored_names
+        return _select_missing(self.dependencies, self.vendored_names)
 
 
 class _LoadedChart(NamedTuple):
@@ -158,6 +144,37 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
         has_external_schema=any(map(has_external_reference, schemas)),
         has_source_comment_in_crds=any(b"# Source: " in crd for crd in crds),
     )
+
+
+def read_missing_dependencies(path: Path) -> tuple[Dependency, ...]:
+    """Return the `missing_dependencies` of `read_chart`, without inspecting templates or values."""
+    files = read_chart_files(path)
+    vendored_names: set[str] = set()
+    for name, data in files.items():
+        if name.startswith("charts/"):
+            vendored_names.update(_list_vendored_names(name, data))
+    return _select_missing(read_dependencies(files), vendored_names)
+
+
+def _select_missing(
+    dependencies: Sequence[Dependency], vendored_names: Set[str]
+) -> tuple[Dependency, ...]:
+    """Return the dependencies that `charts/` lacks.
+
+    Normally the name is enough. But if the chart needs both redis 1.0.0 and redis 2.0.0, the
+    version must match too, because Helm would silently skip the version that is missing
+    (`getAliasDependency` in pkg/chartutil/dependencies.go, Helm 3.19.0).
+    """
+
+    def is_vendored(dependency: Dependency) -> bool:
+        name = dependency.name
+        version = dependency.version
+        versions = {other.version for other in dependencies if other.name == name}
+        if len(versions) > 1 and EXACT_VERSION.fullmatch(version):
+            return _format_versioned(name, version.removeprefix("v")) in vendored_names
+        return name in vendored_names
+
+    return tuple(dependency for dependency in dependencies if not is_vendored(dependency))
 
 
 def _load_chart(path: Path, reader: ChartReader) -> _LoadedChart:

@@ -20,7 +20,7 @@ from pathlib import Path
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.archives import MAX_DEPENDENCY_DEPTH, ChartReader
 from foretell.kubernetes.helm.cache import add_to_cache
-from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart
+from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart, read_missing_dependencies
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
 from foretell.kubernetes.helm.metadata import Dependency
@@ -43,7 +43,7 @@ def _list_remote_dependencies(
     chart: Path, root: Path, parents: Sequence[Path] = ()
 ) -> Iterator[tuple[Dependency, ChartReference]]:
     _check_dependency_nesting(chart, parents)
-    for dependency in read_chart(chart).missing_dependencies:
+    for dependency in read_missing_dependencies(chart):
         location = dependency.location
         if location is None:
             continue  # `add_dependencies` reports it
