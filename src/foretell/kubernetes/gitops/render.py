@@ -19,7 +19,7 @@ from foretell.errors import (
 from foretell.frozen import replace
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import make_problem
-from foretell.kubernetes.sources.crd_stubs import make_crd_stub
+from foretell.kubernetes.sources.crd_stubs import make_crd_stub, restore_crd
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.reading import SourceObjects, read_objects
@@ -193,7 +193,7 @@ async def _parse_documents(
     for manifest in result.objects:
         original = originals_by_stub.get(manifest.text)
         if original and original.value:
-            manifest = replace(manifest, text=original.text, value=dict(original.value))
+            manifest = restore_crd(manifest, original.text, original.value)
         objects.append(manifest)
     return replace(result, objects=objects)
 

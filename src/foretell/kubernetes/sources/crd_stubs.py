@@ -1,9 +1,11 @@
 """Shrink a CRD to a *stub*, which has a digest in place of each schema.
 
 Schemas are most of the bytes of a large render, and a function that runs in the sandbox process
-gets a copy of its arguments. So functions that don't read schemas get stubs.
+gets a copy of its arguments. So functions that don't read schemas get stubs. A walk needs them
+in each of its rounds, so an object keeps the stub that it was parsed from.
 """
 
+from collections.abc import Mapping
 from hashlib import sha256
 from typing import Any, TypeVar
 
@@ -11,7 +13,7 @@ import msgspec
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff.identity import CRD, read_group_kind
-from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
+from foretell.kubernetes.sources.objects import CrdStub, RenderedObject, YamlDocument
 from foretell.text.nested import get_map
 from foretell.text.yaml import dump
 
@@ -32,8 +34,19 @@ def make_crd_stub(manifest: T) -> T:
     if read_group_kind(value) != CRD or not isinstance(spec.get("versions"), list):
         return manifest
 
+    if isinstance(manifest, RenderedObject):
+        stub = manifest.stub
+        manifest = replace(manifest, stub=None)  # it refers to the whole text
+        if stub and stub.original_text == manifest.text:
+            return replace(manifest, text=stub.text, value=stub.value)
+
     value["spec"] = {**spec, "versions": list(map(_replace_schema, spec["versions"]))}
     return replace(manifest, text=dump(value), value=value)
+
+
+def restore_crd(stub: RenderedObject, text: str, value: Mapping[str, Any]) -> RenderedObject:
+    """Undo `make_crd_stub`, given the text and the value of the whole CRD."""
+    return replace(stub, text=text, value=dict(value), stub=CrdStub(text, stub.text, stub.value))
 
 
 def _replace_schema(version: Any) -> Any:

@@ -78,6 +78,14 @@ class RenderResult(Frozen):
     variants: tuple[YamlDocument, ...] = ()
 
 
+class CrdStub(Frozen):
+    """The result of `make_crd_stub` for the CRD whose text is `original_text`."""
+
+    original_text: NoRepr[str]
+    text: NoRepr[str]
+    value: NoRepr[KubeObject]
+
+
 @dataclass(frozen=True, slots=True)
 class RenderedObject:
     """A Kubernetes object.
@@ -89,6 +97,7 @@ class RenderedObject:
         name_affixes: The prefixes and suffixes that kustomize may have added to the name.
         placeholders: The texts in it that stand for unreadable or secret values.
         has_implicit_namespace: The namespace in `value` is a default, which the render lacks.
+        stub: The stub of a large CRD, if it's known. It's outdated once `text` is replaced.
     """
 
     group: str
@@ -105,6 +114,7 @@ class RenderedObject:
     name_affixes: tuple[str, ...] = ()
     placeholders: tuple[Placeholder, ...] = ()
     has_implicit_namespace: bool = field(default=False, compare=False)
+    stub: CrdStub | None = field(default=None, repr=False, compare=False)
 
     @property
     def key(self) -> tuple[str, ...]:
