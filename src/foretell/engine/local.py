@@ -13,7 +13,7 @@ from foretell.engine.agent.interface import Agents, AgentTools
 from foretell.engine.agent.registry import GROUP, Registry, has_plugin_agents
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.installation_key import read_installation_key
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
@@ -21,6 +21,7 @@ from foretell.model.digest import MIN_KEY_BYTES
 from foretell.policy.validator import Validator
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock, SystemClock
+from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
 from foretell.system.isolation.scratch import remove_leftovers
 from foretell.system.memory_cache import MemoryCache
@@ -67,6 +68,7 @@ async def open_runner(
     async with AsyncExitStack() as stack:
         templates = await stack.enter_async_context(Templates())
         tools = make_tools(settings, templates, InMemoryRateLimiter(), secret_key, trust=trust)
+        tools = replace(tools, local_plan_id=new_id())
         stack.push_async_callback(tools.aclose)
 
         validator = None

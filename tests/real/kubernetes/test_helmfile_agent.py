@@ -6,19 +6,22 @@ import socket
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from foretell.frozen import replace
 from foretell.kubernetes.helmfile import agent
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
-from foretell.kubernetes.helmfile.build import Build
+from foretell.kubernetes.helmfile.build import Build, build_helmfile
+from foretell.model.context import DispatchContext
 from foretell.model.inventory import CompareSettings
+from foretell.model.plan import PlanId
 from foretell.model.result import Done
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, plan_until_done
-from tests.support.git import Files
+from tests.support.git import Files, write_files
 from tests.support.kubernetes.gitops import (
     CANARY,
     CHART,
@@ -451,3 +454,33 @@ async def test_new_remote_values_are_unknown(planner: Planner, url: str) -> None
     done = await plan(planner, helmfile(release()), helmfile(release(values=[url])))
     assert not done.failure
     assert "a remote file" in join_details(done, Reason.UNSUPPORTED)
+
+
+async def test_a_result_is_shared_only_for_equal_inputs_of_one_plan(
+    planner: Planner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    build = AsyncMock(wraps=build_helmfile)
+    monkeypatch.setattr(agent, "build_helmfile", build)
+    files = {**FILES, **helmfile(release()), "dev.yaml": "size: tiny"}
+    context = replace(planner.make_context(files, {}, path=FILE, environment="prod"), current=None)
+    side = context.side
+
+    async def render(context: DispatchContext, **config: str) -> str:
+        proposed = replace(side, agent_config={**side.agent_config, **config})
+        context = replace(context, proposed=proposed)
+        done, _ = await plan_until_done(HelmfileAgent(planner.tools), context)
+        return done.results[0].proposed
+
+    assert "small" in await render(context)
+    assert "small" in await render(context)
+    assert build.call_count == 1
+
+    assert "tiny" in await render(context, environment="dev")
+    assert "namespace: shop" in await render(context, namespace="shop")
+    await render(replace(context, compare=CompareSettings(mask_names=("size",))))
+    await render(replace(context, has_mandatory_rules=True))
+    assert build.call_count == 5
+
+    assert side.checkout
+    write_files(Path(side.checkout.repository), LARGE)
+    assert "large" in await render(replace(context, plan_id=PlanId("p-2")))

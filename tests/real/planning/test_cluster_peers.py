@@ -3,9 +3,11 @@
 import json
 import os
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from foretell.kubernetes.helmfile.build import build_helmfile
 from tests.support.everyday.lists import (
     freeze,
     list_changes,
@@ -261,3 +263,22 @@ async def test_a_kyverno_policy_of_another_path_refuses_an_update(
 
     assert run.code == 3
     assert "Bad tag" in run.comment
+
+
+async def test_a_helmfile_is_evaluated_once_as_a_target_and_as_a_peer(
+    shop: Shop, monkeypatch
+) -> None:
+    build = AsyncMock(wraps=build_helmfile)
+    monkeypatch.setattr("foretell.kubernetes.helmfile.agent.build_helmfile", build)
+    files = lay_out("helmfile", "k8s/a", {"web.yaml": READER})
+    files |= lay_out("helmfile", "k8s/b", {"settings.yaml": SETTINGS, "other.yaml": OTHER})
+    edits = {
+        "k8s/a/chart/templates/web.yaml": READER.replace("1.0.0", "1.0.1"),
+        "k8s/b/chart/templates/settings.yaml": None,
+    }
+
+    run = await shop.plan(files | write_inventory(TOGETHER), edits)
+
+    assert list_breakages(run)
+    assert list_changes(run) == {"prod: delete ConfigMap/settings", "prod: modify Deployment/web"}
+    assert build.call_count == 4  # two helmfiles at two revisions

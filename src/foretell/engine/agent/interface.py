@@ -200,6 +200,8 @@ class AgentTools:
         secret_key: The installation's key of at least 32 bytes. `model.digest` derives others.
         api_servers: Private Kubernetes API servers for validation, or None if that is turned off.
         downloads: Separate from `cache`, so that renders can't evict a resolved version range.
+        local_plan_id: Identifies a local command's whole plan, in which each deployment has its own
+            `plan_id`. None on a server, whose tools outlive a plan.
     """
 
     clock: Clock
@@ -213,6 +215,7 @@ class AgentTools:
     settings: AgentSettings
     api_servers: ApiServers | None = None
     downloads: MemoryCache = field(default_factory=lambda: MemoryCache(10_000, 256 * 1024**2))
+    local_plan_id: str | None = None
 
     async def aclose(self) -> None:
         """Stop the processes that the tools have started."""

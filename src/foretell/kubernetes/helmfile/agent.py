@@ -28,10 +28,11 @@ from foretell.kubernetes.helmfile.inputs import add_named_inputs
 from foretell.kubernetes.helmfile.releases import NO_RELEASE, ReleaseSet, UnevaluatedStep
 from foretell.kubernetes.helmfile.sources import HelmfileSources
 from foretell.kubernetes.helmfile.translate import read_releases
-from foretell.kubernetes.inputs import InputFinder
+from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.digest import digest
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
@@ -120,26 +121,36 @@ class HelmfileAgent(ManifestsAgent):
         return Sides(await compute(opened.base), head_releases)
 
     async def _compute_side(self, side: OpenSide, *, tries_variables: bool) -> ReleaseSet:
+        """Evaluate a helmfile once per plan, although it's both a target and a peer of others."""
         config = side.context.config
         assert isinstance(config, HelmfileConfig)
         checkout = side.checkout
-        async with self._semaphore:
-            build = await build_helmfile(
-                self.tools,
-                checkout,
+        secret_names = get_name_patterns(side.context.compare)
+
+        async def evaluate() -> ReleaseSet:
+            async with self._semaphore:
+                build = await build_helmfile(
+                    self.tools,
+                    checkout,
+                    environment=config.environment,
+                    timeout=config.timeout,
+                    tries_variables=tries_variables,
+                    secret_names=secret_names,
+                )
+            return await self.tools.isolation.run(
+                read_releases,
+                build,
+                checkout.root,
+                checkout.path,
+                namespace=config.namespace,
                 environment=config.environment,
-                timeout=config.timeout,
-                tries_variables=tries_variables,
-                secret_names=get_name_patterns(side.context.compare),
             )
-        return await self.tools.isolation.run(
-            read_releases,
-            build,
-            checkout.root,
-            checkout.path,
-            namespace=config.namespace,
-            environment=config.environment,
-        )
+
+        settings = config.environment, config.namespace, config.timeout, secret_names
+        inputs = encode((checkout.root, checkout.path, settings, tries_variables))
+        # As a peer, it belongs to another deployment and to another instance of this agent.
+        plan_id = self.tools.local_plan_id or side.context.plan_id
+        return await self.tools.cache.get_or_create(digest("helmfile", plan_id, inputs), evaluate)
 
 
 async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:
