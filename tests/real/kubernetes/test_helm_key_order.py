@@ -16,6 +16,7 @@ from tests.support.git import write_files
 
 HELM_4_ONLY = pytest.mark.parametrize("tools", ["helm4"], indirect=True)
 UNUSED_CALL = '{{ define "unused" }}{{ keys . | first }}{{ end }}'
+UNUSED_SHUFFLE = '{{ define "unused" }}{{ print (randAlpha 1) "bcdefgh" | shuffle }}{{ end }}'
 
 
 def make_inputs(directory: Path, pipeline: str, unused: str = UNUSED_CALL) -> HelmInputs:
@@ -109,3 +110,45 @@ async def test_a_release_fails_the_guard_only_once(tools: AgentTools, tmp_path: 
         output = await runner.template(tools, await get_helm(tools), inputs)
         assert output.second_render not in (None, output.text)
     assert runner.run_count == 4 + 3
+
+
+@pytest.mark.parametrize("tools", ["helm4", "helm3"], indirect=True)
+async def test_an_unreached_call_with_few_results_needs_no_extra_renders(
+    tools: AgentTools, tmp_path: Path
+) -> None:
+    runner = HelmRunner()
+    inputs = make_inputs(tmp_path / "web", "randAlphaNum 20", unused=UNUSED_SHUFFLE)
+    output = await runner.template(tools, await get_helm(tools), inputs)
+    assert output.second_render not in (None, output.text)
+    assert runner.run_count == 2
+
+
+@pytest.mark.parametrize(
+    ("pipeline", "copy_count"),
+    [
+        ("randInt 0 1000", 1),
+        ("lower (randAlpha\n4)", 1),
+        ('"abcdefgh"|shuffle', 1),
+        ('include "unused" .', 1),
+        ("tpl `{{ randInt 0 1000 }}` .", 0),
+    ],
+)
+@HELM_4_ONLY
+async def test_a_reached_call_with_few_results_gets_the_extra_renders(
+    tools: AgentTools, tmp_path: Path, pipeline: str, copy_count: int
+) -> None:
+    runner = HelmRunner()
+    inputs = make_inputs(tmp_path / "web", pipeline, unused=UNUSED_SHUFFLE)
+    output = await runner.template(tools, await get_helm(tools), inputs)
+    assert output.second_render not in (None, output.text)
+    assert runner.run_count == 1 + copy_count + 5
+
+
+@HELM_4_ONLY
+async def test_a_call_that_only_one_order_reaches_gets_the_extra_renders(
+    tools: AgentTools, tmp_path: Path
+) -> None:
+    runner = HelmRunner()
+    inputs = make_inputs(tmp_path / "web", 'and (eq (keys . | first) "b") (randInt 0 2)')
+    await runner.template(tools, await get_helm(tools), inputs)
+    assert runner.run_count == 4 + 5

@@ -15,6 +15,8 @@ _TOKEN = re.compile(TOKEN.pattern.encode() + rb"|\Z")
 _GO_COMMENT = re.compile(rb"\{\{(?:-\s)?%b(?:(?:\s-)?\}\})?" % COMMENT.encode())
 MAP_FUNCTIONS = (b"keys", b"values")
 """These list a map in a random order."""
+FEW_RESULTS_CALL = re.compile(rb"\b(?:randInt|shuffle|rand[A-Z]\w*\s+[1-4])\b")
+"""Matches a random call whose results are often equal by chance, such as `randNumeric 2`."""
 
 
 def separate_strings(template: bytes) -> bytes:
@@ -58,6 +60,24 @@ def extend_calls(
             end = tokens[call.stop].start()
             parts += [template[position:end], b" | ", commands[words[call.start]], b" "]
             position = end
+    return b"".join((*parts, template[position:]))
+
+
+def reject_calls_with_few_results(template: bytes) -> bytes:
+    """Replace the function of each `FEW_RESULTS_CALL` with `fail`. Strings stay as they are.
+
+    Go checks the arguments of a call only when it runs, so only a render that reaches one fails.
+
+    >>> reject_calls_with_few_results(b"{{ print (randAlpha 1) (randAlpha 16) | shuffle }}")
+    b'{{ print (fail 1) (randAlpha 16) | fail }}'
+    """
+    parts = []
+    position = 0
+    for tokens in _list_actions(template, (b"rand", b"shuffle")):
+        for token in tokens:
+            if token[0] and FEW_RESULTS_CALL.match(template, token.start()):
+                parts += [template[position : token.start()], b"fail"]
+                position = token.end()
     return b"".join((*parts, template[position:]))
 
 

@@ -10,7 +10,8 @@ their order. If it succeeds, both sorted copies would give the same output, and 
 to fail, because a named template has no other way to report something without changing its result.
 
 The order of `values` is random too, but can't be sorted. So the copies fail if they call it, which
-many charts do only with unusual settings. `render.py` then falls back to repeated renders.
+many charts do only with unusual settings. `render.py` then falls back to repeated renders. The same
+goes for other calls with few possible results, such as the `shuffle` in Bitnami's `common` library.
 """
 
 from collections.abc import Mapping
@@ -18,7 +19,11 @@ from pathlib import Path
 from uuid import uuid4
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.helm.actions import MAP_FUNCTIONS, extend_calls
+from foretell.kubernetes.helm.actions import (
+    MAP_FUNCTIONS,
+    extend_calls,
+    reject_calls_with_few_results,
+)
 from foretell.kubernetes.helm.archives import pack_chart, read_loaded_files
 from foretell.kubernetes.helm.template_features import is_template, may_repeat_random_values
 
@@ -43,16 +48,16 @@ class KeyOrderCopies(Frozen):
 def pack_with_sorted_keys(chart: Path) -> KeyOrderCopies:
     """Return the copies as packed charts, without schemas. `read_chart` must have accepted it.
 
-    Return no copies if the chart has other calls with few possible results, such as `randInt`, or
-    calls that can't be edited, such as those in a text for `tpl`.
+    Return no copies if the chart has calls that can't be edited, such as those in a text for `tpl`.
     """
     files = read_loaded_files(chart)
     templates = {}
     for name, content in files.items():
         if may_repeat_random_values(name, content):
-            if not is_template(name) or _has_other_calls(name, content):
+            template = reject_calls_with_few_results(content)
+            if not is_template(name) or _has_other_calls(name, template):
                 return KeyOrderCopies()
-            templates[name] = content
+            templates[name] = template
 
     edits = []
     for order in _ORDERS:
@@ -79,7 +84,7 @@ def _add_guard(templates: Mapping[str, bytes]) -> dict[str, bytes]:
 
 
 def _has_other_calls(name: str, template: bytes) -> bool:
-    """Return whether a template has a call with few results that `extend_calls` doesn't reach."""
+    """Return whether a template has a call with few results that the copies can't edit."""
     # A call that is piped into `sortAlpha` no longer counts as random, so only the others remain.
     marked = extend_calls(template, dict.fromkeys(MAP_FUNCTIONS, b"sortAlpha"))
     return may_repeat_random_values(name, marked)

@@ -16,7 +16,7 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.diff.chart_versions import ClusterRead
-from foretell.kubernetes.helm.actions import may_use_map_order, separate_strings
+from foretell.kubernetes.helm.actions import FEW_RESULTS_CALL, may_use_map_order, separate_strings
 from foretell.kubernetes.helm.metadata import parse_chart_file, read_extra_defaults
 
 
@@ -60,10 +60,9 @@ _RANDOM_FUNCTIONS = rb"""
     rand\w* | uuidv4 | shuffle | genPrivateKey | genCA\w* | genSelfSigned\w* | genSigned\w*
     | htpasswd | bcrypt | encryptAES
 """
-_LOW_ENTROPY_CALL = rb"""
-      \b (?: randInt | shuffle | rand[A-Z]\w*\s+[1-4] ) \b  # such as `randNumeric 2`
-    | (?<![.$\w]) (?: keys | values ) \s                    # not `.keys` or `$keys`
-      (?! [^{}]{0,200} \bsortAlpha\b )                      # unless sorted in the same action
+_UNSORTED_MAP_CALL = rb"""
+    (?<![.$\w]) (?: keys | values ) \s  # not `.keys` or `$keys`
+    (?! [^{}]{0,200} \bsortAlpha\b )    # unless sorted in the same action
 """
 _KUBERNETES_APIS = (
     rb"v1\b|(?:apps|autoscaling|batch|extensions|policy)/|(?:admissionregistration|apiextensions"
@@ -79,7 +78,7 @@ def _in_action(call: bytes) -> re.Pattern[bytes]:
 
 _PATTERNS = {
     TemplateFeature.RANDOM: _in_action(rb"\b(?:%b|%b)\b" % (_CLOCK_FUNCTIONS, _RANDOM_FUNCTIONS)),
-    TemplateFeature.LOW_ENTROPY: _in_action(_LOW_ENTROPY_CALL),
+    TemplateFeature.LOW_ENTROPY: _in_action(FEW_RESULTS_CALL.pattern + b"|" + _UNSORTED_MAP_CALL),
     TemplateFeature.CLOCK: _in_action(rb"\b(?:%b)\b" % _CLOCK_FUNCTIONS),
     TemplateFeature.CAPABILITIES: re.compile(
         rb"\.Capabilities\.APIVersions\b(?!\.Has\s+[\"`](?:" + _KUBERNETES_APIS + rb"))"

@@ -116,8 +116,9 @@ async def test_a_random_value_that_is_the_same_twice_by_chance_is_still_found(
     write_chart(chart, "templates/a.yaml", "{{ randInt 0 2 }}")
     helm = tmp_path / "helm"
     renders = tmp_path / "renders"
-    # Prints 0 for the first three renders, then 1.
-    helm.write_text(f"#!/bin/sh\necho >> {renders}\nexpr $(wc -l < {renders}) '>' 3\ntrue\n")
+    # Fails for a copy of the chart, as helm does. Prints 0 for the first three renders, then 1.
+    start = '#!/bin/sh\ncase "$*" in *chart.tgz*) exit 1;; esac\n'
+    helm.write_text(f"{start}echo >> {renders}\nexpr $(wc -l < {renders}) '>' 3\ntrue\n")
     helm.chmod(0o755)
     inputs = HelmInputs(Chart("web", chart, None, read_chart(chart)), "web", "shop", None, (), {})
     async with agent_tools() as tools:
