@@ -7,7 +7,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from foretell.kubernetes.gitops.render import render_source
 from foretell.kubernetes.helmfile.build import build_helmfile
+from foretell.reasons import Reason
 from tests.support.everyday.lists import (
     freeze,
     list_changes,
@@ -282,3 +284,38 @@ async def test_a_helmfile_is_evaluated_once_as_a_target_and_as_a_peer(
     assert list_breakages(run)
     assert list_changes(run) == {"prod: delete ConfigMap/settings", "prod: modify Deployment/web"}
     assert build.call_count == 4  # two helmfiles at two revisions
+
+
+async def test_an_affected_source_is_rendered_only_in_the_walk_with_peers(
+    shop: Shop, monkeypatch
+) -> None:
+    render = AsyncMock(wraps=render_source)
+    monkeypatch.setattr("foretell.kubernetes.gitops.walk.loop.render_source", render)
+
+    run = await shop.plan(FILES | write_inventory(TOGETHER), DELETION)
+
+    assert list_breakages(run)
+    assert render.call_count == 3  # both revisions of the target, and its peer
+
+
+async def test_a_target_is_walked_to_its_end_if_its_peers_exceed_a_limit(
+    shop: Shop, monkeypatch
+) -> None:
+    async def exceed_limit(own: Any, peers: Any, *, contexts: Any, **_: Any) -> None:
+        while True:  # until it raises
+            await contexts.head.render(own.head[0].spec.sources[0])
+
+    monkeypatch.setattr("foretell.kubernetes.gitops.agent.walk_with_peers", exceed_limit)
+    spec = {"source": {"repoURL": URL, "path": "web"}, "destination": {"name": "in-cluster"}}
+    files = {
+        "k8s/a/other.yaml": OTHER,
+        "k8s/b/web.yaml": write_manifest("argoproj.io/v1alpha1", "Application", "web", spec=spec),
+        "k8s/b/settings.yaml": SETTINGS,
+        "web/web.yaml": READER,
+    }
+
+    run = await shop.plan(files | write_inventory(TOGETHER), DELETION)
+
+    assert list_breakages(run)
+    assert list_changes(run) == {"prod: delete ConfigMap/settings"}
+    assert "too large" in run.get_diagnostic(Reason.NOT_CHECKED).detail

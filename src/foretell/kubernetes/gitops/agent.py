@@ -157,7 +157,11 @@ class SourceAgent(KubernetesAgent[C]):
         if sources is None:
             return UNAFFECTED
         contexts = opened.map(lambda side: side.context)
-        pairs, context = await walk_sources(sources, contexts, finder, dispatch)
+        may_stop = finder is not None and _walks_again_if_affected(sides)
+        pairs, context = await walk_sources(
+            sources, contexts, finder, dispatch, stops_if_affected=may_stop
+        )
+        is_incomplete = may_stop and bool(pairs.affected)
         if dispatch.searches_policies:
             return replace(UNAFFECTED, enforces_policies=pairs.enforces_policies)
         if dispatch.mode is ComparisonMode.VERSIONS:
@@ -173,8 +177,12 @@ class SourceAgent(KubernetesAgent[C]):
                 pairs, context = await walk_with_peers(
                     sources, peers, contexts=contexts, finder=finder, dispatch=dispatch
                 )
+                is_incomplete = False
             except AgentRejected:  # together, they exceed a limit
                 peer_diagnostics.append(_PEERS_NOT_CHECKED)
+        if is_incomplete:
+            contexts = contexts.map(RenderContext.reset_limit)  # the peers may have used it up
+            pairs, context = await walk_sources(sources, contexts, finder, dispatch)
 
         # Find the indirect effects, such as the pruning of a removed Application's objects.
         cascade = await follow_cascade(pairs, self.tools.isolation)
@@ -362,6 +370,13 @@ class SourceAgent(KubernetesAgent[C]):
             base=dispatch.base,
             is_listed=dispatch.is_listed,
         )
+
+
+def _walks_again_if_affected(sides: ConfiguredSides[C]) -> bool:
+    """Return whether an affected target gets a walk with peers, and needs nothing of the first."""
+    dispatch = sides.context
+    compares_revisions = dispatch.mode is ComparisonMode.REVISIONS and sides.base is not None
+    return compares_revisions and bool(dispatch.cluster_peers) and not dispatch.searches_policies
 
 
 def _is_created_since_merge_base(sides: ConfiguredSides[C], opened: Sides[OpenSide]) -> bool:

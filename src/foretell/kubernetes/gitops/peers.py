@@ -8,8 +8,9 @@ cluster refer to each other:
     k8s/batch: [prod/west]     unrelated: skipped
 
 So a target that may be affected walks its sources a second time, with each peer as a further root.
-The walk renders only the peers that the change affects, that a check needs, or that define a
-variable or source for the target's Flux objects.
+The first walk therefore stops at the first affected source. The second renders only the peers that
+the change affects, that a check needs, or that define a variable or source for the target's Flux
+objects.
 
 The peers' objects go to the checks and to the search for secrets. The target's diff gets only those
 that its own change *carries along*:

@@ -53,6 +53,8 @@ async def walk_sources(
     contexts: Sides[RenderContext],
     finder: InputFinder | None,
     dispatch: DispatchContext,
+    *,
+    stops_if_affected: bool = False,
 ) -> tuple[SourcePairs, RenderContext]:
     """Follow Flux and Argo CD objects to their sources, and render those that the plan needs.
 
@@ -61,6 +63,8 @@ async def walk_sources(
     Args:
         roots: The sources that the target's config names.
         finder: None if the changed files are unknown. Every source then counts as affected.
+        stops_if_affected: Return at the first affected source. If the result has one, it's
+            incomplete, and shows nothing but that fact.
 
     Returns:
         The renders, and the latest side's context with the clusters and CRDs that they've shown.
@@ -73,6 +77,8 @@ async def walk_sources(
     state = WalkState(dispatch, await start_trees(roots, facts.apply(contexts), finder), facts)
 
     while True:
+        if stops_if_affected and state.affected and state.pairs.affected:
+            return state.pairs, state.contexts.latest
         if selected := await select_sources(state):
             state = replace(state, reasons={**state.reasons, **selected})
         elif state.pending:
