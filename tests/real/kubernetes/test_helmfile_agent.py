@@ -6,12 +6,13 @@ import socket
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from foretell.frozen import replace
 from foretell.kubernetes.helmfile import agent
+from foretell.kubernetes.helmfile import inputs as helmfile_inputs
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
 from foretell.kubernetes.helmfile.build import Build, build_helmfile
 from foretell.model.context import DispatchContext
@@ -484,3 +485,23 @@ async def test_a_result_is_shared_only_for_equal_inputs_of_one_plan(
     assert side.checkout
     write_files(Path(side.checkout.repository), LARGE)
     assert "large" in await render(replace(context, plan_id=PlanId("p-2")))
+
+
+async def test_the_base_is_not_searched_if_the_head_reads_a_changed_file(
+    planner: Planner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    search = Mock(wraps=helmfile_inputs._Search)
+    monkeypatch.setattr(helmfile_inputs, "_Search", search)
+    monkeypatch.setattr(agent, "build_helmfile", AsyncMock(return_value=Build()))
+    await plan(planner, NESTED, {"db/own.yaml": "a: new"}, path="web/helmfile.yaml")
+    assert search.call_count == 1
+
+
+async def test_a_file_that_only_the_base_reads_is_noticed(planner: Planner) -> None:
+    files = {
+        "web/helmfile.yaml": 'environments: {prod: {}}\n---\nhelmfiles: ["../apps/*.yaml"]',
+        "apps/a.yaml": "releases: [{name: a, chart: ../charts/web}]",
+        "apps/b.yaml": "releases: [{name: b, chart: ../charts/web}]",
+    }
+    done = await plan(planner, files, {"apps/b.yaml": None}, path="web/helmfile.yaml")
+    assert done.changed_files == ("apps/b.yaml",)

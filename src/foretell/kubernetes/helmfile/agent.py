@@ -28,7 +28,7 @@ from foretell.kubernetes.helmfile.inputs import add_named_inputs
 from foretell.kubernetes.helmfile.releases import NO_RELEASE, ReleaseSet, UnevaluatedStep
 from foretell.kubernetes.helmfile.sources import HelmfileSources
 from foretell.kubernetes.helmfile.translate import read_releases
-from foretell.kubernetes.inputs import InputFinder, encode
+from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.model.diagnostic import Diagnostic
@@ -155,10 +155,17 @@ class HelmfileAgent(ManifestsAgent):
 
 async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:
     """Return whether no changed file is near enough for the helmfile or its releases to read."""
-    for side in opened:
+
+    async def find_inputs(side: OpenSide) -> Inputs:
         inputs, _ = await finder.run(side.checkout.root, add_named_inputs, side.checkout.path)
-        if inputs.are_changed_by(finder.changes):
-            return False
+        return inputs
+
+    # The head comes first, because the finder searches it for the base too.
+    inputs = await find_inputs(opened.latest)
+    if inputs.are_changed_by(finder.changes):
+        return False
+    if (await find_inputs(opened.earliest)).are_changed_by(finder.changes):
+        return False
 
     # Its releases can have Flux or Argo CD objects, which deploy files anywhere.
     deploys_files = partial(may_deploy_files, await finder.list_charts())
