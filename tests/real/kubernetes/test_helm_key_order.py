@@ -47,7 +47,7 @@ def make_inputs(directory: Path, pipeline: str, unused: str = UNUSED_CALL) -> He
         ("helm4", "keys . | rest | sortAlpha", 4),
         ("helm4", 'has "a" (keys . | rest)', 4),
         ("helm4", 'has ((keys .)) (list (splitList "," "a,b"))', 4),
-        ("helm4", 'keys (dict "a" 1) (dict "b" 1)', 4),
+        ("helm4", 'keys (dict "a" 1) (dict "b" 1)', 2),
         ("helm4", "keys (pick . (keys . | first)) | sortAlpha", 4),
         ("helm4", r'keys (dict "\xff" 1)', 4),
         ("helm3", 'keys (dict "<1>" 1)', 2),
@@ -152,3 +152,25 @@ async def test_a_call_that_only_one_order_reaches_gets_the_extra_renders(
     inputs = make_inputs(tmp_path / "web", 'and (eq (keys . | first) "b") (randInt 0 2)')
     await runner.template(tools, await get_helm(tools), inputs)
     assert runner.run_count == 4 + 5
+
+
+@pytest.mark.parametrize("unused", [UNUSED_CALL, UNUSED_SHUFFLE])
+@pytest.mark.parametrize(
+    ("pipeline", "is_random"),
+    [
+        ('keys (dict "b" 1) (dict "a" 1)', False),
+        ('dict "a" 1 | keys (dict "c" 1) (dict "b" 1) | first', False),
+        ('keys (dict (keys (dict "d" 1) (dict "c" 1) | first) 1) dict (dict "a" 1)', False),
+        ('keys (dict "c" 1) .', True),
+        ('. | keys (dict "c" 1)', True),
+    ],
+)
+@HELM_4_ONLY
+async def test_several_maps_are_listed_one_after_the_other(
+    tools: AgentTools, tmp_path: Path, pipeline: str, is_random: bool, unused: str
+) -> None:
+    runner = HelmRunner()
+    inputs = make_inputs(tmp_path / "web", pipeline, unused=unused)
+    output = await runner.template(tools, await get_helm(tools), inputs)
+    assert (output.second_render not in (None, output.text)) is is_random
+    assert runner.run_count == (4 if is_random else 2)

@@ -5,7 +5,8 @@ Source: Go's text/template, "Actions" and "Pipelines".
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from operator import itemgetter
 
 from foretell.text.go_template import COMMENT, TOKEN, compile_action, find_actions
 
@@ -17,6 +18,8 @@ MAP_FUNCTIONS = (b"keys", b"values")
 """These list a map in a random order."""
 FEW_RESULTS_CALL = re.compile(rb"\b(?:randInt|shuffle|rand[A-Z]\w*\s+[1-4])\b")
 """Matches a random call whose results are often equal by chance, such as `randNumeric 2`."""
+_Edit = tuple[int, int, bytes]
+"""The start and the end of a part of a template, and its replacement."""
 
 
 def separate_strings(template: bytes) -> bytes:
@@ -50,17 +53,14 @@ def extend_calls(
     >>> extend_calls(b"{{ first (keys .Values) }}", {b"keys": b"sortAlpha"})
     b'{{ first (keys .Values | sortAlpha ) }}'
     """
-    parts = []
-    position = 0
+    edits = []
     for tokens in _list_actions(template, commands):
         words = [token[0] for token in tokens]
         for call in _find_calls(words, commands):
-            if only_if_order_matters and _is_order_ignored(words, call):
-                continue
-            end = tokens[call.stop].start()
-            parts += [template[position:end], b" | ", commands[words[call.start]], b" "]
-            position = end
-    return b"".join((*parts, template[position:]))
+            if not (only_if_order_matters and _is_order_ignored(words, call)):
+                end = tokens[call.stop].start()
+                edits.append((end, end, b" | %b " % commands[words[call.start]]))
+    return _apply_edits(template, edits)
 
 
 def reject_calls_with_few_results(template: bytes) -> bytes:
@@ -71,14 +71,37 @@ def reject_calls_with_few_results(template: bytes) -> bytes:
     >>> reject_calls_with_few_results(b"{{ print (randAlpha 1) (randAlpha 16) | shuffle }}")
     b'{{ print (fail 1) (randAlpha 16) | fail }}'
     """
-    parts = []
-    position = 0
-    for tokens in _list_actions(template, (b"rand", b"shuffle")):
-        for token in tokens:
-            if token[0] and FEW_RESULTS_CALL.match(template, token.start()):
-                parts += [template[position : token.start()], b"fail"]
-                position = token.end()
-    return b"".join((*parts, template[position:]))
+    edits = [
+        (*token.span(), b"fail")
+        for tokens in _list_actions(template, (b"rand", b"shuffle"))
+        for token in tokens
+        if token[0] and FEW_RESULTS_CALL.match(template, token.start())
+    ]
+    return _apply_edits(template, edits)
+
+
+def split_keys_calls(template: bytes) -> bytes:
+    """Give each map its own call of `keys`, where the order matters. The result stays the same.
+
+    `keys` lists its maps one after the other, so only the order within each one is random.
+
+    >>> split_keys_calls(b"{{ keys $a $b | first }}")
+    b'{{ concat (keys $a) (keys $b)| toStrings | first }}'
+    """
+    edits = []
+    for tokens in _list_actions(template, (b"keys",)):
+        words = [token[0] for token in tokens]
+        for call in _find_calls(words, (b"keys",)):
+            maps = list(_list_arguments(words, call))
+            is_piped = words[call.start - 1] == b"|"
+            if len(maps) + is_piped < 2 or _is_order_ignored(words, call):
+                continue
+            edits.append((*tokens[call.start].span(), b"keys | concat" if is_piped else b"concat"))
+            for argument in maps:
+                start, end = tokens[argument[0]].start(), tokens[argument[-1]].end()
+                edits += [(start, start, b"(keys "), (end, end, b")")]
+            edits.append((end, tokens[call.stop].start(), b"| toStrings "))
+    return _apply_edits(template, edits)
 
 
 def may_use_map_order(template: bytes) -> bool:
@@ -151,6 +174,27 @@ def _find_calls(words: list[bytes], names: Collection[bytes]) -> Iterator[range]
                 yield range(start_by_depth.pop(depth), index)
             if word.startswith(b")"):
                 depth -= 1
+
+
+def _list_arguments(words: list[bytes], call: range) -> Iterator[range]:
+    """Yield the indexes of each argument: one word, or a pipeline in parentheses."""
+    depth = 0
+    start = call.start + 1
+    for index in call[1:]:
+        depth += (words[index] == b"(") - words[index].startswith(b")")
+        if depth == 0:
+            yield range(start, index + 1)
+            start = index + 1
+
+
+def _apply_edits(template: bytes, edits: Iterable[_Edit]) -> bytes:
+    """Return the edited template. Insertions at one offset keep their order."""
+    parts = []
+    position = 0
+    for start, end, text in sorted(edits, key=itemgetter(0, 1)):
+        parts += [template[position:start], text]
+        position = end
+    return b"".join((*parts, template[position:]))
 
 
 def _is_order_ignored(words: list[bytes], call: range) -> bool:

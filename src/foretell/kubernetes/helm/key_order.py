@@ -23,6 +23,7 @@ from foretell.kubernetes.helm.actions import (
     MAP_FUNCTIONS,
     extend_calls,
     reject_calls_with_few_results,
+    split_keys_calls,
 )
 from foretell.kubernetes.helm.archives import pack_chart, read_loaded_files
 from foretell.kubernetes.helm.template_features import is_template, may_repeat_random_values
@@ -57,7 +58,7 @@ def pack_with_sorted_keys(chart: Path) -> KeyOrderCopies:
             template = reject_calls_with_few_results(content)
             if not is_template(name) or _has_other_calls(name, template):
                 return KeyOrderCopies()
-            templates[name] = template
+            templates[name] = split_keys_calls(template)
 
     edits = []
     for order in _ORDERS:
