@@ -68,7 +68,7 @@ async def open_runner(
     async with AsyncExitStack() as stack:
         templates = await stack.enter_async_context(Templates())
         tools = make_tools(settings, templates, InMemoryRateLimiter(), secret_key, trust=trust)
-        tools = replace(tools, local_plan_id=new_id())
+        tools = replace(tools, command_id=new_id())
         stack.push_async_callback(tools.aclose)
 
         validator = None

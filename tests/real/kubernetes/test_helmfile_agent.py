@@ -1,5 +1,6 @@
 """The agent `helmfile` with the real helmfile and helm."""
 
+import asyncio
 import json
 import shutil
 import socket
@@ -505,3 +506,24 @@ async def test_a_file_that_only_the_base_reads_is_noticed(planner: Planner) -> N
     }
     done = await plan(planner, files, {"apps/b.yaml": None}, path="web/helmfile.yaml")
     assert done.changed_files == ("apps/b.yaml",)
+
+
+async def test_canceling_a_plan_stops_its_evaluations(
+    planner: Planner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    evaluations = asyncio.Queue[asyncio.Task[Any] | None]()
+
+    async def hang(*_: object, **__: object) -> None:
+        evaluations.put_nowait(asyncio.current_task())
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(agent, "build_helmfile", hang)
+    context = planner.make_context({**FILES, **helmfile(release())}, LARGE, path=FILE)
+    plan = asyncio.create_task(plan_until_done(HelmfileAgent(planner.tools), context))
+    evaluation = await evaluations.get()
+
+    plan.cancel()
+    await asyncio.wait([plan])
+
+    assert evaluation
+    assert evaluation.cancelled()

@@ -200,8 +200,10 @@ class AgentTools:
         secret_key: The installation's key of at least 32 bytes. `model.digest` derives others.
         api_servers: Private Kubernetes API servers for validation, or None if that is turned off.
         downloads: Separate from `cache`, so that renders can't evict a resolved version range.
-        local_plan_id: Identifies a local command's whole plan, in which each deployment has its own
-            `plan_id`. None on a server, whose tools outlive a plan.
+        plan_cache: For results whose key includes a plan's id. In `cache`, they would evict those
+            that later plans can use. A call stops when its last caller is canceled.
+        command_id: Identifies a local command, whose deployments each have their own `plan_id`, but
+            read the same files. None on a server.
     """
 
     clock: Clock
@@ -215,7 +217,10 @@ class AgentTools:
     settings: AgentSettings
     api_servers: ApiServers | None = None
     downloads: MemoryCache = field(default_factory=lambda: MemoryCache(10_000, 256 * 1024**2))
-    local_plan_id: str | None = None
+    plan_cache: MemoryCache = field(
+        default_factory=lambda: MemoryCache(2000, 32 * 1024**2, cancels_unused=True)
+    )
+    command_id: str | None = None
 
     async def aclose(self) -> None:
         """Stop the processes that the tools have started."""

@@ -148,9 +148,9 @@ class HelmfileAgent(ManifestsAgent):
 
         settings = config.environment, config.namespace, config.timeout, secret_names
         inputs = encode((checkout.root, checkout.path, settings, tries_variables))
-        # As a peer, it belongs to another deployment and to another instance of this agent.
-        plan_id = self.tools.local_plan_id or side.context.plan_id
-        return await self.tools.cache.get_or_create(digest("helmfile", plan_id, inputs), evaluate)
+        # A local command plans the peers as other deployments, with ids of their own.
+        key = digest("helmfile", self.tools.command_id or side.context.plan_id, inputs)
+        return await self.tools.plan_cache.get_or_create(key, evaluate)
 
 
 async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:
@@ -160,7 +160,7 @@ async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:
         inputs, _ = await finder.run(side.checkout.root, add_named_inputs, side.checkout.path)
         return inputs
 
-    # The head comes first, because the finder searches it for the base too.
+    # A search of the base includes one of the head, so starting with the head can save it.
     inputs = await find_inputs(opened.latest)
     if inputs.are_changed_by(finder.changes):
         return False

@@ -217,7 +217,7 @@ async def _parse_text(
     """Parse one render, once per plan. Most charts repeat it when the cluster's APIs change."""
     # The plan's id covers the files in `chart.root`, where the parser looks for the templates.
     key = digest("helm-objects", context.plan_id, text, encode((release, chart.name, chart.root)))
-    return await context.shared_state.parsed_outputs.get_or_create(
+    return await context.tools.plan_cache.get_or_create(
         key, partial(context.tools.isolation.run, read_release_output, text, release, chart)
     )
 

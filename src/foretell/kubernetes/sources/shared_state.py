@@ -17,7 +17,6 @@ from foretell.system.memory_cache import MemoryCache
 _MAX_CACHED_FETCHES = 10_000
 _MAX_CACHED_RENDERS = 2000
 _MAX_CACHED_RENDER_BYTES = 16 * 1024**2
-_MAX_PARSED_OUTPUT_BYTES = 32 * 1024**2
 
 
 class _Renderer(Protocol):
@@ -37,8 +36,6 @@ class SharedRenderState(Frozen):
         fetches: Checkouts, charts and downloads. They have their own cache so that new renders
             can't evict a checkout. The plan's other revision would then resolve the branch again,
             and might get another commit.
-        parsed_outputs: The objects in each output of helm. In `tools.cache`, they would evict the
-            outputs themselves, which cost more and are valid across plans.
         tool_semaphore: Hold it while running an external tool, such as kustomize.
     """
 
@@ -47,11 +44,6 @@ class SharedRenderState(Frozen):
     renders: MemoryCache = field(
         default_factory=lambda: MemoryCache(
             _MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES, cancels_unused=True
-        )
-    )
-    parsed_outputs: MemoryCache = field(
-        default_factory=lambda: MemoryCache(
-            _MAX_CACHED_RENDERS, _MAX_PARSED_OUTPUT_BYTES, cancels_unused=True
         )
     )
     helm: HelmRunner = field(default_factory=HelmRunner)
