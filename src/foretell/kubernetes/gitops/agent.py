@@ -49,7 +49,7 @@ from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.peers import OpenPeer, needs_peers, walk_with_peers
-from foretell.kubernetes.gitops.walk.loop import walk_sources
+from foretell.kubernetes.gitops.walk.loop import Walk, walk_sources, walk_unless_affected
 from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.kubernetes.renderers import list_renderers
 from foretell.kubernetes.sources.config import DirectoryConfig
@@ -132,9 +132,9 @@ class SourceAgent(KubernetesAgent[C]):
 
     async def add_deployed(
         self, pairs: SourcePairs, sides: ConfiguredSides[C], context: RenderContext
-    ) -> SourcePairs:
-        """Hook for a plan without a current side: return the pairs with the live state added."""
-        return pairs
+    ) -> SourcePairs | None:
+        """Hook for a plan without a current side: add the live state, or return None."""
+        return None
 
     def add_diagnostics(self, diff: Done, root: Render) -> Done:
         """Hook to report the agent's own limitations, given the latest render of its config."""
@@ -157,32 +157,15 @@ class SourceAgent(KubernetesAgent[C]):
         if sources is None:
             return UNAFFECTED
         contexts = opened.map(lambda side: side.context)
-        may_stop = finder is not None and _walks_again_if_affected(sides)
-        pairs, context = await walk_sources(
-            sources, contexts, finder, dispatch, stops_if_affected=may_stop
-        )
-        is_incomplete = may_stop and bool(pairs.affected)
         if dispatch.searches_policies:
+            pairs, _ = await walk_sources(sources, contexts, finder, dispatch)
             return replace(UNAFFECTED, enforces_policies=pairs.enforces_policies)
+        (pairs, context), peer_diagnostics = await self._walk(sources, contexts, finder, dispatch)
         if dispatch.mode is ComparisonMode.VERSIONS:
             _raise_error_of_root(pairs.root, sides)
-        if sides.base is None:
-            pairs = await self.add_deployed(pairs, sides, context)
-        is_live = sides.base is None and pairs.root.base is not None
-
-        # Add the cluster's other paths. The checks need them, and a deployer may read one's object.
-        peer_diagnostics = []
-        if finder and needs_peers(pairs) and (peers := await self._open_peers(dispatch, finder)):
-            try:
-                pairs, context = await walk_with_peers(
-                    sources, peers, contexts=contexts, finder=finder, dispatch=dispatch
-                )
-                is_incomplete = False
-            except AgentRejected:  # together, they exceed a limit
-                peer_diagnostics.append(_PEERS_NOT_CHECKED)
-        if is_incomplete:
-            contexts = contexts.map(RenderContext.reset_limit)  # the peers may have used it up
-            pairs, context = await walk_sources(sources, contexts, finder, dispatch)
+        is_live = False
+        if sides.base is None and (live := await self.add_deployed(pairs, sides, context)):
+            pairs, is_live = live, True
 
         # Find the indirect effects, such as the pruning of a removed Application's objects.
         cascade = await follow_cascade(pairs, self.tools.isolation)
@@ -222,6 +205,36 @@ class SourceAgent(KubernetesAgent[C]):
                 diff, target, pairs, self.tools, is_shown=self.shows_values
             )
         return self.add_diagnostics(diff, pairs.root.latest)
+
+    async def _walk(
+        self,
+        sources: Sides[Sequence[ObjectSource]],
+        contexts: Sides[RenderContext],
+        finder: InputFinder | None,
+        dispatch: DispatchContext,
+    ) -> tuple[Walk, list[Diagnostic]]:
+        """Walk the target's sources, with the cluster's other paths if the change may affect it.
+
+        The checks need those paths, and a deployer may read one of their objects.
+        """
+        if finder is None or not dispatch.cluster_peers:
+            return await walk_sources(sources, contexts, finder, dispatch), []
+
+        alone = await walk_unless_affected(sources, contexts, finder, dispatch)
+        if alone and not needs_peers(alone.pairs):
+            return alone, []
+
+        diagnostics = []
+        if peers := await self._open_peers(dispatch, finder):
+            try:
+                return await walk_with_peers(
+                    sources, peers, contexts=contexts, finder=finder, dispatch=dispatch
+                ), []
+            except AgentRejected:  # together, they exceed a limit
+                diagnostics.append(_PEERS_NOT_CHECKED)
+
+        contexts = contexts.map(RenderContext.reset_limit)  # the peers may have used it up
+        return alone or await walk_sources(sources, contexts, finder, dispatch), diagnostics
 
     async def _open_peers(self, dispatch: DispatchContext, finder: InputFinder) -> list[OpenPeer]:
         """Return the other listed paths of the cluster. A broken one reports its own error."""
@@ -370,13 +383,6 @@ class SourceAgent(KubernetesAgent[C]):
             base=dispatch.base,
             is_listed=dispatch.is_listed,
         )
-
-
-def _walks_again_if_affected(sides: ConfiguredSides[C]) -> bool:
-    """Return whether an affected target gets a walk with peers, and needs nothing of the first."""
-    dispatch = sides.context
-    compares_revisions = dispatch.mode is ComparisonMode.REVISIONS and sides.base is not None
-    return compares_revisions and bool(dispatch.cluster_peers) and not dispatch.searches_policies
 
 
 def _is_created_since_merge_base(sides: ConfiguredSides[C], opened: Sides[OpenSide]) -> bool:

@@ -181,19 +181,19 @@ class HelmAgent(SourceAgent[HelmConfig]):
 
     async def add_deployed(
         self, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig], context: RenderContext
-    ) -> SourcePairs:
+    ) -> SourcePairs | None:
         """Add the live release as the current side, if the config has a kubeconfig."""
         side = sides.latest
-        (pair,) = pairs.pairs
+        pair = pairs.root
         if side.config.kubeconfig is None or pair.head is None:
-            return pairs
+            return None
 
         with mask_errors(prefix=CURRENT_ERROR_PREFIX):
             binary = await get_helm(self.tools)
             network = Network.from_settings(self.tools.settings)
             live = await read_live_release(binary, _choose_release_name(side), side.config, network)
         if live is None:
-            return pairs
+            return None
 
         live_pair = await _pair_with_live_release(pair.head, live, side, context)
         return replace(pairs, pairs=[live_pair], has_base=True)

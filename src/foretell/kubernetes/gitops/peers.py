@@ -37,7 +37,7 @@ from foretell.kubernetes.gitops.pairs import (
     SourcePairs,
     list_objects,
 )
-from foretell.kubernetes.gitops.walk.loop import walk_sources
+from foretell.kubernetes.gitops.walk.loop import Walk, walk_sources
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -79,7 +79,7 @@ async def walk_with_peers(
     contexts: Sides[RenderContext],
     finder: InputFinder,
     dispatch: DispatchContext,
-) -> tuple[SourcePairs, RenderContext]:
+) -> Walk:
     """Like `walk_sources`, but the result also has `SourcePairs.peers`."""
     # Even if the target is new or removed, its peers have both revisions.
     empty_root = ObjectSource(None, DeploySpec((), "default"), own.latest[0].rules)
@@ -120,7 +120,7 @@ async def walk_with_peers(
     peer_keys = _collect_keys(peer_pairs)
     remaining = (peer_keys.base | peer_keys.head) - carried - own_keys
     others = [_select_objects(pair, remaining) for pair in peer_pairs]
-    return replace(_with_objects(pairs, peer_pairs, carried), peers=others), context
+    return Walk(replace(_with_objects(pairs, peer_pairs, carried), peers=others), context)
 
 
 def _place_under(path: str, sources: Iterable[ObjectSource]) -> Iterator[ObjectSource]:

@@ -48,14 +48,19 @@ _MAX_RESTARTS = 5
 _RESTART_REASON = "again, with the CRDs, clusters or variables that other sources have shown"
 
 
+class Walk(NamedTuple):
+    """The renders, and the latest side's context with the clusters and CRDs that they've shown."""
+
+    pairs: SourcePairs
+    context: RenderContext
+
+
 async def walk_sources(
     roots: Sides[Sequence[ObjectSource]],
     contexts: Sides[RenderContext],
     finder: InputFinder | None,
     dispatch: DispatchContext,
-    *,
-    stops_if_affected: bool = False,
-) -> tuple[SourcePairs, RenderContext]:
+) -> Walk:
     """Follow Flux and Argo CD objects to their sources, and render those that the plan needs.
 
     An error in a source is recorded in its `Render.problems`, and isn't raised.
@@ -63,22 +68,40 @@ async def walk_sources(
     Args:
         roots: The sources that the target's config names.
         finder: None if the changed files are unknown. Every source then counts as affected.
-        stops_if_affected: Return at the first affected source. If the result has one, it's
-            incomplete, and shows nothing but that fact.
-
-    Returns:
-        The renders, and the latest side's context with the clusters and CRDs that they've shown.
 
     Raises:
         AgentRejected: A side is too large.
         AgentUnavailable, MachineFailure: A render failed for a reason other than its source.
     """
+    walk = await _walk(roots, contexts, finder, dispatch, stops_if_affected=False)
+    assert walk is not None
+    return walk
+
+
+async def walk_unless_affected(
+    roots: Sides[Sequence[ObjectSource]],
+    contexts: Sides[RenderContext],
+    finder: InputFinder,
+    dispatch: DispatchContext,
+) -> Walk | None:
+    """Like `walk_sources`, but return None as soon as a source turns out to be affected."""
+    return await _walk(roots, contexts, finder, dispatch, stops_if_affected=True)
+
+
+async def _walk(
+    roots: Sides[Sequence[ObjectSource]],
+    contexts: Sides[RenderContext],
+    finder: InputFinder | None,
+    dispatch: DispatchContext,
+    *,
+    stops_if_affected: bool,
+) -> Walk | None:
     facts = ClusterFacts.from_configs(contexts)
     state = WalkState(dispatch, await start_trees(roots, facts.apply(contexts), finder), facts)
 
     while True:
-        if stops_if_affected and state.affected and state.pairs.affected:
-            return state.pairs, state.contexts.latest
+        if stops_if_affected and state.affected:
+            return None
         if selected := await select_sources(state):
             state = replace(state, reasons={**state.reasons, **selected})
         elif state.pending:
@@ -92,7 +115,7 @@ async def walk_sources(
             state = await _start_over(state, facts)
 
     pairs = await build_result(state, has_final_facts=facts == state.facts)
-    return pairs, state.contexts.latest
+    return Walk(pairs, state.contexts.latest)
 
 
 async def _render_pending(state: WalkState) -> WalkState:
