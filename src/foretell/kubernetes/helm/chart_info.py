@@ -149,11 +149,8 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
 def read_missing_dependencies(path: Path) -> tuple[Dependency, ...]:
     """Return the `missing_dependencies` of `read_chart`, without inspecting templates or values."""
     files = read_chart_files(path)
-    vendored_names: set[str] = set()
-    for name, data in files.items():
-        if name.startswith("charts/"):
-            vendored_names.update(_list_vendored_names(name, data))
-    return _select_missing(read_dependencies(files), vendored_names)
+    names = {name for file, data in files.items() for name in _list_vendored_names(file, data)}
+    return _select_missing(read_dependencies(files), names)
 
 
 def _select_missing(
@@ -185,8 +182,7 @@ def _load_chart(path: Path, reader: ChartReader) -> _LoadedChart:
         content_hash.update(f"{len(name)}:{name}:{len(data)}:".encode())
         content_hash.update(data)
         unpacked.extend(reader.unpack_nested(name, data))
-        if name.startswith("charts/"):
-            vendored_names.update(_list_vendored_names(name, data))
+        vendored_names.update(_list_vendored_names(name, data))
     return _LoadedChart(content_hash.hexdigest(), unpacked, frozenset(vendored_names))
 
 
@@ -197,6 +193,9 @@ def _list_vendored_names(path: str, data: bytes) -> Iterator[str]:
     `db-2-1.0.0.tgz`, both `db` and `db-2`. If it has no version number, as in `redis-latest.tgz`,
     yield the text before each dash.
     """
+    if not path.startswith("charts/"):
+        return
+
     file_or_directory = path.split("/")[1]
     yield file_or_directory
     if file_or_directory.endswith(".tgz"):

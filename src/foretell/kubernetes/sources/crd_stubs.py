@@ -35,10 +35,10 @@ def make_crd_stub(manifest: T) -> T:
         return manifest
 
     if isinstance(manifest, RenderedObject):
-        stub = manifest.stub
-        manifest = replace(manifest, stub=None)  # it refers to the whole text
-        if stub and stub.original_text == manifest.text:
-            return replace(manifest, text=stub.text, value=stub.value)
+        known = manifest.stub
+        manifest = replace(manifest, stub=None)  # or the sandbox would get the original text too
+        if known and known.original_text == manifest.text:
+            return replace(manifest, text=known.text, value=known.value)
 
     value["spec"] = {**spec, "versions": list(map(_replace_schema, spec["versions"]))}
     return replace(manifest, text=dump(value), value=value)
@@ -46,7 +46,8 @@ def make_crd_stub(manifest: T) -> T:
 
 def restore_crd(stub: RenderedObject, text: str, value: Mapping[str, Any]) -> RenderedObject:
     """Undo `make_crd_stub`, given the text and the value of the whole CRD."""
-    return replace(stub, text=text, value=dict(value), stub=CrdStub(text, stub.text, stub.value))
+    known = CrdStub(original_text=text, text=stub.text, value=stub.value)
+    return replace(stub, text=text, value=dict(value), stub=known)
 
 
 def _replace_schema(version: Any) -> Any:
