@@ -13,13 +13,10 @@ from datetime import timedelta
 
 import structlog
 
-from foretell.model.delivery import DeliveryStatus, ReportDelivery
-from foretell.model.plan import Plan
-from foretell.model.plan_report import PlanReport
 from foretell.model.result import Pending
+from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue
-from foretell.server.store.reports import Head
-from foretell.server.worker.queue import Queue, QueueOptions
+from foretell.server.worker.queue import Handler, Queue, QueueOptions
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.support.engine.fakes import FakeAgents
 from tests.support.engine.faulty_store import FaultyStore
@@ -30,35 +27,35 @@ OPTIONS = QueueOptions(
 )
 
 
-class SignalingReporter:
-    """A reporter that signals when all plans were reported."""
+class ReportSignal:
+    """Signals when the last step, `report`, has run for all plans."""
 
     def __init__(self, count: int = 1) -> None:
         self._plan_count = count
         self._reported_ids: set[str] = set()
         self.all_reported = asyncio.Event()
 
-    async def report(self, plan: Plan, report: PlanReport) -> ReportDelivery:
-        self._reported_ids.add(plan.id)
-        if len(self._reported_ids) >= self._plan_count:
-            self.all_reported.set()
-        return ReportDelivery(DeliveryStatus.POSTED)
+    def watch(self, harness: EngineHarness) -> dict[Step, Handler]:
+        """Return the handlers for a worker whose reports count."""
+        tasks = harness.tasks
 
-    async def report_head(self, head: Head) -> dict[str, ReportDelivery]:
-        raise AssertionError(f"{head} is from the webhook")
+        async def report(plan_id: str) -> None:
+            await tasks.report(plan_id)
+            self._reported_ids.add(plan_id)
+            if len(self._reported_ids) >= self._plan_count:
+                self.all_reported.set()
+
+        return {**tasks.get_handlers(), Step.REPORT: report}
 
 
-async def run_worker(
-    harness: EngineHarness, reporter: SignalingReporter, hook: Callable[[], None]
-) -> None:
-    """Run a worker until every plan is reported."""
+async def run_worker(harness: EngineHarness, hook: Callable[[], None]) -> None:
+    """Run a worker until a plan is reported."""
     harness.agents = FakeAgents(ScriptedAgent(Pending({"run": 1}, timedelta(0)), CHANGED))
-    harness.reporter = reporter
-    store = FaultyStore(harness.store, hook)
-    harness.store = store
-    queue = Queue(PostgresQueue(harness.dsn), harness.tasks.get_handlers(), OPTIONS)
+    harness.store = FaultyStore(harness.store, hook)
+    reports = ReportSignal()
+    queue = Queue(PostgresQueue(harness.dsn), reports.watch(harness), OPTIONS)
     running = asyncio.create_task(queue.run())
-    await reporter.all_reported.wait()
+    await reports.all_reported.wait()
     await queue.stop()
     await running
 
@@ -73,7 +70,7 @@ async def _run_until_killed(dsn: str, kill_after: int) -> None:
             os.kill(os.getpid(), signal.SIGKILL)
 
     async with open_harness(dsn) as harness:
-        await run_worker(harness, SignalingReporter(), count_down_to_kill)
+        await run_worker(harness, count_down_to_kill)
 
 
 def main(dsn: str) -> None:

@@ -16,7 +16,7 @@ from foretell.report.markdown.comment import format_comment
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue
 from foretell.testing.scripted import ScriptedAgent
-from tests.integration.server.steps.crashing_worker import SignalingReporter
+from tests.integration.server.steps.crashing_worker import ReportSignal
 from tests.support.engine.fakes import FakeAgents
 from tests.support.engine.harness import MINUTE, EngineHarness, make_policy
 from tests.support.waiting import TIMEOUT
@@ -83,12 +83,11 @@ async def test_the_worker_logs_no_secret(
     assert isinstance(agent, LeakingAgent)
     agent.script[:] = [Pending({"run": 1}, 0 * MINUTE)]
     plan = await harness.submit()
-    reporter = SignalingReporter()
-    harness.reporter = reporter
-    queue = Queue(PostgresQueue(harness.dsn), harness.tasks.get_handlers())
+    reports = ReportSignal()
+    queue = Queue(PostgresQueue(harness.dsn), reports.watch(harness))
     running = asyncio.create_task(queue.run())
     async with asyncio.timeout(TIMEOUT):
-        await reporter.all_reported.wait()
+        await reports.all_reported.wait()
         await queue.stop()
         await running
     assert "RuntimeError" in (await harness.get_invocation(plan)).message

@@ -24,7 +24,7 @@ from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Queue, QueueOptions
 from foretell.system.clock import SystemClock
 from foretell.testing.scripted import ScriptedAgent, make_result
-from tests.integration.server.steps.crashing_worker import SignalingReporter, run_worker
+from tests.integration.server.steps.crashing_worker import ReportSignal, run_worker
 from tests.support.engine.fakes import FakeAgents
 from tests.support.engine.faulty_store import FaultyStore
 from tests.support.engine.harness import EngineHarness, make_policy, make_resources
@@ -95,11 +95,13 @@ class FaultInjector:
 
 
 @asynccontextmanager
-async def run_two_workers(harness: EngineHarness, faults: FaultInjector) -> AsyncIterator[None]:
+async def run_two_workers(
+    harness: EngineHarness, faults: FaultInjector, reports: ReportSignal
+) -> AsyncIterator[None]:
     """Run two workers. One of them is interrupted and replaced repeatedly."""
 
     def make_queue() -> Queue:
-        return Queue(PostgresQueue(harness.dsn), harness.tasks.get_handlers(), FAST_OPTIONS)
+        return Queue(PostgresQueue(harness.dsn), reports.watch(harness), FAST_OPTIONS)
 
     async def keep_restarting() -> None:
         while True:
@@ -129,12 +131,11 @@ async def run_plans(
     harness: EngineHarness, *, seed: int, plans: int, targets: int, fault_rate: float
 ) -> None:
     faults = FaultInjector(seed, fault_rate)
-    reporter = SignalingReporter(plans)
+    reports = ReportSignal(plans)
     harness = replace(
         harness,
         clock=SystemClock(),  # type: ignore[arg-type]
         agents=FakeAgents(ScriptedAgent(faults.plan)),
-        reporter=reporter,
         resources=make_resources(targets),
         policies=[make_policy("rule")],
         limits=PlanLimits(plans, plans),
@@ -142,8 +143,8 @@ async def run_plans(
     await harness.save_inventory()
     submitted = [await harness.submit() for _ in range(plans)]
     faulty = replace(harness, store=FaultyStore(harness.store, faults.on_commit))
-    async with asyncio.timeout(TIMEOUT), run_two_workers(faulty, faults):
-        await reporter.all_reported.wait()
+    async with asyncio.timeout(TIMEOUT), run_two_workers(faulty, faults, reports):
+        await reports.all_reported.wait()
     assert faults.count > plans
     for plan in submitted:
         await assert_complete(harness, plan, targets)
@@ -192,7 +193,7 @@ async def test_a_worker_killed_at_every_point_between_two_commits_loses_nothing(
 async def finish_jobs(harness: EngineHarness) -> None:
     """Let another worker process the remaining jobs."""
     if await harness.query("SELECT 1 FROM pgqueuer LIMIT 1"):
-        await run_worker(replace(harness), SignalingReporter(), lambda: None)
+        await run_worker(replace(harness), lambda: None)
 
 
 async def assert_recovered(harness: EngineHarness, plan: Plan) -> None:
