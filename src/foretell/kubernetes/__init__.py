@@ -1,6 +1,14 @@
 """Plan what Helm, Kustomize, Flux and Argo CD deploy to Kubernetes.
 
-Each tool has a directory that renders its files to Kubernetes objects. `gitops/` follows a change
-through these tools, `diff/` compares the objects, and `findings/` checks what will fail or break.
-Start reading at `gitops/`.
+Start reading at `gitops/`, which has the agents and follows a change through these parts:
+
+    argocd/, flux/, helmfile/       find the sources that a tool's objects or files deploy
+    releases/, helm/                render a Helm release, and work with its chart
+    kustomize/, jsonnet/            render a directory or a file
+    sources/                        the types and services that all renderers share
+    agent/                          the base classes of the agents
+    diff/                           compares the objects of two revisions
+    findings/                       checks what will fail or break
+    deployers/                      the rules by which a tool applies and deletes objects
+    objects/                        reads objects, and knows how the API server treats them
 """

@@ -22,7 +22,7 @@ from foretell.errors import AgentRejected, InvalidRequest, Problem
 from foretell.frozen import replace
 from foretell.inventory.validation import describe_field_errors
 from foretell.kubernetes.diff import CompareOptions, IgnoreRule
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.inventory import CompareSettings, IgnoreEntry
 from foretell.prose import ObjectKey
 from foretell.secrets.names import get_name_patterns

@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.kubernetes.diff.object_rules import keeps_external_resource
+from foretell.kubernetes.deployers.object_rules import keeps_external_resource
 from tests.support.everyday.plans import Shop
 from tests.support.kubernetes.api_server import Kubernetes
 from tests.support.kubernetes.gitops import manifest

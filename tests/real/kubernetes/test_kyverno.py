@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.collect import _evaluate_policies
 from foretell.kubernetes.findings.policies import rules
@@ -17,6 +16,7 @@ from foretell.kubernetes.findings.policies.defaults import add_defaults
 from foretell.kubernetes.findings.policies.evaluation import PolicyEvaluation
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.finding import Check
 from foretell.system.api_server import ApiServers
 from foretell.system.isolation import landlock, process

@@ -13,8 +13,8 @@ import pytest
 import yaml
 
 from foretell.frozen import replace
+from foretell.kubernetes.deployers.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.diff import CompareOptions, compare
-from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.findings.validation import session

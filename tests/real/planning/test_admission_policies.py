@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.render import render_source
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.system.isolation import process
 from tests.support.everyday.plans import Run, Shop

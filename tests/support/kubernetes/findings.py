@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from foretell.kubernetes.diff import CompareOptions, compare
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.table import run_checks
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.finding import Finding
 from tests.support.kubernetes.lookups import list_unreliable_checks
 

@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.file_search import SearchableCheckout
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
@@ -17,6 +16,7 @@ from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key
 from foretell.kubernetes.inputs import Inputs, TokenIndex
+from foretell.kubernetes.objects.identity import KubeObject
 
 _NO_FILES = SearchableCheckout(Path("/nonexistent"))
 

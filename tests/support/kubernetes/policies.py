@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.objects.identity import KubeObject
 from tests.support.kubernetes.findings import make, workload
 
 IN_SHOP = {"namespace": "shop"}

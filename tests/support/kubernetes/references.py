@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.objects.identity import KubeObject
 from tests.support.kubernetes.findings import make, workload
 
 RBAC, FLUX = "rbac.authorization.k8s.io/v1", "kustomize.toolkit.fluxcd.io/v1/Kustomization"

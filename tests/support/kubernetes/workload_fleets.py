@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.text.nested import FieldPath, replace_at
 from tests.support.kubernetes.findings import make, service, workload
 from tests.support.kubernetes.gitops import URL, manifest

@@ -11,9 +11,8 @@ from typing import Any
 import pytest
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
-from foretell.kubernetes.diff.identity import Identity, KubeObject
-from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
+from foretell.kubernetes.deployers.chart_versions import ChartVersion, UnreadValue
+from foretell.kubernetes.deployers.releases import HELM, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.policies.batches import KyvernoRun
 from foretell.kubernetes.findings.table import run_checks
@@ -24,6 +23,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     StepFailure,
     Validation,
 )
+from foretell.kubernetes.objects.identity import Identity, KubeObject
 from foretell.model.finding import Check, Finding
 from foretell.prose import ObjectKey
 from foretell.terraform.plan.result import make_plan_result

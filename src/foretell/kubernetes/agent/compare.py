@@ -16,6 +16,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests, make_cache_key
+from foretell.kubernetes.deployers.releases import DeployTool, ReleaseObjects
 from foretell.kubernetes.diff import (
     CompareOptions,
     collect_notes,
@@ -24,13 +25,12 @@ from foretell.kubernetes.diff import (
     make_kind_result,
 )
 from foretell.kubernetes.diff.comparison import are_all_deleted
-from foretell.kubernetes.diff.deployers import Deployers
-from foretell.kubernetes.diff.identity import format_title
-from foretell.kubernetes.diff.ignored_fields import JqFilters
-from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.deployment.ignored_fields import JqFilters
+from foretell.kubernetes.diff.deployment.prediction import Deployers
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
+from foretell.kubernetes.objects.identity import format_title
 from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import Key, derive_key_with_id

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from foretell.frozen import Frozen, asdict, replace
-from foretell.kubernetes.diff.deleted_scopes import DeletedScope
-from foretell.kubernetes.diff.helm_objects import remove_objects
-from foretell.kubernetes.diff.identity import Identity
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
+from foretell.kubernetes.deployers.helm_objects import remove_objects
+from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.inputs import encode
+from foretell.kubernetes.objects.identity import Identity
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings

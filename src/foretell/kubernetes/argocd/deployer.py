@@ -14,14 +14,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER, has_cascade_finalizer
-from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.releases import (
+from foretell.kubernetes.deployers.releases import (
     MANUAL_SYNC,
     DeployerRules,
     DeployTool,
     IgnoredFields,
     ReleaseObjects,
 )
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 

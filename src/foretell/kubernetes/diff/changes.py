@@ -16,22 +16,22 @@ from collections.abc import Iterable, Iterator
 from typing import Literal
 
 from foretell.frozen import Frozen, NoRepr, replace
+from foretell.kubernetes.deployers.object_rules import keeps_external_resource
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
-from foretell.kubernetes.diff.identity import (
+from foretell.kubernetes.diff.ignore import apply_ignore_rules
+from foretell.kubernetes.diff.minor_changes import classify_minor_changes, has_no_effect
+from foretell.kubernetes.diff.options import CompareOptions
+from foretell.kubernetes.diff.pairing import Pair
+from foretell.kubernetes.diff.sides import PreparedObjects
+from foretell.kubernetes.objects.identity import (
     KUSTOMIZE_HASH,
     Identity,
     KubeObject,
     has_generated_name,
     read_hook_phases,
 )
-from foretell.kubernetes.diff.ignore import apply_ignore_rules
-from foretell.kubernetes.diff.immutable import find_immutable_changes
-from foretell.kubernetes.diff.minor_changes import classify_minor_changes, has_no_effect
-from foretell.kubernetes.diff.object_rules import keeps_external_resource
-from foretell.kubernetes.diff.options import CompareOptions
-from foretell.kubernetes.diff.pairing import Pair
-from foretell.kubernetes.diff.quantities import normalize_quantities
-from foretell.kubernetes.diff.sides import PreparedObjects
+from foretell.kubernetes.objects.immutable_fields import find_immutable_changes
+from foretell.kubernetes.objects.quantities import normalize_quantities
 from foretell.model.change import DEPLOYER_KINDS, REENCRYPTED, Action, Impact, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes

@@ -10,13 +10,14 @@ from dataclasses import dataclass, field
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff, split_field_names
-from foretell.kubernetes.diff.deployers import Deployers
-from foretell.kubernetes.diff.identity import Identity, KubeObject, summarize_titles
-from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
+from foretell.kubernetes.diff.deployment.prediction import Deployers
+from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair, pair_objects
-from foretell.kubernetes.diff.secret_values import list_hidden_keys
 from foretell.kubernetes.diff.sides import PreparedObjects, read_sides
 from foretell.kubernetes.diff.variants import make_variant
+from foretell.kubernetes.objects.documents import ManifestInput
+from foretell.kubernetes.objects.identity import Identity, KubeObject, summarize_titles
+from foretell.kubernetes.objects.secret_values import list_hidden_keys
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.digest import Key, digest_with_key

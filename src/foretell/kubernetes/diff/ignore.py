@@ -13,8 +13,8 @@ A rule with a `transform`, such as a jq expression, removes its fields even if t
 from collections.abc import Iterator
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import Identity, KubeObject
 from foretell.kubernetes.diff.options import IgnoreRule
+from foretell.kubernetes.objects.identity import Identity, KubeObject
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import (
     MISSING,

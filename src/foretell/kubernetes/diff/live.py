@@ -15,9 +15,9 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from foretell.kubernetes.diff.identity import KubeObject, Objects, summarize_titles
-from foretell.kubernetes.diff.normalize import remove_empty_metadata
-from foretell.kubernetes.diff.secret_values import normalize_secret
+from foretell.kubernetes.objects.identity import KubeObject, Objects, summarize_titles
+from foretell.kubernetes.objects.normalize import remove_empty_metadata
+from foretell.kubernetes.objects.secret_values import normalize_secret
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import get_map, get_maps
 

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from typing import Any
 
-from foretell.kubernetes.diff.empty_fields import remove_empty_fields
-from foretell.kubernetes.diff.identity import GroupKind, KubeObject
-from foretell.kubernetes.diff.quantities import normalize_quantities
+from foretell.kubernetes.objects.empty_fields import remove_empty_fields
+from foretell.kubernetes.objects.identity import GroupKind, KubeObject
+from foretell.kubernetes.objects.quantities import normalize_quantities
 from foretell.text.nested import get_map, is_equal, map_strings
 
 

@@ -1,17 +1,15 @@
 """The options for comparing the current manifests with the proposed ones."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from fnmatch import fnmatchcase
 from typing import Any
 
 from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.diff.identity import Identity, KubeObject
+from foretell.kubernetes.objects.documents import ManifestInput
+from foretell.kubernetes.objects.identity import Identity, KubeObject
 from foretell.secrets.names import DEFAULT_NAMES, SecretNames
-
-ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
-"""One YAML stream, or several as (text, name), such as the files of a directory."""
 
 
 class IgnoreRule(Frozen):

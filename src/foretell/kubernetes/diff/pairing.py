@@ -19,14 +19,6 @@ from collections import defaultdict
 from collections.abc import Callable, Hashable, Set
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import (
-    KUSTOMIZE_HASH,
-    Identity,
-    KubeObject,
-    NameScope,
-    Objects,
-    read_crd_scopes,
-)
 from foretell.kubernetes.diff.similarity import (
     Lines,
     dump_without_name,
@@ -34,6 +26,14 @@ from foretell.kubernetes.diff.similarity import (
     match_similar,
     measure_similarity,
     remove_matched,
+)
+from foretell.kubernetes.objects.identity import (
+    KUSTOMIZE_HASH,
+    Identity,
+    KubeObject,
+    NameScope,
+    Objects,
+    read_crd_scopes,
 )
 
 _VERSIONED_NAME = re.compile(

@@ -12,15 +12,16 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.hidden_changes import find_hidden_change
-from foretell.kubernetes.diff.identity import Identity, KubeObject, Objects
 from foretell.kubernetes.diff.live import select_applied_objects, warn_about_untracked_fields
-from foretell.kubernetes.diff.manifests import ParsedRender, RawRender, parse_renders
-from foretell.kubernetes.diff.naming import stabilize_identities
-from foretell.kubernetes.diff.normalize import Normalizer
-from foretell.kubernetes.diff.options import CompareOptions, ManifestInput
-from foretell.kubernetes.diff.unstable import UnstableValues, find_unstable_values
+from foretell.kubernetes.diff.options import CompareOptions
+from foretell.kubernetes.diff.randomness.hidden_changes import find_hidden_change
+from foretell.kubernetes.diff.randomness.random_names import stabilize_identities
+from foretell.kubernetes.diff.randomness.unstable_fields import UnstableValues, find_unstable_values
 from foretell.kubernetes.diff.variants import Definition, select_new_definitions
+from foretell.kubernetes.objects.documents import ManifestInput
+from foretell.kubernetes.objects.identity import Identity, KubeObject, Objects
+from foretell.kubernetes.objects.manifests import ParsedRender, RawRender, parse_renders
+from foretell.kubernetes.objects.normalize import Normalizer
 from foretell.model.diagnostic import Diagnostic
 from foretell.secrets.masking import Secrets
 from foretell.text.nested import format_path, is_equal

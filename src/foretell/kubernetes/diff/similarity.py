@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import TypeVar
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import RANDOM, Identity, KubeObject, read_hook_phases
-from foretell.kubernetes.diff.manifests import Manifest
+from foretell.kubernetes.objects.identity import RANDOM, Identity, KubeObject, read_hook_phases
+from foretell.kubernetes.objects.manifests import Manifest
 from foretell.text.yaml import dump
 
 _MAX_OBJECTS_PER_RARE_LINE = 12

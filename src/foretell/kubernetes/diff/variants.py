@@ -9,9 +9,9 @@ to deny it.
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from foretell.kubernetes.diff.identity import Identity, KubeObject, Objects, read_hook_phases
-from foretell.kubernetes.diff.secret_values import list_hidden_keys
-from foretell.kubernetes.diff.unstable import find_unstable_values
+from foretell.kubernetes.diff.randomness.unstable_fields import find_unstable_values
+from foretell.kubernetes.objects.identity import Identity, KubeObject, Objects, read_hook_phases
+from foretell.kubernetes.objects.secret_values import list_hidden_keys
 from foretell.model.change import Action, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.result import ChangeValues, ObjectVariant

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from foretell.kubernetes.diff.object_rules import keeps_external_resource
+from foretell.kubernetes.deployers.object_rules import keeps_external_resource
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import Link, list_links
 from foretell.kubernetes.findings.pods import DEPLOYMENT, STATEFUL_SET

@@ -17,7 +17,14 @@ from functools import cached_property
 from typing import NamedTuple, Self
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.diff.identity import (
+from foretell.kubernetes.deployers.releases import DeployTool, ReleaseObjects
+from foretell.kubernetes.findings.pods import (
+    POD_PATHS,
+    format_field,
+    list_required_labels,
+    matches_selector,
+)
+from foretell.kubernetes.objects.identity import (
     CLUSTER_SCOPED,
     GENERATED_SUFFIX,
     GroupKind,
@@ -26,15 +33,8 @@ from foretell.kubernetes.diff.identity import (
     read_group_kind,
     read_hook_phases,
 )
-from foretell.kubernetes.diff.manifests import Manifest
-from foretell.kubernetes.diff.normalize import Normalizer
-from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects
-from foretell.kubernetes.findings.pods import (
-    POD_PATHS,
-    format_field,
-    list_required_labels,
-    matches_selector,
-)
+from foretell.kubernetes.objects.manifests import Manifest
+from foretell.kubernetes.objects.normalize import Normalizer
 from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Severity
 from foretell.model.inventory import COMPARE_ALL, CompareSettings

@@ -11,8 +11,6 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.secret_values import decode_secret_value
 from foretell.kubernetes.findings.cluster import Address, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import LinkVerb, list_links, list_parts
 from foretell.kubernetes.findings.operators import may_get_more_keys
@@ -25,6 +23,8 @@ from foretell.kubernetes.findings.pods import (
     read_protocol,
 )
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import KubeObject
+from foretell.kubernetes.objects.secret_values import decode_secret_value
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
 from foretell.text.nested import FieldPath, find_strings, get_field, get_map, get_maps

@@ -1,7 +1,7 @@
 """Recognize custom kinds, and the charts that install their CRDs, by their API group."""
 
-from foretell.kubernetes.diff.identity import GroupKind
 from foretell.kubernetes.findings.cluster import ClusterObject
+from foretell.kubernetes.objects.identity import GroupKind
 
 _ADD_ONS = ("gateway.", "snapshot.", "autoscaling.", "externaldns.")
 """Prefixes of the `*.k8s.io` API groups that aren't built into Kubernetes."""

@@ -8,10 +8,10 @@ Source: the Gateway API's reference for `AllowedRoutes` and `ReferenceGrant`.
 
 from collections.abc import Iterator
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.pods import is_unresolved, matches_selector
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.finding import Check, Severity
 from foretell.prose import Text, compose
 from foretell.text.nested import get_at, get_field, get_map, get_maps

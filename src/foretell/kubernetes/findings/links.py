@@ -18,9 +18,9 @@ from itertools import zip_longest
 from typing import Any, NamedTuple
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.identity import GroupKind, KubeObject
 from foretell.kubernetes.findings.cluster import Address, ClusterObject
 from foretell.kubernetes.findings.pods import POD_PATHS, is_unresolved, list_containers
+from foretell.kubernetes.objects.identity import GroupKind, KubeObject
 from foretell.text.nested import FieldPath, find_by_pointer, get_at, get_map, get_maps
 
 MIDDLEWARES_PATH = ("metadata", "annotations", "traefik.ingress.kubernetes.io/router.middlewares")

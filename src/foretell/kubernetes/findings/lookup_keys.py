@@ -14,7 +14,6 @@ functions for that, which `lookups.py` defines.
 
 from collections.abc import Iterator, Sequence
 
-from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import (
     NO_MANAGED_NAMESPACES,
     ClusterObject,
@@ -45,6 +44,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
 from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL, is_image_update
 from foretell.kubernetes.findings.validation.mutations import list_mutation_lookup_keys
 from foretell.kubernetes.findings.validation.policy_groups import list_admitted_groups
+from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH, KubeObject, read_crd_scopes
 from foretell.text.nested import get_map
 
 _ADMISSION_POLICIES = LookupKey(names=("ValidatingAdmissionPolicy",))

@@ -16,7 +16,6 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.custom_kinds import is_gitops_object
 from foretell.kubernetes.findings.links import (
@@ -34,6 +33,7 @@ from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.scaling import AUTOSCALERS, BUDGET
 from foretell.kubernetes.findings.surroundings import LookupKey, find_definition, list_surroundings
 from foretell.kubernetes.findings.validation.dry_run import CLAIM, LIMIT_KINDS, QUOTA, SERVICE
+from foretell.kubernetes.objects.identity import CRD, NAMESPACE, GroupKind, read_crd_scopes
 from foretell.text.nested import (
     FieldPath,
     find_differences,

@@ -11,8 +11,8 @@ No source renders Namespace/shop, so it's in no diff. But its labels decide whic
 from collections.abc import Iterable, Mapping
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import NAMESPACE, KubeObject
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, ManagedNamespaces
+from foretell.kubernetes.objects.identity import NAMESPACE, KubeObject
 from foretell.text.nested import get_map
 
 

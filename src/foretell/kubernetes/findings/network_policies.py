@@ -10,10 +10,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.pods import POD_PATHS, map_moved_ports
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose, join_facts
 from foretell.text.nested import find_strings, get_map, get_maps

@@ -8,7 +8,7 @@ almost that name. `references.py` checks the references that worked before the c
 import re
 from collections.abc import Iterator, Sequence
 
-from foretell.kubernetes.diff.releases import DeployTool
+from foretell.kubernetes.deployers.releases import DeployTool
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.custom_kinds import is_gitops_object

@@ -12,9 +12,8 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, read_crd_scopes
-from foretell.kubernetes.diff.releases import DeployTool, ReleaseObjects
-from foretell.kubernetes.diff.source_comments import split_crds_directory
+from foretell.kubernetes.deployers.releases import DeployTool, ReleaseObjects
+from foretell.kubernetes.deployers.source_comments import split_crds_directory
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.custom_kinds import guess_chart_names, is_gitops_object
@@ -26,6 +25,7 @@ from foretell.kubernetes.findings.links import (
     list_parts,
 )
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import CRD, GroupKind, KubeObject, read_crd_scopes
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
 from foretell.text.nested import get_field

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from foretell.kubernetes.diff.identity import GroupKind, KubeObject
+from foretell.kubernetes.objects.identity import GroupKind, KubeObject
 from foretell.text.nested import FieldPath, find_strings, format_path, get_at, get_maps
 
 DEPLOYMENT = ("apps", "Deployment")

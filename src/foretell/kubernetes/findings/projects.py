@@ -13,8 +13,6 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, CRD, KubeObject, read_crd_scopes
-from foretell.kubernetes.diff.secret_values import decode_secret_value
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
@@ -24,6 +22,8 @@ from foretell.kubernetes.findings.cluster import (
 from foretell.kubernetes.findings.operators import EXTERNAL_SECRET, SEALED_SECRET
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import CLUSTER_SCOPED, CRD, KubeObject, read_crd_scopes
+from foretell.kubernetes.objects.secret_values import decode_secret_value
 from foretell.model.finding import Check, Severity
 from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import (

@@ -10,8 +10,7 @@ The manifests aren't the whole cluster. If an operator, or a chart or directory 
 
 from collections.abc import Iterator, Sequence
 
-from foretell.kubernetes.diff.identity import NAMESPACE
-from foretell.kubernetes.diff.releases import DeployTool
+from foretell.kubernetes.deployers.releases import DeployTool
 from foretell.kubernetes.findings import operators
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import (
@@ -24,6 +23,7 @@ from foretell.kubernetes.findings.links import (
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import find_renamed, is_typo
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import NAMESPACE
 from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Check, Severity
 from foretell.prose import Text, compose, join_facts

@@ -8,13 +8,13 @@ Source: the Kubernetes docs, "Deprecated API Migration Guide".
 
 from collections.abc import Iterator, Mapping
 
-from foretell.kubernetes.diff.identity import CRD, GroupKind, read_crd_scopes
-from foretell.kubernetes.diff.immutable import CLAIM_SIZE
-from foretell.kubernetes.diff.releases import DeployTool
+from foretell.kubernetes.deployers.releases import DeployTool
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import is_typo
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import CRD, GroupKind, read_crd_scopes
+from foretell.kubernetes.objects.immutable_fields import CLAIM_SIZE
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
 from foretell.text.nested import FieldPath, get_at, get_dotted, get_field, get_map, get_maps
@@ -104,7 +104,7 @@ def is_forced_by_unknown_tool(resource: ClusterObject) -> bool:
     """Return whether an object that an unknown tool deploys has Flux's or Argo CD's `force`."""
     release = resource.release
     if release and release.deployer_rules.tool not in (DeployTool.APPLY, DeployTool.UNKNOWN):
-        return False  # for a known tool, `diff/effects.py` has already evaluated the annotations
+        return False  # for a known tool, `diff/deployment/effects.py` has already evaluated the annotations
 
     flux_force = str(resource.annotations.get("kustomize.toolkit.fluxcd.io/force"))
     argo_options = str(resource.annotations.get("argocd.argoproj.io/sync-options"))

@@ -12,10 +12,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.deployer_changes import pair_deployers
-from foretell.kubernetes.diff.helm_objects import find_unmanaged_crds
-from foretell.kubernetes.diff.identity import CRD, Identity
-from foretell.kubernetes.diff.releases import ReleaseObjects, find_release_moves
+from foretell.kubernetes.deployers.changes import pair_deployers
+from foretell.kubernetes.deployers.helm_objects import find_unmanaged_crds
+from foretell.kubernetes.deployers.releases import ReleaseObjects, find_release_moves
 from foretell.kubernetes.findings.cluster import (
     ClusterObject,
     ClusterState,
@@ -23,6 +22,7 @@ from foretell.kubernetes.findings.cluster import (
     RawFinding,
 )
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import CRD, Identity
 from foretell.model.change import IF_PRUNED, Effect, Impact
 from foretell.model.finding import Check, Severity
 from foretell.prose import ObjectKey, compose, join_facts

@@ -9,13 +9,13 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.empty_fields import remove_empty_fields
-from foretell.kubernetes.diff.immutable import remove_defaults
-from foretell.kubernetes.diff.quantities import normalize_quantities
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.links import Link, LinkVerb, list_config_links, list_mounts
 from foretell.kubernetes.findings.pods import ROLLING_KINDS, STATEFUL_SET, list_images
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.empty_fields import remove_empty_fields
+from foretell.kubernetes.objects.immutable_fields import remove_defaults
+from foretell.kubernetes.objects.quantities import normalize_quantities
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
 from foretell.text.nested import get_at, get_field, get_map

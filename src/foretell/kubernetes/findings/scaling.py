@@ -13,12 +13,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from decimal import Decimal
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.quantities import parse_quantity
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.pods import DEPLOYMENT, ROLLING_KINDS, STATEFUL_SET
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import KubeObject
+from foretell.kubernetes.objects.quantities import parse_quantity
 from foretell.model.finding import Check, Severity
 from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import get_field, get_map, get_maps

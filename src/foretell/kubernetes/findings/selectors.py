@@ -11,7 +11,6 @@ kind, add it to `_SELECTOR_FIELDS`.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind, KubeObject
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import list_links
 from foretell.kubernetes.findings.operators import may_exist_elsewhere
@@ -24,6 +23,7 @@ from foretell.kubernetes.findings.pods import (
 )
 from foretell.kubernetes.findings.renames import find_successor, is_typo
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import NAMESPACE, GroupKind, KubeObject
 from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Check, Severity
 from foretell.prose import Text, compose, join_facts

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 from enum import IntEnum, auto
 from typing import Literal
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ApplyMethod, ClusterObject, RawFinding
 from foretell.kubernetes.findings.transition import Transition
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.finding import Check, Severity
 from foretell.prose import ObjectKey, compose
 from foretell.text.nested import get_map

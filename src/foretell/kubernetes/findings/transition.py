@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import NAMESPACE, GroupKind
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
     ClusterObject,
@@ -17,6 +16,7 @@ from foretell.kubernetes.findings.cluster import (
     read_related_objects,
 )
 from foretell.kubernetes.findings.managed_namespaces import make_states
+from foretell.kubernetes.objects.identity import NAMESPACE, GroupKind
 from foretell.model.change import Effect, ResourceChange
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns

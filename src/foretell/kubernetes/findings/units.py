@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from enum import StrEnum
 
-from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.quantities import parse_quantity
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.pods import POD_PATHS, list_containers
+from foretell.kubernetes.objects.identity import KubeObject
+from foretell.kubernetes.objects.quantities import parse_quantity
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
 from foretell.text.nested import FieldPath, get_at, get_map

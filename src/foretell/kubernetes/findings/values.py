@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.deployers.chart_versions import ChartVersion, UnreadValue
+from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterObject, ComparedApplication, RawFinding
 from foretell.kubernetes.findings.pods import list_containers
 from foretell.kubernetes.findings.transition import Transition

@@ -11,7 +11,7 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.kubernetes.diff.releases import (
+from foretell.kubernetes.deployers.releases import (
     CrdPolicy,
     DeployerRules,
     DeployTool,

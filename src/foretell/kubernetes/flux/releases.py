@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.releases import CrdPolicy
+from foretell.kubernetes.deployers.releases import CrdPolicy
 from foretell.kubernetes.flux.deployer import read_crd_policies, read_release_name
 from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.flux.resolver import ReferenceResolver, read_oci_repository

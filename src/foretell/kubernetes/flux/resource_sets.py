@@ -18,9 +18,9 @@ from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import read_group_kind
 from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.flux.translate import make_deploy_spec
+from foretell.kubernetes.objects.identity import read_group_kind
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import (
     RenderedObject,

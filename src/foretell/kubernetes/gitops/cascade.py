@@ -20,11 +20,11 @@ these fields of each deployer's `ReleaseObjects`, each with a reason for the rep
 from collections.abc import Collection, Iterator, Mapping
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.deleted_scopes import DeletedScope
-from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deployers
-from foretell.kubernetes.diff.effects import Prediction
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.deployers.changes import DeployerChange, pair_deployers
+from foretell.kubernetes.deployers.chart_versions import ChartVersion
+from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
+from foretell.kubernetes.deployers.releases import ReleaseObjects
+from foretell.kubernetes.diff.deployment.effects import Prediction
 from foretell.kubernetes.gitops.changed_objects import (
     CascadeState,
     ChangedObjects,

@@ -1,7 +1,7 @@
 """Predict what happens to single objects of a target, for `cascade.py`.
 
 That depends on each object's deployer. For example, a removed Namespace is deleted only if its
-Kustomization prunes. This module gathers the facts, and `diff/effects.py` has the rules. A *claim*
+Kustomization prunes. This module gathers the facts, and `diff/deployment/effects.py` has the rules. A *claim*
 is one deployer's definition of an object, and a *scope* is a Namespace or a CRD, whose deletion
 takes its objects with it.
 """
@@ -10,11 +10,10 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.deleted_scopes import DeletedScope, find_scope
-from foretell.kubernetes.diff.deployer_changes import DeployerChange
-from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, decide_effect
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE
-from foretell.kubernetes.diff.ignored_fields import remove_ignored_fields
+from foretell.kubernetes.deployers.changes import DeployerChange
+from foretell.kubernetes.deployers.deleted_scopes import DeletedScope, find_scope
+from foretell.kubernetes.diff.deployment.effects import Claim, ObjectCase, Prediction, decide_effect
+from foretell.kubernetes.diff.deployment.ignored_fields import remove_ignored_fields
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.gitops.incomparable import find_left_out_objects
 from foretell.kubernetes.gitops.pairs import (
@@ -24,6 +23,7 @@ from foretell.kubernetes.gitops.pairs import (
     SourcePairs,
     list_objects,
 )
+from foretell.kubernetes.objects.identity import CRD, NAMESPACE
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.change import Effect
 from foretell.text.nested import is_equal

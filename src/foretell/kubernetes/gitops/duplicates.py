@@ -14,9 +14,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
+from foretell.kubernetes.objects.identity import format_title
 from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
 from foretell.prose import ObjectKey, Text, compose, join_facts

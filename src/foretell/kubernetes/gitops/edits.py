@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.chart_versions import ChartVersion
+from foretell.kubernetes.deployers.chart_versions import ChartVersion
 from foretell.kubernetes.gitops.pairs import FileEffects, Render, SourcePair, SourcePairs
 from foretell.kubernetes.helm.edits import (
     ChartFile,

@@ -16,7 +16,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
-from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
+from foretell.kubernetes.deployers.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.gitops.readers import is_deployer

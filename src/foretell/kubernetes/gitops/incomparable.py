@@ -15,7 +15,6 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import CLUSTER_SCOPED
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.problem_changes import (
     is_repaired,
@@ -23,6 +22,7 @@ from foretell.kubernetes.gitops.problem_changes import (
     list_removed_problems,
     only_repairs_yaml,
 )
+from foretell.kubernetes.objects.identity import CLUSTER_SCOPED
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem, SkippedGenerator
 from foretell.model.diagnostic import Diagnostic

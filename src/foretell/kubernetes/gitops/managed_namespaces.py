@@ -5,10 +5,10 @@ It's part of a deployer's rules, so it's known even if the walk skips the applic
 
 from collections.abc import Iterable
 
-from foretell.kubernetes.diff.identity import NAMESPACE, KubeObject
 from foretell.kubernetes.findings.cluster import ComparedApplication, ManagedNamespaces
 from foretell.kubernetes.findings.managed_namespaces import merge_metadata
 from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs
+from foretell.kubernetes.objects.identity import NAMESPACE, KubeObject
 
 
 def find_managed_namespaces(

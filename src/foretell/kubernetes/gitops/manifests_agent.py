@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
-from foretell.kubernetes.diff.releases import APPLY, HELM, ReleaseObjects
+from foretell.kubernetes.deployers.releases import APPLY, HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.inputs import InputFinder

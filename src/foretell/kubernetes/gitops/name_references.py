@@ -17,9 +17,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.pairs import SourcePairs, list_objects
+from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.diagnostic import Diagnostic
 from foretell.reasons import Reason

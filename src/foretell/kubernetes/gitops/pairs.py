@@ -13,11 +13,15 @@ from typing import Any, Self
 import msgspec
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.diff.chart_versions import ChartVersion, ClusterRead, digest_stable_lines
-from foretell.kubernetes.diff.identity import format_title
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.deployers.chart_versions import (
+    ChartVersion,
+    ClusterRead,
+    digest_stable_lines,
+)
+from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import UnrenderedPolicies
 from foretell.kubernetes.inputs import Inputs
+from foretell.kubernetes.objects.identity import format_title
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, DeployerChain, RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Release

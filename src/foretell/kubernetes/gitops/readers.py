@@ -19,8 +19,7 @@ from foretell.errors import (
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd import deployer as argo_rules
 from foretell.kubernetes.argocd import translate as argo
-from foretell.kubernetes.diff.identity import GroupKind
-from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
+from foretell.kubernetes.deployers.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.flux.data import list_own_placeholders
@@ -30,6 +29,7 @@ from foretell.kubernetes.flux.resource_sets import read_resource_set
 from foretell.kubernetes.flux.translate import read_kustomization
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.inputs import encode
+from foretell.kubernetes.objects.identity import GroupKind
 from foretell.kubernetes.sources.allow_lists import UndeclaredField
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import FluxCheck, RaisedError, RenderProblem

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.chart_versions import ValuesFingerprint
+from foretell.kubernetes.deployers.chart_versions import ValuesFingerprint
 from foretell.kubernetes.helm.apis import list_asked_apis
 from foretell.kubernetes.helm.archives import ChartReader, read_chart_files
 from foretell.kubernetes.helm.fingerprint import (

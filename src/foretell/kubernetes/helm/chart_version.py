@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.chart_versions import ChartVersion, ClusterRead, UnreadValue
+from foretell.kubernetes.deployers.chart_versions import ChartVersion, ClusterRead, UnreadValue
 from foretell.kubernetes.helm.cluster_queries import find_value_queries
 from foretell.kubernetes.helm.fingerprint import fingerprint_values
 from foretell.kubernetes.helm.render_inputs import HelmInputs

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected, ForetellError
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.chart_versions import ClusterRead
+from foretell.kubernetes.deployers.chart_versions import ClusterRead
 from foretell.kubernetes.helm.actions import remove_comments
 from foretell.kubernetes.helm.fingerprint import is_template_or_data
 from foretell.kubernetes.helm.metadata import parse_chart_file

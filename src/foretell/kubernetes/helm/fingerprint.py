@@ -3,7 +3,7 @@
 Two versions of a chart always differ in Chart.yaml, and often in their documentation and in the
 names of their packed dependencies. None of that changes what the templates can do, so a chart's
 fingerprint omits it. Likewise, `tag: 1.0.0` and `tag: 1.1.0` give values the same digest.
-diff/chart_updates.py compares the fingerprints.
+deployers/chart_updates.py compares the fingerprints.
 """
 
 import hashlib
@@ -12,7 +12,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.chart_versions import ValuesFingerprint
+from foretell.kubernetes.deployers.chart_versions import ValuesFingerprint
 from foretell.kubernetes.helm.cluster_queries import find_queries, find_querying_helpers
 from foretell.kubernetes.helm.data_files import find_unused_data_files
 from foretell.kubernetes.helm.metadata import Definitions, find_chart_directory

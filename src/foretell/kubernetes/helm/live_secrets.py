@@ -16,8 +16,8 @@ from typing import Any
 from foretell.engine.agent.deployed_secrets import mask_deployed_secrets
 from foretell.errors import InvalidRequest
 from foretell.inventory.secrets import MaskedSecret
-from foretell.kubernetes.diff.secret_values import decode_secret_value
-from foretell.kubernetes.diff.source_comments import split_crds_directory
+from foretell.kubernetes.deployers.source_comments import split_crds_directory
+from foretell.kubernetes.objects.secret_values import decode_secret_value
 from foretell.text.nested import get_map
 from foretell.text.yaml import dump, load_documents
 

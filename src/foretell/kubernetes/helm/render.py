@@ -22,7 +22,10 @@ from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.diff.source_comments import correct_source_comments, split_crds_directory
+from foretell.kubernetes.deployers.source_comments import (
+    correct_source_comments,
+    split_crds_directory,
+)
 from foretell.kubernetes.helm.apis import APIS_NOTE
 from foretell.kubernetes.helm.client import (
     MAKE_RELATIVE,

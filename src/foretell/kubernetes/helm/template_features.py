@@ -15,7 +15,7 @@ from enum import Enum, auto
 from typing import Any
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.diff.chart_versions import ClusterRead
+from foretell.kubernetes.deployers.chart_versions import ClusterRead
 from foretell.kubernetes.helm.actions import FEW_RESULTS_CALL, may_use_map_order, separate_strings
 from foretell.kubernetes.helm.metadata import parse_chart_file, read_extra_defaults
 

@@ -6,7 +6,7 @@ from typing import Any, Self
 from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
+from foretell.kubernetes.deployers.releases import DeployerRules, ReleaseObjects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec

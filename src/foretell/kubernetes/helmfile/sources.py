@@ -7,7 +7,7 @@ Like any source, it's reported only if its settings or its files change.
 from collections.abc import Iterable, Sequence
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
+from foretell.kubernetes.deployers.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs

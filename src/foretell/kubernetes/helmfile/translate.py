@@ -17,7 +17,7 @@ from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.releases import HELM, DeployerRules
+from foretell.kubernetes.deployers.releases import HELM, DeployerRules
 from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.helm.config import split_oci_tag
 from foretell.kubernetes.helm.values import merge_values

@@ -5,14 +5,14 @@ from typing import Any
 
 from foretell.errors import AmbiguousYaml
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import CRD, read_hook_phases
-from foretell.kubernetes.diff.source_comments import split_crds_directory
+from foretell.kubernetes.deployers.source_comments import split_crds_directory
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.template_files import (
     ManifestKey,
     find_template_files,
     identify_manifest,
 )
+from foretell.kubernetes.objects.identity import CRD, read_hook_phases
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.releases import HELM
+from foretell.kubernetes.deployers.releases import HELM
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.value_reads import ValuePath

@@ -13,7 +13,7 @@ from functools import partial
 
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.diff.chart_versions import ChartVersion, digest_stable_lines
+from foretell.kubernetes.deployers.chart_versions import ChartVersion, digest_stable_lines
 from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.chart_version import describe_chart

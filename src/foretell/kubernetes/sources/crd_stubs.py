@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import CRD, read_group_kind
+from foretell.kubernetes.objects.identity import CRD, read_group_kind
 from foretell.kubernetes.sources.objects import CrdStub, RenderedObject, YamlDocument
 from foretell.text.nested import get_map
 from foretell.text.yaml import dump

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from typing import Any, Self
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.identity import Identity, KubeObject, format_title
-from foretell.kubernetes.diff.manifests import RawRender, parse_renders
+from foretell.kubernetes.deployers.chart_versions import ChartVersion
+from foretell.kubernetes.objects.identity import Identity, KubeObject, format_title
+from foretell.kubernetes.objects.manifests import RawRender, parse_renders
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import Placeholder

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.identity import (
+from foretell.kubernetes.objects.identity import (
     CLUSTER_SCOPED,
     GroupKind,
     Identity,
@@ -19,7 +19,7 @@ from foretell.kubernetes.diff.identity import (
     read_crd_scopes,
     read_hook_phases,
 )
-from foretell.kubernetes.diff.manifests import Manifest, ParsedRender, RawRender, parse_renders
+from foretell.kubernetes.objects.manifests import Manifest, ParsedRender, RawRender, parse_renders
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument, parse_objects
 from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders

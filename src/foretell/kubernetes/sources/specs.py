@@ -17,7 +17,7 @@ from typing import Any, Literal, Protocol, Self
 import msgspec
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.diff.releases import APPLY, DeployerRules
+from foretell.kubernetes.deployers.releases import APPLY, DeployerRules
 from foretell.kubernetes.helm.config import ChartReference, OciChoice
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.prose import ObjectKey, Text

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
+from foretell.kubernetes.deployers.releases import HELM, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.helm.chart import Chart

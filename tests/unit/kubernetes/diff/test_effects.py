@@ -8,12 +8,12 @@ import pytest
 
 from foretell.frozen import replace
 from foretell.kubernetes.argocd import deployer as argo_rules
+from foretell.kubernetes.deployers.chart_versions import ChartVersion, UnreadValue
+from foretell.kubernetes.deployers.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.diff import Comparison, compare
-from foretell.kubernetes.diff.chart_versions import ChartVersion, UnreadValue
-from foretell.kubernetes.diff.deployers import Deployers
-from foretell.kubernetes.diff.identity import format_title
-from foretell.kubernetes.diff.releases import APPLY, ReleaseObjects
+from foretell.kubernetes.diff.deployment.prediction import Deployers
 from foretell.kubernetes.flux import deployer as flux_rules
+from foretell.kubernetes.objects.identity import format_title
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.change import Impact
 from foretell.model.impact import is_destructive

@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
+from foretell.kubernetes.deployers.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.prose import ObjectKey
 from tests.support.kubernetes.findings import compare_application, find, make, summarize
 

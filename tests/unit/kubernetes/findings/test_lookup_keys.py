@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings import lookups
 from foretell.kubernetes.findings.cluster import ClusterInput, RawFinding
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
@@ -16,6 +15,7 @@ from foretell.kubernetes.findings.table import CheckEntry
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.gitops.walk.word_search import has_any_lookup_key
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose
 from foretell.system.isolation.sandbox import CopyingIsolation

@@ -2,12 +2,12 @@
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
+from foretell.kubernetes.deployers.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.table import run_checks
+from foretell.kubernetes.objects.identity import KubeObject
 from tests.support.kubernetes.findings import compare_application, find, make, summarize, workload
 from tests.support.kubernetes.references import CONFIG, EXTERNAL, FLUX, SECRET, reader
 

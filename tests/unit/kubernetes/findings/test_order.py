@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import Identity, KubeObject, read_group_kind
-from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
+from foretell.kubernetes.deployers.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
+from foretell.kubernetes.objects.identity import Identity, KubeObject, read_group_kind
 from foretell.prose import ObjectKey
 from tests.support.kubernetes.findings import compare_application, make, summarize
 

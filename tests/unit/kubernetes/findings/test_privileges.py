@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.objects.identity import KubeObject
 from tests.support.kubernetes.findings import find, make, workload
 
 RBAC = "rbac.authorization.k8s.io/v1"

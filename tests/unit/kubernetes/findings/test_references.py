@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.finding import Finding, Severity
 from foretell.model.inventory import CompareSettings
 from tests.support.canary import assert_absent

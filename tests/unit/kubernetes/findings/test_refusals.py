@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
+from foretell.kubernetes.deployers.releases import HELM, DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.validation.dry_run import DryRunResult, StepErrors, Validation
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.change import Action, ResourceChange
 from foretell.model.finding import Finding, Severity
 from foretell.model.result import ChangeValues, Unmasked

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.renames import is_typo
 from foretell.kubernetes.findings.surroundings import LookupKey
+from foretell.kubernetes.objects.identity import KubeObject
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.findings import find, make, service, summarize, workload
 from tests.support.kubernetes.references import RBAC, binding, ingress, mounter, reader

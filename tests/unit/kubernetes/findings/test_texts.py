@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.objects.identity import KubeObject
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.findings import find, make, summarize
 

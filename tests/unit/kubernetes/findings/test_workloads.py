@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.lookup_keys import list_lookup_keys
 from foretell.kubernetes.findings.surroundings import LookupKey
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.text.nested import FieldPath, replace_at
 from tests.support.kubernetes.findings import find, make, service, summarize, workload
 

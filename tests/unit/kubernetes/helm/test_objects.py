@@ -8,7 +8,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
-from foretell.kubernetes.diff.releases import HELM, ReleaseObjects
+from foretell.kubernetes.deployers.releases import HELM, ReleaseObjects
 from foretell.model.change import Impact
 from foretell.model.result import Done, KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side

@@ -61,7 +61,7 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     TemporaryApplication,
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.model.baseline import Baseline, ComparedRevisions
 from foretell.model.change import Action
 from foretell.model.change_summary import assess_change

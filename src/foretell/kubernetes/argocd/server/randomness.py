@@ -13,7 +13,7 @@ reports a random value as a change.
 import re
 from collections.abc import Sequence
 
-from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
+from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH
 from foretell.model.change import Action, ResourceChange
 from foretell.model.result import KindResult
 

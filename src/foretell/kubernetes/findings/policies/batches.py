@@ -8,7 +8,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterObject
 from foretell.kubernetes.findings.policies.defaults import add_defaults
 from foretell.kubernetes.findings.policies.requests import (
@@ -18,6 +17,7 @@ from foretell.kubernetes.findings.policies.requests import (
 )
 from foretell.kubernetes.findings.policies.rules import AdmissionRule, PolicyDialect
 from foretell.kubernetes.findings.validation.dry_run import make_object
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.text.nested import find_maps, get_map, get_maps
 
 AUTOGEN_ANNOTATION = "pod-policies.kyverno.io/autogen-controllers"

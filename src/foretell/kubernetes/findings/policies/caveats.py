@@ -12,7 +12,6 @@ from functools import cached_property
 from itertools import takewhile
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import CRD, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterObject
 from foretell.kubernetes.findings.pods import CONTROLLER_LABELS
 from foretell.kubernetes.findings.policies.defaults import ASSIGNED_FIELDS, POD, add_defaults
@@ -36,6 +35,7 @@ from foretell.kubernetes.findings.policies.rules import (
 from foretell.kubernetes.findings.validation.caveats import may_be_patch
 from foretell.kubernetes.findings.validation.dry_run import LIMIT_RANGE
 from foretell.kubernetes.findings.validation.unknown_values import find_unknown_values
+from foretell.kubernetes.objects.identity import CRD, read_crd_scopes
 from foretell.prose import Text, compose
 from foretell.text.nested import find_maps, find_strings, get_at, get_field, get_map, get_maps
 

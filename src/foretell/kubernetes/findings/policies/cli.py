@@ -22,7 +22,6 @@ import msgspec
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.policies.batches import (
     KyvernoBatch,
     KyvernoReport,
@@ -30,6 +29,7 @@ from foretell.kubernetes.findings.policies.batches import (
     ReportEntry,
 )
 from foretell.kubernetes.findings.validation.dry_run import make_object
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.digest import digest
 from foretell.system.isolation import landlock
 from foretell.system.isolation.process import CompletedProcess, Limits, can_isolate_network, run

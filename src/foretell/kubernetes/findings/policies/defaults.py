@@ -8,9 +8,9 @@ the policies do. A test compares these tables with one.
 from collections.abc import Mapping
 from typing import Any
 
-from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, read_group_kind
 from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.findings.pods import POD_PATHS, list_containers
+from foretell.kubernetes.objects.identity import CRD, GroupKind, KubeObject, read_group_kind
 from foretell.text.nested import find_by_pointer, find_maps, get_at, get_field, get_map, get_maps
 
 POD = ("", "Pod")

@@ -18,7 +18,6 @@ from itertools import chain
 from operator import attrgetter
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import NAMESPACE, Identity
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
     ClusterObject,
@@ -52,6 +51,7 @@ from foretell.kubernetes.findings.policies.scopes import WRITES
 from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import is_helm_test, list_changed
+from foretell.kubernetes.objects.identity import NAMESPACE, Identity
 from foretell.text.nested import get_maps
 from foretell.text.patterns import matches_glob
 

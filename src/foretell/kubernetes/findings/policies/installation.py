@@ -13,7 +13,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, KyvernoChart
 from foretell.kubernetes.findings.pods import (
     DEPLOYMENT,
@@ -25,6 +24,7 @@ from foretell.kubernetes.findings.pods import (
 from foretell.kubernetes.findings.policies.requests import AdmissionRequest
 from foretell.kubernetes.findings.policies.rules import KYVERNO_GROUPS
 from foretell.kubernetes.findings.policies.scopes import KindPattern, parse_kind
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.text.nested import find_maps, find_strings, get_map
 from foretell.text.patterns import matches_glob
 

@@ -8,7 +8,6 @@ from enum import StrEnum
 from typing import Self
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import CLUSTER_SCOPED, NAMESPACE, GroupKind, KubeObject
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState
 from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.findings.pods import (
@@ -18,6 +17,7 @@ from foretell.kubernetes.findings.pods import (
 )
 from foretell.kubernetes.findings.policies.children import list_children
 from foretell.kubernetes.findings.policies.defaults import POD
+from foretell.kubernetes.objects.identity import CLUSTER_SCOPED, NAMESPACE, GroupKind, KubeObject
 from foretell.text.nested import get_map, get_maps
 
 

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cached_property
 
-from foretell.kubernetes.diff.identity import GroupKind, KubeObject
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.policies.requests import (
@@ -26,6 +25,7 @@ from foretell.kubernetes.findings.policies.scopes import (
 )
 from foretell.kubernetes.findings.validation.deletions import list_enforced_policies
 from foretell.kubernetes.findings.validation.selection import depends_on_user
+from foretell.kubernetes.objects.identity import GroupKind, KubeObject
 from foretell.text.nested import (
     MISSING,
     find_by_name,

@@ -14,9 +14,9 @@ from typing import NamedTuple
 from msgspec import field
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import GroupKind, KubeObject
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.policies.requests import AdmissionOperation, AdmissionRequest
+from foretell.kubernetes.objects.identity import GroupKind, KubeObject
 from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.patterns import matches_glob
 

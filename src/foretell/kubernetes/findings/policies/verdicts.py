@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import NAMESPACE
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.pods import list_images
 from foretell.kubernetes.findings.policies.batches import KyvernoRun
@@ -31,6 +30,7 @@ from foretell.kubernetes.findings.policies.requests import AdmissionOperation, A
 from foretell.kubernetes.findings.policies.rules import AdmissionRule
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.refusal import quote_safely
+from foretell.kubernetes.objects.identity import NAMESPACE
 from foretell.model.finding import Check, Severity
 from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import FieldPath, find_by_pointer, find_maps

@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.diff.identity import CRD, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.custom_kinds import needs_crd
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import make_object
+from foretell.kubernetes.objects.identity import CRD, KubeObject, read_crd_scopes
 from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import get_map, get_maps
 

@@ -7,8 +7,7 @@ probably allows more ports. Such a *caveat* turns a blocking failure into a note
 
 from collections.abc import Iterator, Sequence
 
-from foretell.kubernetes.diff.identity import NAMESPACE, read_crd_scopes
-from foretell.kubernetes.diff.releases import DeployTool
+from foretell.kubernetes.deployers.releases import DeployTool
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.pods import NAMESPACE_NAME_LABEL
 from foretell.kubernetes.findings.transition import Transition
@@ -19,6 +18,7 @@ from foretell.kubernetes.findings.validation.errors import UNKNOWN_FIELD
 from foretell.kubernetes.findings.validation.mutations import find_mutating_policy
 from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
 from foretell.kubernetes.findings.validation.selection import list_policy_parameters
+from foretell.kubernetes.objects.identity import NAMESPACE, read_crd_scopes
 from foretell.prose import Text, compose
 from foretell.text.nested import find_maps, get_field, get_map, get_maps
 

@@ -14,7 +14,6 @@ from urllib.parse import quote
 
 from foretell.errors import Unavailable
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.kubernetes.findings.validation.dry_run import (
     CLAIM,
     POLICY_GROUP,
@@ -22,6 +21,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     MissingApi,
     make_object,
 )
+from foretell.kubernetes.objects.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.system.api_server import ApiServer
 from foretell.system.http import UNAVAILABLE_STATUSES, Response
 from foretell.text.exact_json import dumps

@@ -9,7 +9,6 @@ a rule may match. The server itself evaluates the selectors, conditions and expr
 from collections import defaultdict
 from collections.abc import Iterable
 
-from foretell.kubernetes.diff.identity import CRD, GroupKind, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.findings.transition import Transition
@@ -19,6 +18,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     POLICY_BINDING,
     make_object,
 )
+from foretell.kubernetes.objects.identity import CRD, GroupKind, KubeObject, read_crd_scopes
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
 

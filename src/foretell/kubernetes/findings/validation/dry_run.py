@@ -10,7 +10,7 @@ from enum import Enum, auto
 from typing import Any
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject
+from foretell.kubernetes.objects.identity import CRD, NAMESPACE, GroupKind, KubeObject
 from foretell.text.nested import get_map
 
 POLICY_GROUP = "admissionregistration.k8s.io"

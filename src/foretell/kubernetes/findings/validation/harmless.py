@@ -16,7 +16,6 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject, read_crd_scopes
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState
 from foretell.kubernetes.findings.custom_kinds import is_built_in_group
 from foretell.kubernetes.findings.transition import Transition
@@ -32,6 +31,13 @@ from foretell.kubernetes.findings.validation.policy_groups import (
     may_read_any,
 )
 from foretell.kubernetes.findings.validation.unknown_values import may_hide_unchecked_values
+from foretell.kubernetes.objects.identity import (
+    CRD,
+    NAMESPACE,
+    GroupKind,
+    KubeObject,
+    read_crd_scopes,
+)
 from foretell.text.exact_json import dumps
 from foretell.text.nested import FieldPath, find_differences, get_at, get_map, get_maps, is_equal
 

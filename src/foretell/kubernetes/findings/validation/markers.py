@@ -7,7 +7,6 @@ then *probes* with an oversized claim, until the refusal quotes `requests.storag
 """
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, GroupKind, KubeObject
 from foretell.kubernetes.findings.validation.dry_run import (
     DEFAULT_CLASS_ANNOTATION,
     LIMIT_RANGE,
@@ -17,6 +16,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
     make_object,
 )
 from foretell.kubernetes.findings.validation.harmless import POD_SECURITY_LABEL
+from foretell.kubernetes.objects.identity import CRD, NAMESPACE, GroupKind, KubeObject
 
 _HUGE_CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Ei"}}}
 _COUNTDOWN_START = 10**15

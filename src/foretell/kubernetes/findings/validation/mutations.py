@@ -13,7 +13,6 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.validation.dry_run import (
@@ -24,6 +23,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
 )
 from foretell.kubernetes.findings.validation.errors import FieldProblem
 from foretell.kubernetes.findings.validation.harmless import enforces_pod_security
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 from foretell.text.patterns import matches_glob
 

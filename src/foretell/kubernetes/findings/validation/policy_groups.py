@@ -10,13 +10,13 @@ import re
 from collections.abc import Set
 
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.diff.identity import KubeObject, read_group_kind
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.validation.dry_run import (
     POLICY,
     POLICY_BINDING,
     read_parameter_kind,
 )
+from foretell.kubernetes.objects.identity import KubeObject, read_group_kind
 from foretell.text.nested import get_field, get_map
 from foretell.text.yaml import load_documents
 

@@ -13,14 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import (
-    CRD,
-    NAMESPACE,
-    KubeObject,
-    read_crd_scopes,
-    read_group_kind,
-)
-from foretell.kubernetes.diff.releases import DeployTool
+from foretell.kubernetes.deployers.releases import DeployTool
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
     ClusterObject,
@@ -54,6 +47,13 @@ from foretell.kubernetes.findings.validation.dry_run import (
 )
 from foretell.kubernetes.findings.validation.harmless import triage_candidates
 from foretell.kubernetes.findings.validation.stand_ins import StandIns
+from foretell.kubernetes.objects.identity import (
+    CRD,
+    NAMESPACE,
+    KubeObject,
+    read_crd_scopes,
+    read_group_kind,
+)
 from foretell.text.nested import find_strings, get_map
 
 _NAMESPACE_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")

@@ -14,14 +14,6 @@ from time import monotonic
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import (
-    CRD,
-    NAMESPACE,
-    GroupKind,
-    KubeObject,
-    read_group_kind,
-    read_hook_phases,
-)
 from foretell.kubernetes.findings.validation.client import (
     POLL_SECONDS,
     DryRunClient,
@@ -47,6 +39,14 @@ from foretell.kubernetes.findings.validation.dry_run import (
 )
 from foretell.kubernetes.findings.validation.markers import make_marker
 from foretell.kubernetes.findings.validation.stand_ins import make_pod
+from foretell.kubernetes.objects.identity import (
+    CRD,
+    NAMESPACE,
+    GroupKind,
+    KubeObject,
+    read_group_kind,
+    read_hook_phases,
+)
 from foretell.model.digest import digest
 from foretell.system.api_server import ApiServer, ApiServers, CannotStart
 from foretell.system.http import Response

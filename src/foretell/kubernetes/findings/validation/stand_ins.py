@@ -14,11 +14,11 @@ from base64 import b64encode
 from collections.abc import Collection
 from ipaddress import ip_address
 
-from foretell.kubernetes.diff.identity import CRD, KubeObject, read_group_kind
-from foretell.kubernetes.diff.secret_values import decode_secret_value
 from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.validation.dry_run import POLICY, SERVICE, make_object
 from foretell.kubernetes.findings.validation.unknown_values import is_unknown_text
+from foretell.kubernetes.objects.identity import CRD, KubeObject, read_group_kind
+from foretell.kubernetes.objects.secret_values import decode_secret_value
 from foretell.text.nested import get_at, get_field, get_map, get_maps, map_strings
 
 _SECRET = ("", "Secret")

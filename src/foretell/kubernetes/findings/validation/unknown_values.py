@@ -6,12 +6,12 @@ render used in place of a secret.
 
 from collections.abc import Collection, Iterator
 
-from foretell.kubernetes.diff.secret_values import decode_secret_value
 from foretell.kubernetes.findings.cluster import ClusterObject
 from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.validation.candidates import Candidate
 from foretell.kubernetes.findings.validation.errors import UNKNOWN_FIELD
 from foretell.kubernetes.findings.validation.refusal import ObjectRefusal
+from foretell.kubernetes.objects.secret_values import decode_secret_value
 from foretell.text.nested import FieldPath
 
 _FREE_TEXT = {"command", "args", "value", "image", "annotations", "data", "description"}

@@ -20,8 +20,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any
 
-from foretell.kubernetes.diff.identity import format_title
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.compare.application_names import ApplicationNames, is_application
 from foretell.kubernetes.gitops.pairs import (
@@ -31,6 +30,7 @@ from foretell.kubernetes.gitops.pairs import (
     SourcePairs,
     list_objects,
 )
+from foretell.kubernetes.objects.identity import format_title
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.sides import Sides

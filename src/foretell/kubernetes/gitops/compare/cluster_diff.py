@@ -13,8 +13,8 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
-from foretell.kubernetes.diff.chart_updates import assess_chart_updates
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.deployers.chart_updates import assess_chart_updates
+from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.findings.cluster import ComparedApplication
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.compare.applications import (

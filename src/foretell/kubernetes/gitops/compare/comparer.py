@@ -14,9 +14,8 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import UNAFFECTED
 from foretell.kubernetes.argocd.clusters import may_define_cluster, read_clusters
+from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.diff.comparison import SCHEME
-from foretell.kubernetes.diff.deleted_scopes import find_scope
-from foretell.kubernetes.diff.identity import Identity
 from foretell.kubernetes.findings.cluster import (
     NO_UNRENDERED_POLICIES,
     ClusterInput,
@@ -58,6 +57,7 @@ from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.managed_namespaces import find_managed_namespaces
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.helm.rule_input import changes_a_deployer
+from foretell.kubernetes.objects.identity import Identity
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest

@@ -12,13 +12,13 @@ from functools import cached_property
 from typing import Any
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import format_title
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.compare.applications import ApplicationObjects
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.duplicates import join_unique
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.gitops.problem_changes import list_differing_problems
+from foretell.kubernetes.objects.identity import format_title
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
 from foretell.model.diagnostic import is_unknown

@@ -9,12 +9,12 @@ These secrets are collected once. Doing so for each application would take quadr
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.flux.references import FluxReference, list_references, list_references_to
 from foretell.kubernetes.gitops.compare.applications import NO_APPLICATION, ApplicationObjects
 from foretell.kubernetes.gitops.compare.target import ComparedTarget
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.gitops.readers import is_deployer
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.inventory import CompareSettings
 from foretell.secrets.inputs import find_shown_values, find_transformed_secrets

@@ -7,7 +7,7 @@ deployment has more values, which may switch it on.
 
 from collections.abc import Iterator, Mapping, Set
 
-from foretell.kubernetes.diff.chart_versions import ClusterRead
+from foretell.kubernetes.deployers.chart_versions import ClusterRead
 from foretell.kubernetes.gitops.pairs import Render, SourcePair
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
 from foretell.model.context import DispatchContext

@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterator
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.chart_versions import has_new_queries
+from foretell.kubernetes.deployers.chart_versions import has_new_queries
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
 from foretell.kubernetes.gitops.pairs import Render, SourcePair
 from foretell.kubernetes.sources.objects import RenderedObject

@@ -22,9 +22,9 @@ from foretell.kubernetes.argocd.clusters import (
     may_use_clusters,
     read_clusters,
 )
-from foretell.kubernetes.diff.identity import CRD
 from foretell.kubernetes.gitops.incomparable import find_left_out_objects
 from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
+from foretell.kubernetes.objects.identity import CRD
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import MissingValue, ValueOrigin
 from foretell.kubernetes.sources.reading import read_objects

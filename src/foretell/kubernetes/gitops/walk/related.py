@@ -12,7 +12,6 @@ from collections.abc import Iterable
 from functools import partial
 from itertools import islice
 
-from foretell.kubernetes.diff.identity import KubeObject
 from foretell.kubernetes.findings.custom_kinds import guess_chart_names, needs_crd
 from foretell.kubernetes.findings.lookup_keys import (
     concerns_policies,
@@ -38,6 +37,7 @@ from foretell.kubernetes.gitops.walk.word_search import (
     may_install_any_chart,
     may_install_chart,
 )
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 
 MAX_REMOTE_RELATED_SOURCES = 10

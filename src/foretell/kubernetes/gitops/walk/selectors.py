@@ -14,7 +14,7 @@ from functools import partial
 
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.clusters import may_use_clusters
-from foretell.kubernetes.diff.deleted_scopes import DeletedScope
+from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import (
     FluxReference,

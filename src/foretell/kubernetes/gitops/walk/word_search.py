@@ -13,11 +13,11 @@ import posixpath
 import re
 from collections.abc import Iterable
 
-from foretell.kubernetes.diff.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.validation.policy_groups import find_policy_groups, may_read_any
 from foretell.kubernetes.flux.references import SECRET_KINDS, FluxReference
 from foretell.kubernetes.inputs import TokenIndex
+from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
 from foretell.model.inventory import CLUSTER_LABEL

@@ -7,9 +7,9 @@ takes an ignore rule, and the report counts the changes that such rules hide.
 import re
 from collections.abc import Iterable
 
-from foretell.kubernetes.diff.identity import Identity, KubeObject
-from foretell.kubernetes.diff.manifests import Manifest
-from foretell.kubernetes.diff.secret_values import normalize_secret
+from foretell.kubernetes.objects.identity import Identity, KubeObject
+from foretell.kubernetes.objects.manifests import Manifest
+from foretell.kubernetes.objects.secret_values import normalize_secret
 from foretell.secrets.secret_manifests import is_secret_manifest
 
 _TRACKING_ID = "argocd.argoproj.io/tracking-id"

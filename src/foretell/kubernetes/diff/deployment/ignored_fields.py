@@ -9,11 +9,11 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.deployers.releases import DeployerRules, DeployTool, IgnoredFields
 from foretell.kubernetes.diff.ignore import apply_ignore_rules
 from foretell.kubernetes.diff.options import IgnoreRule
 from foretell.kubernetes.diff.pairing import Pair
-from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, IgnoredFields
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.text.nested import get_map
 from foretell.text.patterns import has_match
 

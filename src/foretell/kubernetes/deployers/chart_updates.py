@@ -8,13 +8,13 @@ import re
 from collections.abc import Iterator, Sequence
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.chart_versions import (
+from foretell.kubernetes.deployers.changes import DeployerChange
+from foretell.kubernetes.deployers.chart_versions import (
     ChartVersion,
     ValuesFingerprint,
 )
-from foretell.kubernetes.diff.deployer_changes import DeployerChange
-from foretell.kubernetes.diff.identity import format_title
-from foretell.kubernetes.diff.releases import ReleaseObjects
+from foretell.kubernetes.deployers.releases import ReleaseObjects
+from foretell.kubernetes.objects.identity import format_title
 from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
 from foretell.prose import compose

@@ -13,27 +13,27 @@ from collections.abc import Collection, Sequence
 from msgspec import structs
 
 from foretell.frozen import Frozen, replace
+from foretell.kubernetes.deployers.changes import DeployerChange, pair_deployers
+from foretell.kubernetes.deployers.deleted_scopes import DeletedScope, find_scope
+from foretell.kubernetes.deployers.helm_upgrades import MoveOutcome, find_moves
+from foretell.kubernetes.deployers.releases import DeployerRules, ReleaseObjects, find_release_moves
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff
-from foretell.kubernetes.diff.claims import ObjectClaims, find_claims
-from foretell.kubernetes.diff.deleted_scopes import DeletedScope, find_scope
-from foretell.kubernetes.diff.deployer_changes import DeployerChange, pair_deployers
-from foretell.kubernetes.diff.deployer_warnings import (
+from foretell.kubernetes.diff.deployment.effects import ObjectCase, Prediction, decide_effect
+from foretell.kubernetes.diff.deployment.ignored_fields import (
+    JqFilters,
+    remove_ignored_fields,
+    respects_ignored_fields,
+)
+from foretell.kubernetes.diff.deployment.ownership import ObjectClaims, find_claims
+from foretell.kubernetes.diff.deployment.warnings import (
     PredictedObject,
     list_delay_warnings,
     list_deployer_warnings,
     list_ownership_warnings,
 )
-from foretell.kubernetes.diff.effects import ObjectCase, Prediction, decide_effect
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, read_hook_phases
-from foretell.kubernetes.diff.ignored_fields import (
-    JqFilters,
-    remove_ignored_fields,
-    respects_ignored_fields,
-)
 from foretell.kubernetes.diff.pairing import Pair
-from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, find_release_moves
 from foretell.kubernetes.diff.sides import PreparedObjects
-from foretell.kubernetes.diff.upgrades import MoveOutcome, find_moves
+from foretell.kubernetes.objects.identity import CRD, NAMESPACE, read_hook_phases
 from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic

@@ -4,7 +4,7 @@ A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that 
 ResourceSets and ApplicationSets count too. So does a directory or chart that the user deploys
 directly, whose `deployer` is None.
 
-flux/deployer.py and argocd/deployer.py translate manifests to these types, and effects.py evaluates
+flux/deployer.py and argocd/deployer.py translate manifests to these types, and diff/deployment/effects.py evaluates
 them. For example, a Kustomization with `prune: false` becomes:
 
     ReleaseObjects(
@@ -21,8 +21,8 @@ from typing import Literal
 from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.diff.chart_versions import ChartVersion
-from foretell.kubernetes.diff.identity import Identity, KubeObject
+from foretell.kubernetes.deployers.chart_versions import ChartVersion
+from foretell.kubernetes.objects.identity import Identity, KubeObject
 from foretell.prose import ObjectKey
 
 _NO_CHART = ChartVersion()

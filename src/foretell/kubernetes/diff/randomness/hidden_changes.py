@@ -20,11 +20,19 @@ from base64 import b64decode
 from collections.abc import Iterator, Sequence, Set
 from itertools import pairwise
 
-from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.random_text import PEM_BLOCK, have_same_words, is_shuffled_list
-from foretell.kubernetes.diff.secret_values import list_hidden_keys
-from foretell.kubernetes.diff.timestamps import DATE_OR_TIME, DATE_WITH_TIME, DAY_OR_MONTH
-from foretell.kubernetes.diff.unstable import NAME_PATH
+from foretell.kubernetes.diff.randomness.random_text import (
+    PEM_BLOCK,
+    have_same_words,
+    is_shuffled_list,
+)
+from foretell.kubernetes.diff.randomness.timestamps import (
+    DATE_OR_TIME,
+    DATE_WITH_TIME,
+    DAY_OR_MONTH,
+)
+from foretell.kubernetes.diff.randomness.unstable_fields import NAME_PATH
+from foretell.kubernetes.objects.identity import KubeObject
+from foretell.kubernetes.objects.secret_values import list_hidden_keys
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import MISSING, FieldPath, format_path, get_at, is_equal
 

@@ -15,19 +15,19 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import (
+from foretell.kubernetes.diff.randomness.random_text import (
+    RANDOM_PLACEHOLDER,
+    is_shuffled_list,
+    replace_random_base64,
+    replace_random_text,
+)
+from foretell.kubernetes.objects.identity import (
     RANDOM,
     GroupKind,
     Identity,
     KubeObject,
     Objects,
     has_random_name,
-)
-from foretell.kubernetes.diff.random_text import (
-    RANDOM_PLACEHOLDER,
-    is_shuffled_list,
-    replace_random_base64,
-    replace_random_text,
 )
 from foretell.prose import Text, compose, join_facts
 from foretell.secrets.masking import Secrets

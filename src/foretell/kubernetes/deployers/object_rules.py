@@ -2,15 +2,15 @@
 
 The meaning of an annotation depends on the deployer's tool: `helm.sh/resource-policy: keep` stops
 Helm from pruning an object, but not Flux's kustomize-controller. `read_object_rules` translates
-each tool's annotations to the same `ObjectRules`, which effects.py evaluates.
+each tool's annotations to the same `ObjectRules`, which diff/deployment/effects.py evaluates.
 """
 
 from collections.abc import Sequence
 from functools import partial
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.identity import CRD, NAMESPACE, KubeObject, read_group_kind
-from foretell.kubernetes.diff.releases import CrdPolicy, DeployerRules, DeployTool
+from foretell.kubernetes.deployers.releases import CrdPolicy, DeployerRules, DeployTool
+from foretell.kubernetes.objects.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.model.change import INSTALL_ONLY
 from foretell.text.nested import find_strings, get_map
 

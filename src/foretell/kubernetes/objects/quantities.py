@@ -7,7 +7,7 @@ import re
 from decimal import Decimal
 from typing import Any
 
-from foretell.kubernetes.diff.identity import GroupKind
+from foretell.kubernetes.objects.identity import GroupKind
 from foretell.text.nested import FieldPath, find_by_pointer, get_at, replace_at
 
 _QUANTITY = re.compile(

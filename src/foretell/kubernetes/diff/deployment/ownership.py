@@ -10,14 +10,14 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from foretell.kubernetes.deployers.changes import DeployerChange
+from foretell.kubernetes.deployers.helm_objects import find_unmanaged_crds
+from foretell.kubernetes.deployers.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.diff.changes import ObjectDiff
-from foretell.kubernetes.diff.deployer_changes import DeployerChange
-from foretell.kubernetes.diff.effects import Claim
-from foretell.kubernetes.diff.helm_objects import find_unmanaged_crds
-from foretell.kubernetes.diff.identity import CRD, Identity
-from foretell.kubernetes.diff.manifests import RawRender, parse_renders
-from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.deployment.effects import Claim
 from foretell.kubernetes.diff.sides import PreparedObjects
+from foretell.kubernetes.objects.identity import CRD, Identity
+from foretell.kubernetes.objects.manifests import RawRender, parse_renders
 from foretell.prose import ObjectKey
 
 _UNKNOWN_RELEASE = ReleaseObjects(DeployerRules(DeployTool.UNKNOWN))

@@ -6,7 +6,7 @@ or map from a missing one. An empty struct such as `emptyDir: {}` can be signifi
 
 from typing import Any
 
-from foretell.kubernetes.diff.identity import GroupKind, KubeObject
+from foretell.kubernetes.objects.identity import GroupKind, KubeObject
 
 _BUILT_IN_GROUPS = frozenset(
     f"{name}.k8s.io"

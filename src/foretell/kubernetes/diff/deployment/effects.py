@@ -14,12 +14,12 @@ A deployer's `hold` is the reason why the change doesn't reach it, such as a sus
 from collections.abc import Sequence
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.diff.deleted_scopes import DeletedScope
-from foretell.kubernetes.diff.deployer_changes import DeployerChange
-from foretell.kubernetes.diff.identity import KubeObject, format_title
-from foretell.kubernetes.diff.ignored_fields import respects_ignored_fields
-from foretell.kubernetes.diff.object_rules import ObjectRules, read_object_rules
-from foretell.kubernetes.diff.releases import DeployerRules, DeployTool, ReleaseObjects
+from foretell.kubernetes.deployers.changes import DeployerChange
+from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
+from foretell.kubernetes.deployers.object_rules import ObjectRules, read_object_rules
+from foretell.kubernetes.deployers.releases import DeployerRules, DeployTool, ReleaseObjects
+from foretell.kubernetes.diff.deployment.ignored_fields import respects_ignored_fields
+from foretell.kubernetes.objects.identity import KubeObject, format_title
 from foretell.model.change import Effect
 from foretell.prose import ObjectKey
 
@@ -81,7 +81,7 @@ class ObjectCase(Frozen):
         is_ignored: The deployer ignores all fields that change.
         is_synced: Some change in this plan starts a sync of its Argo CD Application.
         helm_move: DELETED or RECREATED, if Helm does that because the object becomes a hook or
-            moves to `crds/` (upgrades.py).
+            moves to `crds/` (deployers/helm_upgrades.py).
         scope: The object's Namespace or CRD, if that is deleted.
     """
 

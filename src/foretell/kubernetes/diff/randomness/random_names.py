@@ -18,15 +18,15 @@ from collections.abc import Iterator, Mapping, Sequence, Set
 from functools import cached_property, partial
 
 from foretell.frozen import replace
-from foretell.kubernetes.diff.identity import (
+from foretell.kubernetes.diff.similarity import ObjectContent, extract_content, match_by_content
+from foretell.kubernetes.objects.identity import (
     NAMESPACE,
     RANDOM,
     Identity,
     NameScope,
     has_generated_name,
 )
-from foretell.kubernetes.diff.manifests import Manifest, ParsedRender
-from foretell.kubernetes.diff.similarity import ObjectContent, extract_content, match_by_content
+from foretell.kubernetes.objects.manifests import Manifest, ParsedRender
 
 _SEPARATORS = re.compile(r"([^A-Za-z0-9]+)")
 _LONG_NUMBER = re.compile(r"[0-9]{6,}")

@@ -7,19 +7,24 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.changes import ObjectDiff
-from foretell.kubernetes.diff.deployer_changes import DeployerChange
-from foretell.kubernetes.diff.effects import Claim, ObjectCase, Prediction, waits_for_deployer
-from foretell.kubernetes.diff.identity import (
-    Identity,
-    read_hook_phases,
-    summarize_titles,
-)
-from foretell.kubernetes.diff.releases import (
+from foretell.kubernetes.deployers.changes import DeployerChange
+from foretell.kubernetes.deployers.releases import (
     MANUAL_SYNC,
     DeployTool,
     ReleaseObjects,
     ReleaseSetting,
+)
+from foretell.kubernetes.diff.changes import ObjectDiff
+from foretell.kubernetes.diff.deployment.effects import (
+    Claim,
+    ObjectCase,
+    Prediction,
+    waits_for_deployer,
+)
+from foretell.kubernetes.objects.identity import (
+    Identity,
+    read_hook_phases,
+    summarize_titles,
 )
 from foretell.model.change import DEPLOYER_KINDS, Impact
 from foretell.model.diagnostic import Diagnostic

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.diff.identity import KubeObject
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.secrets.masking import Secrets
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.nested import get_map

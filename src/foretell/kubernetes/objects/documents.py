@@ -5,15 +5,14 @@ Otherwise, a pull request could deploy an object that the plan never showed.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import yaml
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.identity import KubeObject
-from foretell.kubernetes.diff.options import ManifestInput
+from foretell.kubernetes.objects.identity import KubeObject
 from foretell.text.nested import FieldPath, describe_type, get_at, get_map, replace_at
 from foretell.text.yaml import (
     LoadedDocument,
@@ -22,6 +21,9 @@ from foretell.text.yaml import (
     decode_text,
     load_plain_documents,
 )
+
+ManifestInput = str | bytes | Sequence[tuple[str | bytes, str]]
+"""One YAML stream, or several as (text, name), such as the files of a directory."""
 
 _PULL_PROGRESS = re.compile(r"\A\s*Pulled: \w[\w./:@+-]*+\nDigest: sha256:\w*+\n")
 """Printed before the manifests of an OCI chart, by pkg/registry/client.go (Helm 3.19.0, 4.2.0).

@@ -10,13 +10,14 @@ from msgspec import field
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.diff.documents import (
+from foretell.kubernetes.objects.documents import (
     LocatedObject,
+    ManifestInput,
     ObjectParser,
     ParsedObjects,
     get_string,
 )
-from foretell.kubernetes.diff.identity import (
+from foretell.kubernetes.objects.identity import (
     CLUSTER_SCOPED,
     GENERATED_SUFFIX,
     GroupKind,
@@ -26,7 +27,6 @@ from foretell.kubernetes.diff.identity import (
     read_group_kind,
     read_hook_phases,
 )
-from foretell.kubernetes.diff.options import ManifestInput
 from foretell.model.diagnostic import Diagnostic
 from foretell.prose import Text, compose
 from foretell.text.nested import describe_type

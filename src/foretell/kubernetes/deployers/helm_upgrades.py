@@ -19,14 +19,14 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.helm_objects import (
+from foretell.kubernetes.deployers.helm_objects import (
     CRD_KIND,
     HelmDocument,
     HelmObject,
     find_managed,
     split_release,
 )
-from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects
+from foretell.kubernetes.deployers.releases import DeployerRules, ReleaseObjects
 from foretell.prose import ObjectKey, Text, compose, join_facts
 
 

@@ -7,8 +7,8 @@ HelmRelease gets another `storageNamespace`, Flux uninstalls the release and ins
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from foretell.kubernetes.diff.identity import format_title
-from foretell.kubernetes.diff.releases import DeployerRules, ReleaseObjects, ReleaseSetting
+from foretell.kubernetes.deployers.releases import DeployerRules, ReleaseObjects, ReleaseSetting
+from foretell.kubernetes.objects.identity import format_title
 from foretell.model.change import Effect
 
 

@@ -21,7 +21,11 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Any
 
-from foretell.kubernetes.diff.timestamps import TIMESTAMP_SEGMENT, TIMESTAMP_WORD, WHOLE_TIMESTAMP
+from foretell.kubernetes.diff.randomness.timestamps import (
+    TIMESTAMP_SEGMENT,
+    TIMESTAMP_WORD,
+    WHOLE_TIMESTAMP,
+)
 from foretell.secrets.masking import Secrets
 
 RANDOM_PLACEHOLDER = "<differs on each render>"

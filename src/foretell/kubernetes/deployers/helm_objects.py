@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
-from foretell.kubernetes.diff.manifests import RawRender, parse_renders
-from foretell.kubernetes.diff.releases import ReleaseObjects
-from foretell.kubernetes.diff.source_comments import split_crds_directory
+from foretell.kubernetes.deployers.releases import ReleaseObjects
+from foretell.kubernetes.deployers.source_comments import split_crds_directory
+from foretell.kubernetes.objects.manifests import RawRender, parse_renders
 from foretell.prose import ObjectKey
 
 CRD_KIND = "CustomResourceDefinition"

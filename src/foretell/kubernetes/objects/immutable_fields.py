@@ -12,9 +12,9 @@ approximated: for example, every PVC is assumed to be bound. Unlike the server, 
 
 from typing import Any
 
-from foretell.kubernetes.diff.empty_fields import MAP_FIELDS, remove_empty_fields
-from foretell.kubernetes.diff.identity import GroupKind, KubeObject
-from foretell.kubernetes.diff.quantities import parse_quantity
+from foretell.kubernetes.objects.empty_fields import MAP_FIELDS, remove_empty_fields
+from foretell.kubernetes.objects.identity import GroupKind, KubeObject
+from foretell.kubernetes.objects.quantities import parse_quantity
 from foretell.text.nested import MISSING, FieldPath, get_dotted, replace_at
 
 CLAIM_SIZE = "spec.resources.requests.storage"

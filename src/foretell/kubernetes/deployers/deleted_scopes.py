@@ -4,7 +4,7 @@ from collections.abc import Collection
 from typing import Self
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff.identity import (
+from foretell.kubernetes.objects.identity import (
     CLUSTER_SCOPED,
     CRD,
     NAMESPACE,

@@ -1,0 +1,11 @@
+"""Read Kubernetes objects, and know how the API server treats their fields.
+
+Nothing here knows a deploy tool. Start reading at `identity.py`, which tells objects apart.
+
+    documents.py, manifests.py    parse YAML into objects, and reject what tools read differently
+    normalize.py                  equivalent manifests get the same form
+    quantities.py                 `0.5` equals `500m`
+    empty_fields.py               the empty fields that the API server doesn't store
+    immutable_fields.py           the fields that an update can't change
+    secret_values.py              the values of a Secret
+"""
