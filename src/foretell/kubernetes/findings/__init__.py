@@ -9,6 +9,6 @@ entry points:
 - `list_lookup_keys` in `lookup_keys.py` runs earlier. It describes the unchanged objects that the
   checks will read, so that the plan renders them too.
 
-Start reading at `collect.py`. The input of a check is in `transition.py` and `cluster.py`. Most
-other modules hold the checks for one subject, such as `ports.py`.
+Start reading at `collect.py`. The checks are in `checks/`, and their input is in `transition.py`
+and `cluster.py`. They share `pods.py`, `links.py`, `operators.py` and `renames.py`.
 """

@@ -14,6 +14,7 @@ functions for that, which `lookups.py` defines.
 
 from collections.abc import Iterator, Sequence
 
+from foretell.kubernetes.findings.checks.references import list_undefined_namespaces
 from foretell.kubernetes.findings.cluster import (
     NO_MANAGED_NAMESPACES,
     ClusterObject,
@@ -30,7 +31,6 @@ from foretell.kubernetes.findings.lookups import (
 )
 from foretell.kubernetes.findings.managed_namespaces import make_states
 from foretell.kubernetes.findings.policies.evaluation import list_policy_lookup_keys
-from foretell.kubernetes.findings.references import list_undefined_namespaces
 from foretell.kubernetes.findings.surroundings import LookupKey, find_namespace, list_surroundings
 from foretell.kubernetes.findings.table import CHECKS, CheckEntry
 from foretell.kubernetes.findings.validation.dry_run import (

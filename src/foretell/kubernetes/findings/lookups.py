@@ -16,6 +16,16 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
+from foretell.kubernetes.findings.checks.new_references import LOCAL_KINDS, PROVIDED_KINDS
+from foretell.kubernetes.findings.checks.permissions import (
+    BINDINGS,
+    ROLES,
+    find_account,
+    list_grants,
+)
+from foretell.kubernetes.findings.checks.projects import APPLICATION, PROJECT, SECRET_TYPE_LABEL
+from foretell.kubernetes.findings.checks.refusals import DEFAULT_MARKS
+from foretell.kubernetes.findings.checks.scaling import AUTOSCALERS, BUDGET
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
 from foretell.kubernetes.findings.custom_kinds import is_gitops_object
 from foretell.kubernetes.findings.links import (
@@ -24,13 +34,8 @@ from foretell.kubernetes.findings.links import (
     list_middlewares,
     list_parts,
 )
-from foretell.kubernetes.findings.new_references import LOCAL_KINDS, PROVIDED_KINDS
 from foretell.kubernetes.findings.operators import SEALED_SECRET
-from foretell.kubernetes.findings.permissions import BINDINGS, ROLES, find_account, list_grants
 from foretell.kubernetes.findings.pods import POD_PATHS, list_containers, list_settings
-from foretell.kubernetes.findings.projects import APPLICATION, PROJECT, SECRET_TYPE_LABEL
-from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
-from foretell.kubernetes.findings.scaling import AUTOSCALERS, BUDGET
 from foretell.kubernetes.findings.surroundings import LookupKey, find_definition, list_surroundings
 from foretell.kubernetes.findings.validation.dry_run import CLAIM, LIMIT_KINDS, QUOTA, SERVICE
 from foretell.kubernetes.objects.identity import CRD, NAMESPACE, GroupKind, read_crd_scopes

@@ -16,12 +16,12 @@ A key that matches too much only costs a render. A missing key can hide a proble
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from foretell.kubernetes.findings.checks.permissions import find_account
+from foretell.kubernetes.findings.checks.projects import PROJECT
+from foretell.kubernetes.findings.checks.refusals import DEFAULT_MARKS
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState
 from foretell.kubernetes.findings.custom_kinds import is_gitops_object
 from foretell.kubernetes.findings.links import list_links
-from foretell.kubernetes.findings.permissions import find_account
-from foretell.kubernetes.findings.projects import PROJECT
-from foretell.kubernetes.findings.refusals import DEFAULT_MARKS
 from foretell.kubernetes.objects.identity import NAMESPACE, read_crd_scopes
 from foretell.text.nested import find_by_name, find_strings, get_at
 

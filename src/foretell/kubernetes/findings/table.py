@@ -17,11 +17,12 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.kubernetes.findings import (
-    claims,
+from foretell.kubernetes.findings import lookups
+from foretell.kubernetes.findings.checks import (
     containers,
+    embedded_files,
     gateways,
-    lookups,
+    helm_values,
     middlewares,
     network,
     network_policies,
@@ -31,7 +32,8 @@ from foretell.kubernetes.findings import (
     ports,
     privileges,
     projects,
-    queries,
+    promql,
+    quantity_units,
     references,
     refusals,
     releases,
@@ -39,9 +41,7 @@ from foretell.kubernetes.findings import (
     scaling,
     selectors,
     sizes,
-    texts,
-    units,
-    values,
+    volume_claims,
 )
 from foretell.kubernetes.findings.cluster import ClusterInput, ClusterState, RawFinding
 from foretell.kubernetes.findings.lookups import Lookup
@@ -159,23 +159,23 @@ CHECKS: Sequence[CheckEntry] = (
     CheckEntry(network.check_host_names, lookups.NOTHING),
     CheckEntry(_only_new(network.find_duplicate_routes), lookups.REFERENCES),
     # Resources, storage and availability
-    CheckEntry(_only_new(units.find_wrong_units), lookups.NOTHING),
-    CheckEntry(_only_new(claims.find_shared_claims), lookups.CLAIMS),
-    CheckEntry(claims.check_blocked_rollouts, lookups.CLAIMS),
+    CheckEntry(_only_new(quantity_units.find_wrong_units), lookups.NOTHING),
+    CheckEntry(_only_new(volume_claims.find_shared_claims), lookups.CLAIMS),
+    CheckEntry(volume_claims.check_blocked_rollouts, lookups.CLAIMS),
     CheckEntry(rollouts.check_stopped_workloads, lookups.NOTHING),
-    CheckEntry(claims.check_renamed_stateful_sets, lookups.NOTHING),
-    CheckEntry(claims.check_lost_claims, lookups.NOTHING),
+    CheckEntry(volume_claims.check_renamed_stateful_sets, lookups.NOTHING),
+    CheckEntry(volume_claims.check_lost_claims, lookups.NOTHING),
     # Syntax of embedded text
-    CheckEntry(queries.check_queries, lookups.NOTHING),
-    CheckEntry(texts.check_embedded_files, lookups.NOTHING),
+    CheckEntry(promql.check_queries, lookups.NOTHING),
+    CheckEntry(embedded_files.check_embedded_files, lookups.NOTHING),
     # Releases and Helm values
     CheckEntry(releases.check_recreated_data, lookups.NOTHING),
     CheckEntry(releases.check_several_deployers, lookups.NOTHING),
     CheckEntry(releases.check_helm_ownership, lookups.NOTHING),
-    CheckEntry(values.check_chart_upgrades, lookups.NOTHING),
-    CheckEntry(values.check_unread_values, lookups.NOTHING),
-    CheckEntry(values.check_repeated_keys, lookups.NOTHING),
-    CheckEntry(values.check_large_numbers, lookups.NOTHING),
+    CheckEntry(helm_values.check_chart_upgrades, lookups.NOTHING),
+    CheckEntry(helm_values.check_unread_values, lookups.NOTHING),
+    CheckEntry(helm_values.check_repeated_keys, lookups.NOTHING),
+    CheckEntry(helm_values.check_large_numbers, lookups.NOTHING),
     # Restarts
     CheckEntry(rollouts.check_restarts, lookups.NOTHING),
     CheckEntry(rollouts.check_config_changes, lookups.REFERENCES),

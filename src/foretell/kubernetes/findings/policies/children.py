@@ -7,8 +7,8 @@ default.
 
 from collections.abc import Iterator
 
+from foretell.kubernetes.findings.checks.permissions import find_account
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState
-from foretell.kubernetes.findings.permissions import find_account
 from foretell.kubernetes.findings.validation.dry_run import make_object
 from foretell.kubernetes.findings.validation.stand_ins import make_pod
 from foretell.kubernetes.objects.identity import KubeObject

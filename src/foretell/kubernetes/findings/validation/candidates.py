@@ -12,10 +12,10 @@ from foretell.kubernetes.diff.deployment.ignored_fields import (
     list_ignore_rules,
     respects_ignored_fields,
 )
+from foretell.kubernetes.findings.checks.refusals import is_forced_by_unknown_tool
 from foretell.kubernetes.findings.cluster import ClusterObject
 from foretell.kubernetes.findings.managed_namespaces import add_managed_metadata
 from foretell.kubernetes.findings.pods import POD_PATHS
-from foretell.kubernetes.findings.refusals import is_forced_by_unknown_tool
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import LIMIT_KINDS, POLICY_AND_BINDING
 from foretell.kubernetes.objects.identity import NAMESPACE, read_crd_scopes, read_hook_phases

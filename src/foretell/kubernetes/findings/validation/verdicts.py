@@ -11,6 +11,8 @@ from functools import cached_property
 from typing import NamedTuple
 
 from foretell.frozen import replace
+from foretell.kubernetes.findings.checks.projects import PROJECT
+from foretell.kubernetes.findings.checks.refusals import ASSIGNED_FIELD_PREFIXES
 from foretell.kubernetes.findings.cluster import (
     ClusterInput,
     ClusterObject,
@@ -18,8 +20,6 @@ from foretell.kubernetes.findings.cluster import (
     report_unchecked,
 )
 from foretell.kubernetes.findings.custom_kinds import is_gitops_object
-from foretell.kubernetes.findings.projects import PROJECT
-from foretell.kubernetes.findings.refusals import ASSIGNED_FIELD_PREFIXES
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.candidates import (
     Candidate,

@@ -16,13 +16,13 @@ from foretell.kubernetes.agent.base import UNAFFECTED
 from foretell.kubernetes.argocd.clusters import may_define_cluster, read_clusters
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.diff.comparison import SCHEME
+from foretell.kubernetes.findings.checks.projects import APPLICATION, PROJECT
 from foretell.kubernetes.findings.cluster import (
     NO_UNRENDERED_POLICIES,
     ClusterInput,
     ComparedApplication,
 )
 from foretell.kubernetes.findings.collect import collect_findings
-from foretell.kubernetes.findings.projects import APPLICATION, PROJECT
 from foretell.kubernetes.gitops.cascade import Cascade
 from foretell.kubernetes.gitops.compare.application_names import choose_application_names
 from foretell.kubernetes.gitops.compare.applications import (

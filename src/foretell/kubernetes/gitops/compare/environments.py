@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from itertools import chain
 
 from foretell.kubernetes.argocd.spec import ApplicationSpec, Destination
-from foretell.kubernetes.findings.projects import APPLICATION
+from foretell.kubernetes.findings.checks.projects import APPLICATION
 from foretell.kubernetes.gitops.compare.applications import NO_APPLICATION, ApplicationObjects
 from foretell.kubernetes.sources.config import ClusterConfig
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject

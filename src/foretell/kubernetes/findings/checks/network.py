@@ -6,11 +6,11 @@ Source: the Kubernetes docs, "Service" and "Ingress".
 import re
 from collections.abc import Iterator
 
+from foretell.kubernetes.findings.checks.selectors import SERVICE
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.operators import may_be_generated
 from foretell.kubernetes.findings.pods import POD_PATHS, list_settings
 from foretell.kubernetes.findings.renames import find_renamed
-from foretell.kubernetes.findings.selectors import SERVICE
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity
 from foretell.prose import compose

@@ -8,6 +8,14 @@ listen on a number that it doesn't declare, so a finding about a number needs mo
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from foretell.kubernetes.findings.checks.selectors import (
+    POD_MONITOR,
+    SERVICE,
+    SERVICE_MONITOR,
+    list_backends,
+    list_monitored,
+    takes_over_traffic,
+)
 from foretell.kubernetes.findings.cluster import ClusterObject, RawFinding
 from foretell.kubernetes.findings.links import list_parts
 from foretell.kubernetes.findings.pods import (
@@ -16,14 +24,6 @@ from foretell.kubernetes.findings.pods import (
     list_ports,
     mentions_port,
     read_protocol,
-)
-from foretell.kubernetes.findings.selectors import (
-    POD_MONITOR,
-    SERVICE,
-    SERVICE_MONITOR,
-    list_backends,
-    list_monitored,
-    takes_over_traffic,
 )
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity

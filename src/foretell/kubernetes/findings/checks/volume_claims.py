@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 
 from foretell.kubernetes.deployers.object_rules import keeps_external_resource
+from foretell.kubernetes.findings.checks.rollouts import list_changed_templates, rolls_gradually
 from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.links import Link, list_links
 from foretell.kubernetes.findings.pods import DEPLOYMENT, STATEFUL_SET
 from foretell.kubernetes.findings.renames import find_successor
-from foretell.kubernetes.findings.rollouts import list_changed_templates, rolls_gradually
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Check, Severity

@@ -5,8 +5,8 @@ Sources: the Kubernetes docs, "RBAC Good Practices" and "Pod Security Standards"
 
 from collections.abc import Iterator, Sequence
 
+from foretell.kubernetes.findings.checks.permissions import RoleGrant, list_grants
 from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
-from foretell.kubernetes.findings.permissions import RoleGrant, list_grants
 from foretell.kubernetes.findings.pods import list_containers
 from foretell.kubernetes.findings.transition import Transition
 from foretell.model.finding import Check, Severity

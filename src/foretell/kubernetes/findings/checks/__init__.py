@@ -1,0 +1,5 @@
+"""The built-in checks, with one module for each subject, such as `ports.py`.
+
+A check reads a `Transition` or one revision of a cluster, and needs no API server. Start reading at
+`containers.py`, which has both forms. `findings/table.py` lists all checks.
+"""
