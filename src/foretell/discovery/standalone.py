@@ -31,7 +31,7 @@ from foretell.discovery.values import has_other_purpose, may_be_values
 from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.helm.data_files import is_data_file
+from foretell.kubernetes.helm.files.data_files import is_data_file
 from foretell.kubernetes.sources.files import BASE, RepositoryFiles
 from foretell.model.evidence import SourceUse
 from foretell.model.names import is_collection

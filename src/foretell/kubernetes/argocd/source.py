@@ -26,7 +26,7 @@ from foretell.kubernetes.argocd.plugins import (
     check_plugin_inputs,
     find_equivalent,
 )
-from foretell.kubernetes.helm.archives import read_chart_files
+from foretell.kubernetes.helm.files.archives import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.directories import RepositoryReader, is_chart

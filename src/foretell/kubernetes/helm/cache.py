@@ -17,8 +17,8 @@ from datetime import timedelta
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.archives import ChartReader
 from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart
+from foretell.kubernetes.helm.files.archives import ChartReader
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.tree import remove_read_only, safe_join
 

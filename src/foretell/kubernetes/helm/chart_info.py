@@ -10,14 +10,8 @@ from typing import Any, NamedTuple
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
 from foretell.kubernetes.deployers.chart_versions import ValuesFingerprint
-from foretell.kubernetes.helm.apis import list_asked_apis
-from foretell.kubernetes.helm.archives import ChartReader, read_chart_files
-from foretell.kubernetes.helm.fingerprint import (
-    ChartFingerprint,
-    fingerprint_chart,
-    fingerprint_values,
-)
-from foretell.kubernetes.helm.metadata import (
+from foretell.kubernetes.helm.files.archives import ChartReader, read_chart_files
+from foretell.kubernetes.helm.files.metadata import (
     Dependency,
     key_defaults_by_name,
     parse_chart_file,
@@ -26,9 +20,15 @@ from foretell.kubernetes.helm.metadata import (
     read_dependency_defaults,
     read_extra_defaults,
 )
-from foretell.kubernetes.helm.schema import SCHEMA_FILE, has_external_reference
-from foretell.kubernetes.helm.template_features import TemplateFeature, find_features
-from foretell.kubernetes.helm.value_reads import ValueReads, find_value_reads
+from foretell.kubernetes.helm.files.values_schema import SCHEMA_FILE, has_external_reference
+from foretell.kubernetes.helm.fingerprint import (
+    ChartFingerprint,
+    fingerprint_chart,
+    fingerprint_values,
+)
+from foretell.kubernetes.helm.templates.apis import list_asked_apis
+from foretell.kubernetes.helm.templates.features import TemplateFeature, find_features
+from foretell.kubernetes.helm.templates.value_reads import ValueReads, find_value_reads
 from foretell.kubernetes.helm.values import list_repeated_keys
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION
 from foretell.model.digest import digest

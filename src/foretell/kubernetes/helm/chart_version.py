@@ -6,11 +6,11 @@ from typing import Any
 
 from foretell.frozen import Frozen
 from foretell.kubernetes.deployers.chart_versions import ChartVersion, ClusterRead, UnreadValue
-from foretell.kubernetes.helm.cluster_queries import find_value_queries
 from foretell.kubernetes.helm.fingerprint import fingerprint_values
 from foretell.kubernetes.helm.render_inputs import HelmInputs
-from foretell.kubernetes.helm.template_features import TemplateFeature
-from foretell.kubernetes.helm.value_reads import (
+from foretell.kubernetes.helm.templates.cluster_queries import find_value_queries
+from foretell.kubernetes.helm.templates.features import TemplateFeature
+from foretell.kubernetes.helm.templates.value_reads import (
     HELM_KEYS,
     ValuePath,
     ValueReads,

@@ -18,12 +18,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.archives import MAX_DEPENDENCY_DEPTH, ChartReader
 from foretell.kubernetes.helm.cache import add_to_cache
 from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart, read_missing_dependencies
 from foretell.kubernetes.helm.config import ChartReference
-from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
-from foretell.kubernetes.helm.metadata import Dependency
+from foretell.kubernetes.helm.files.archives import MAX_DEPENDENCY_DEPTH, ChartReader
+from foretell.kubernetes.helm.files.helmignore import HELMIGNORE, list_chart_files
+from foretell.kubernetes.helm.files.metadata import Dependency
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.tree import safe_join_tree

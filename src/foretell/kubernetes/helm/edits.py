@@ -14,10 +14,10 @@ from pathlib import Path
 from foretell.errors import AgentRejected, ForetellError
 from foretell.frozen import Frozen
 from foretell.kubernetes.deployers.chart_versions import ClusterRead
-from foretell.kubernetes.helm.actions import remove_comments
+from foretell.kubernetes.helm.files.metadata import parse_chart_file
 from foretell.kubernetes.helm.fingerprint import is_template_or_data
-from foretell.kubernetes.helm.metadata import parse_chart_file
-from foretell.kubernetes.helm.template_features import CLUSTER_READS
+from foretell.kubernetes.helm.templates.actions import remove_comments
+from foretell.kubernetes.helm.templates.features import CLUSTER_READS
 from foretell.kubernetes.helm.value_uses import HELPER_START, MANIFEST_TEMPLATE
 from foretell.kubernetes.inputs import encode
 from foretell.model.sides import Sides

@@ -13,9 +13,9 @@ from typing import Any
 
 from foretell.frozen import Frozen
 from foretell.kubernetes.deployers.chart_versions import ValuesFingerprint
-from foretell.kubernetes.helm.cluster_queries import find_queries, find_querying_helpers
-from foretell.kubernetes.helm.data_files import find_unused_data_files
-from foretell.kubernetes.helm.metadata import Definitions, find_chart_directory
+from foretell.kubernetes.helm.files.data_files import find_unused_data_files
+from foretell.kubernetes.helm.files.metadata import Definitions, find_chart_directory
+from foretell.kubernetes.helm.templates.cluster_queries import find_queries, find_querying_helpers
 from foretell.model.digest import digest
 from foretell.text.nested import get_maps
 from foretell.text.versions import IMAGE, VERSION

@@ -19,14 +19,14 @@ from pathlib import Path
 from uuid import uuid4
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.helm.actions import (
+from foretell.kubernetes.helm.files.archives import pack_chart, read_loaded_files
+from foretell.kubernetes.helm.templates.actions import (
     MAP_FUNCTIONS,
     extend_calls,
     reject_calls_with_few_results,
     split_keys_calls,
 )
-from foretell.kubernetes.helm.archives import pack_chart, read_loaded_files
-from foretell.kubernetes.helm.template_features import is_template, may_repeat_random_values
+from foretell.kubernetes.helm.templates.features import is_template, may_repeat_random_values
 
 _ORDERS = (b"sortAlpha", b"sortAlpha | reverse | toStrings")
 _REJECT_VALUES = {b"values": b"toString | fail"}

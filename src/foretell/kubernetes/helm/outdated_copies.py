@@ -15,10 +15,10 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.kubernetes.helm.archives import ChartReader, read_chart_files
 from foretell.kubernetes.helm.dependencies import find_local_chart
-from foretell.kubernetes.helm.helmignore import list_chart_files
-from foretell.kubernetes.helm.metadata import (
+from foretell.kubernetes.helm.files.archives import ChartReader, read_chart_files
+from foretell.kubernetes.helm.files.helmignore import list_chart_files
+from foretell.kubernetes.helm.files.metadata import (
     Dependency,
     parse_chart_file,
     parse_dependency_entries,

@@ -26,7 +26,6 @@ from foretell.kubernetes.deployers.source_comments import (
     correct_source_comments,
     split_crds_directory,
 )
-from foretell.kubernetes.helm.apis import APIS_NOTE
 from foretell.kubernetes.helm.client import (
     MAKE_RELATIVE,
     HelmBinary,
@@ -34,10 +33,11 @@ from foretell.kubernetes.helm.client import (
     format_helm_error,
 )
 from foretell.kubernetes.helm.failures import TemplateFailure, read_failure
-from foretell.kubernetes.helm.helmignore import HELMIGNORE, list_chart_files
+from foretell.kubernetes.helm.files.helmignore import HELMIGNORE, list_chart_files
 from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
 from foretell.kubernetes.helm.render_inputs import HelmInputs
-from foretell.kubernetes.helm.template_features import TemplateFeature, values_to_search_text
+from foretell.kubernetes.helm.templates.apis import APIS_NOTE
+from foretell.kubernetes.helm.templates.features import TemplateFeature, values_to_search_text
 from foretell.kubernetes.helm.values import encode_values
 from foretell.model.digest import digest
 from foretell.model.inventory import CompareSettings

@@ -7,11 +7,11 @@ from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.helm.apis import list_built_in_apis
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.client import RENDER_TIMEOUT, HelmBinary
 from foretell.kubernetes.helm.config import HelmConfig
-from foretell.kubernetes.helm.template_features import TemplateFeature
+from foretell.kubernetes.helm.templates.apis import list_built_in_apis
+from foretell.kubernetes.helm.templates.features import TemplateFeature
 from foretell.kubernetes.helm.values import (
     MAX_VALUES_BYTES,
     check_value_count,

@@ -20,11 +20,11 @@ from itertools import product
 from typing import Any
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.helm.actions import ACTION, remove_comments
-from foretell.kubernetes.helm.archives import read_loaded_files
 from foretell.kubernetes.helm.chart import Chart
-from foretell.kubernetes.helm.metadata import read_definitions
-from foretell.kubernetes.helm.value_reads import VALUES_REFERENCE, ValuePath
+from foretell.kubernetes.helm.files.archives import read_loaded_files
+from foretell.kubernetes.helm.files.metadata import read_definitions
+from foretell.kubernetes.helm.templates.actions import ACTION, remove_comments
+from foretell.kubernetes.helm.templates.value_reads import VALUES_REFERENCE, ValuePath
 from foretell.text.go_template import find_actions
 from foretell.text.nested import get_field, get_maps
 

@@ -8,11 +8,11 @@ from typing import Any, NamedTuple
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.helm.cache import store_chart
 from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.config import HelmConfig
-from foretell.kubernetes.helm.helmignore import HELMIGNORE
+from foretell.kubernetes.helm.files.archives import read_chart_files
+from foretell.kubernetes.helm.files.helmignore import HELMIGNORE
 from foretell.kubernetes.helm.render_inputs import (
     HelmInputs,
     ValuesFile,

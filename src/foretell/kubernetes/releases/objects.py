@@ -7,7 +7,7 @@ from foretell.errors import AmbiguousYaml
 from foretell.frozen import replace
 from foretell.kubernetes.deployers.source_comments import split_crds_directory
 from foretell.kubernetes.helm.chart import Chart
-from foretell.kubernetes.helm.template_files import (
+from foretell.kubernetes.helm.object_templates import (
     ManifestKey,
     find_template_files,
     identify_manifest,

@@ -18,7 +18,7 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.releases import HELM
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
-from foretell.kubernetes.helm.value_reads import ValuePath
+from foretell.kubernetes.helm.templates.value_reads import ValuePath
 from foretell.kubernetes.helm.values import merge_values, nest_value
 from foretell.kubernetes.releases.ci_commands import may_set_in_file
 from foretell.kubernetes.releases.missing_values import find_missing_values, find_suspects

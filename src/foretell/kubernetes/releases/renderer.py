@@ -14,16 +14,16 @@ from functools import partial
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.deployers.chart_versions import ChartVersion, digest_stable_lines
-from foretell.kubernetes.helm.archives import read_chart_files
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.chart_version import describe_chart
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
-from foretell.kubernetes.helm.data_files import select_readable_files
-from foretell.kubernetes.helm.inputs import find_chart_inputs
+from foretell.kubernetes.helm.files.archives import read_chart_files
+from foretell.kubernetes.helm.files.data_files import select_readable_files
+from foretell.kubernetes.helm.files.values_schema import SKIPPED_SCHEMA_NOTE
+from foretell.kubernetes.helm.input_files import find_chart_inputs
 from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
-from foretell.kubernetes.helm.schema import SKIPPED_SCHEMA_NOTE
-from foretell.kubernetes.helm.value_reads import ValuePath
+from foretell.kubernetes.helm.templates.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import read_switches
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER, Inputs, encode
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer

@@ -21,7 +21,7 @@ from foretell.kubernetes.helm.dependencies import add_dependencies
 from foretell.kubernetes.helm.live_release import read_live_release
 from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs, read_values_file
-from foretell.kubernetes.helm.template_features import TemplateFeature
+from foretell.kubernetes.helm.templates.features import TemplateFeature
 from foretell.kubernetes.helm.value_uses import read_switches
 from foretell.kubernetes.helm.version_ranges import is_in_range
 from foretell.system.agent_settings import AgentSettings
@@ -283,7 +283,7 @@ def test_too_many_values_are_an_error(tmp_path: Path) -> None:
 def test_local_dependencies_are_counted_before_they_are_copied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("foretell.kubernetes.helm.archives.MAX_CHART_BYTES", 1_000)
+    monkeypatch.setattr("foretell.kubernetes.helm.files.archives.MAX_CHART_BYTES", 1_000)
     for name in ("web", "first", "second"):
         write_chart(tmp_path / name, "data", "x" * 400)
     entries = [{"name": name, "repository": f"file://../{name}"} for name in ("first", "second")]

@@ -1,8 +1,8 @@
 import pytest
 
-from foretell.kubernetes.helm.actions import extend_calls
-from foretell.kubernetes.helm.apis import list_asked_apis
-from foretell.kubernetes.helm.template_features import may_repeat_random_values
+from foretell.kubernetes.helm.templates.actions import extend_calls
+from foretell.kubernetes.helm.templates.apis import list_asked_apis
+from foretell.kubernetes.helm.templates.features import may_repeat_random_values
 
 
 @pytest.mark.parametrize(

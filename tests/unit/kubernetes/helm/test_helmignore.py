@@ -2,7 +2,7 @@
 
 import pytest
 
-from foretell.kubernetes.helm.helmignore import make_ignore_check
+from foretell.kubernetes.helm.files.helmignore import make_ignore_check
 
 
 @pytest.mark.parametrize(

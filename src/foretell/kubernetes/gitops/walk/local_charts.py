@@ -25,7 +25,7 @@ from pathlib import Path
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.gitops.walk.values import is_fully_parsed
 from foretell.kubernetes.gitops.walk.word_search import may_have_flux_objects
-from foretell.kubernetes.helm.inputs import find_chart_inputs
+from foretell.kubernetes.helm.input_files import find_chart_inputs
 from foretell.kubernetes.inputs import InputFinder, Inputs, TokenIndex
 from foretell.kubernetes.sources.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.inspection import add_ignore_files

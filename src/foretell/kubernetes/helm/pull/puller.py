@@ -25,9 +25,9 @@ from foretell.errors import (
 )
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.findings.pods import is_unresolved
-from foretell.kubernetes.helm.archives import MAX_CHART_BYTES
 from foretell.kubernetes.helm.cache import find_archive, store_archive
 from foretell.kubernetes.helm.config import ChartReference, PulledChart
+from foretell.kubernetes.helm.files.archives import MAX_CHART_BYTES
 from foretell.kubernetes.helm.pull.credentials import (
     Credentials,
     find_registry_credentials,

@@ -17,8 +17,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path, PurePosixPath
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.helmignore import list_chart_files
-from foretell.kubernetes.helm.schema import SCHEMA_FILE
+from foretell.kubernetes.helm.files.helmignore import list_chart_files
+from foretell.kubernetes.helm.files.values_schema import SCHEMA_FILE
 
 MAX_CHART_BYTES = 64 * 1024 * 1024
 """Limit for all files of a chart, unpacked. Helm's own limit is 100 MB."""

@@ -16,8 +16,12 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.deployers.chart_versions import ClusterRead
-from foretell.kubernetes.helm.actions import FEW_RESULTS_CALL, may_use_map_order, separate_strings
-from foretell.kubernetes.helm.metadata import parse_chart_file, read_extra_defaults
+from foretell.kubernetes.helm.files.metadata import parse_chart_file, read_extra_defaults
+from foretell.kubernetes.helm.templates.actions import (
+    FEW_RESULTS_CALL,
+    may_use_map_order,
+    separate_strings,
+)
 
 
 class TemplateFeature(Enum):

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.helm.metadata import Definitions, find_chart_directory
+from foretell.kubernetes.helm.files.metadata import Definitions, find_chart_directory
 from foretell.text.nested import find_strings, get_maps
 
 ValuePath = tuple[str, ...]

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from foretell.kubernetes.helm.actions import ACTION
+from foretell.kubernetes.helm.templates.actions import ACTION
 from foretell.model.digest import digest
 from foretell.text.nested import find_strings
 

@@ -10,9 +10,9 @@ from pathlib import Path
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.file_search import read_input
-from foretell.kubernetes.helm.data_files import find_unused_data_files
-from foretell.kubernetes.helm.helmignore import HELMIGNORE, make_ignore_check
-from foretell.kubernetes.helm.metadata import METADATA_FILES, read_dependencies
+from foretell.kubernetes.helm.files.data_files import find_unused_data_files
+from foretell.kubernetes.helm.files.helmignore import HELMIGNORE, make_ignore_check
+from foretell.kubernetes.helm.files.metadata import METADATA_FILES, read_dependencies
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.system.reads import Reads
 

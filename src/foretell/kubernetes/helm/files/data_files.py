@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping, Set
 
-from foretell.kubernetes.helm.metadata import find_chart_directory
+from foretell.kubernetes.helm.files.metadata import find_chart_directory
 
 _DATA_FILE = re.compile(
     r"(?!templates/|crds/|charts/|(?:Chart|requirements|values)\.yaml\Z|values\.schema\.json\Z)"
