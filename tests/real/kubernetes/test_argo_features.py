@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from foretell.frozen import replace
-from foretell.kubernetes.argocd import go_templates
+from foretell.kubernetes.argocd.application_sets import go_templates
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
 from foretell.kubernetes.sources.specs import GoTemplateJob, MissingKey
 from foretell.model.inventory import CLUSTER_LABEL

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.go_template_rewriter import rewrite_template
+from foretell.kubernetes.argocd.application_sets.go_template_rewriter import rewrite_template
 from foretell.kubernetes.flux.resource_sets import make_template_values
 from foretell.kubernetes.sources.specs import ResourceSet
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.argocd.known_parameters import fill_known_parameters
+from foretell.kubernetes.argocd.application_sets.known_parameters import fill_known_parameters
 
 CLUSTERS = {"clusters": {"values": {"root": "apps"}}}
 

@@ -11,9 +11,9 @@ from typing import Any
 
 from foretell.errors import ForetellError
 from foretell.frozen import replace
+from foretell.kubernetes.argocd.application_sets.known_parameters import fill_known_parameters
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.helm_options import locate_file
-from foretell.kubernetes.argocd.known_parameters import fill_known_parameters
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath
 from foretell.text.nested import find_maps, find_strings, get_field, get_map, get_maps

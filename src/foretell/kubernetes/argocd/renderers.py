@@ -10,8 +10,8 @@ from typing import Any
 from foretell.engine.agent.errors import RendererError
 from foretell.errors import NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.argocd import go_templates
-from foretell.kubernetes.argocd.application_set import (
+from foretell.kubernetes.argocd.application_sets import go_templates
+from foretell.kubernetes.argocd.application_sets.generate import (
     generate_applications,
     record_generator_inputs,
 )

@@ -1,6 +1,6 @@
 """Validate an Argo CD Application or ApplicationSet, and list its sources and its destination.
 
-This module reads only the object itself (the `deployer`). `source.py` and `application_set.py` read
+This module reads only the object itself (the `deployer`). `source.py` and `application_sets/generate.py` read
 the repository later. AgentRejected means that Argo CD would refuse the object too, and
 NotRenderable that Foretell can't render it. The classes of `spec.py` accept a field of any type, so
 this module checks the types before it uses them.
@@ -16,7 +16,7 @@ from typing import Any
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.argocd import allow_lists
 from foretell.kubernetes.argocd.application import GENERATE_PATHS
-from foretell.kubernetes.argocd.clusters import has_cluster_generator
+from foretell.kubernetes.argocd.application_sets.clusters import has_cluster_generator
 from foretell.kubernetes.argocd.source import TOOLS
 from foretell.kubernetes.argocd.spec import (
     ApplicationSource,

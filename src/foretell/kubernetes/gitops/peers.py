@@ -25,7 +25,7 @@ from functools import partial
 from typing import NamedTuple
 
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.argocd.clusters import may_use_clusters
+from foretell.kubernetes.argocd.application_sets.clusters import may_use_clusters
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.cascade import follow_cascade

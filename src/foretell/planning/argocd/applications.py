@@ -15,7 +15,7 @@ from foretell.system.git.changes import read_commit_files
 from foretell.system.network import UNRESTRICTED
 
 if TYPE_CHECKING:
-    from foretell.kubernetes.argocd.server.client import ArgoCD
+    from foretell.kubernetes.argocd.server.rest.client import ArgoCD
 
 
 class ArgoServer(Frozen):
@@ -27,7 +27,7 @@ class ArgoServer(Frozen):
 
     def open_client(self) -> "ArgoCD":
         """Return a client. The caller closes it."""
-        from foretell.kubernetes.argocd.server.client import connect  # slow to import
+        from foretell.kubernetes.argocd.server.rest.client import connect  # slow to import
 
         return connect(self.url, self.token, ca_file=self.ca_file, network=UNRESTRICTED)
 

@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.application_set import generate_applications
-from foretell.kubernetes.argocd.clusters import (
+from foretell.kubernetes.argocd.application_sets.clusters import (
     mark_confined_clusters,
     may_define_cluster,
     read_clusters,
     select_clusters,
 )
+from foretell.kubernetes.argocd.application_sets.generate import generate_applications
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import (
     RenderedObject,

@@ -12,7 +12,7 @@ from threading import Thread
 import pytest
 
 from foretell.errors import InvalidRequest
-from foretell.kubernetes.argocd.server.client import connect
+from foretell.kubernetes.argocd.server.rest.client import connect
 from foretell.system.network import UNRESTRICTED, Network
 from tests.support.services.argocd import ADMIN, FakeArgoCD
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from foretell.kubernetes.argocd.generator_revisions import pin_git_generators
+from foretell.kubernetes.argocd.application_sets.generator_revisions import pin_git_generators
 
 REPO_URL = "https://git.example.com/shop/platform.git"
 OTHER_REPO_URL = "https://git.example.com/shop/other"

@@ -10,9 +10,9 @@ import httpx
 import pytest
 
 from foretell.errors import Forbidden, InvalidRequest, NotFound, Unavailable
-from foretell.kubernetes.argocd.server.client import ArgoCD, connect
-from foretell.kubernetes.argocd.server.concurrency import ConcurrencyLimit
-from foretell.kubernetes.argocd.server.connection import Connection
+from foretell.kubernetes.argocd.server.rest.client import ArgoCD, connect
+from foretell.kubernetes.argocd.server.rest.concurrency import ConcurrencyLimit
+from foretell.kubernetes.argocd.server.rest.connection import Connection
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.network import UNRESTRICTED

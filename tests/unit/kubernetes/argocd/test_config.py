@@ -7,7 +7,7 @@ import pytest
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.server.build_variables import embed_application_name
 from foretell.kubernetes.argocd.server.config import CONFIG
-from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.rest.models import Application
 from foretell.kubernetes.argocd.server.sources import infer_source_type
 from foretell.kubernetes.argocd.server.template import DesiredApplication
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec

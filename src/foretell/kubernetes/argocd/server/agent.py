@@ -18,10 +18,10 @@ from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.inventory.validation import FieldError
 from foretell.kubernetes.argocd.server.config import CONFIG, DEFAULT_TIMEOUT, ArgoCdConfig
-from foretell.kubernetes.argocd.server.errors import translate_errors
 from foretell.kubernetes.argocd.server.plan import ApplicationPlanner
-from foretell.kubernetes.argocd.server.pool import ServerPool
 from foretell.kubernetes.argocd.server.render import ServerRenderer
+from foretell.kubernetes.argocd.server.rest.errors import translate_errors
+from foretell.kubernetes.argocd.server.rest.pool import ServerPool
 from foretell.kubernetes.argocd.server.side import configure_side, find_other_revision
 from foretell.kubernetes.argocd.server.temporary_application import (
     RenderPurpose,

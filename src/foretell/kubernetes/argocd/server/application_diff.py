@@ -10,7 +10,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import compare_manifests
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests
-from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.rest.models import Application
 from foretell.kubernetes.argocd.server.template import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.diff import SCHEME

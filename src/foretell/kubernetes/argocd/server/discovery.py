@@ -30,14 +30,13 @@ from foretell.kubernetes.argocd.application import (
     NamespacedName,
     read_application,
 )
+from foretell.kubernetes.argocd.application_sets.generator_revisions import pin_git_generators
 from foretell.kubernetes.argocd.definitions import (
     Documents,
     apply_definitions,
     index_documents,
     merge_renamed,
 )
-from foretell.kubernetes.argocd.generator_revisions import pin_git_generators
-from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.config import ProposedCommit
 from foretell.kubernetes.argocd.server.expansion import (
     ApplicationSetChange,
@@ -45,7 +44,8 @@ from foretell.kubernetes.argocd.server.expansion import (
     ParentChildren,
     ParentExpander,
 )
-from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.rest.client import ArgoCD
+from foretell.kubernetes.argocd.server.rest.models import Application
 from foretell.model.plan import JsonObject
 
 MAX_DEPTH = 10

@@ -25,10 +25,10 @@ from foretell.kubernetes.argocd.application import (
     parse_argo_objects,
 )
 from foretell.kubernetes.argocd.definitions import ChildDefinitions, Documents, index_documents
-from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.config import ProposedCommit
-from foretell.kubernetes.argocd.server.models import Application
 from foretell.kubernetes.argocd.server.parents import generate_applications, render_parent
+from foretell.kubernetes.argocd.server.rest.client import ArgoCD
+from foretell.kubernetes.argocd.server.rest.models import Application
 from foretell.model.plan import JsonObject
 from foretell.secrets.names import DEFAULT_NAMES
 

@@ -15,11 +15,11 @@ from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.definitions import Documents, index_documents
 from foretell.kubernetes.argocd.inventory import build_manifest
 from foretell.kubernetes.argocd.server.build_variables import embed_application_name
-from foretell.kubernetes.argocd.server.client import ArgoCD
 from foretell.kubernetes.argocd.server.config import ProposedCommit
-from foretell.kubernetes.argocd.server.errors import explain_forbidden
-from foretell.kubernetes.argocd.server.models import Application, get_argocd_namespace
 from foretell.kubernetes.argocd.server.query import OWN_REVISION, can_render_revision
+from foretell.kubernetes.argocd.server.rest.client import ArgoCD
+from foretell.kubernetes.argocd.server.rest.errors import explain_forbidden
+from foretell.kubernetes.argocd.server.rest.models import Application, get_argocd_namespace
 from foretell.kubernetes.argocd.server.sources import infer_source_type, join_target_revisions
 from foretell.kubernetes.argocd.server.template import DesiredApplication, JsonMap, read_template
 from foretell.kubernetes.argocd.server.temporary_application import (

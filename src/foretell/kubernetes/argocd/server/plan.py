@@ -28,7 +28,6 @@ from foretell.kubernetes.argocd.server.application_diff import (
     diff_applications,
     differ_only_in_revisions,
 )
-from foretell.kubernetes.argocd.server.errors import translate_errors
 from foretell.kubernetes.argocd.server.live_parameters import (
     find_live_only_values,
     mask_live_only_values,
@@ -39,7 +38,6 @@ from foretell.kubernetes.argocd.server.notes import (
     list_proposed_notes,
     list_temporary_name_notes,
 )
-from foretell.kubernetes.argocd.server.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.query import (
     ManifestQuery,
     make_current_query,
@@ -51,6 +49,8 @@ from foretell.kubernetes.argocd.server.render import (
     ServerRenderer,
     make_deleted_object_stubs,
 )
+from foretell.kubernetes.argocd.server.rest.errors import translate_errors
+from foretell.kubernetes.argocd.server.rest.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.side import ApplicationSide
 from foretell.kubernetes.argocd.server.source_file import attach_source_file
 from foretell.kubernetes.argocd.server.sources import list_tool_options, prefix_with_source

@@ -20,7 +20,7 @@ from foretell.kubernetes.argocd.server.build_variables import (
     TARGET_REVISION_VARIABLE,
     embed_application_name,
 )
-from foretell.kubernetes.argocd.server.models import Application, get_argocd_namespace
+from foretell.kubernetes.argocd.server.rest.models import Application, get_argocd_namespace
 from foretell.kubernetes.argocd.server.sources import infer_source_type, join_target_revisions
 from foretell.kubernetes.argocd.server.target import ApplicationTarget
 from foretell.kubernetes.argocd.server.template import DesiredApplication

@@ -22,12 +22,12 @@ from prometheus_client import Counter as Metric
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, NotFound
 from foretell.kubernetes.agent.manifests import Manifests
-from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.errors import CACHED_ERROR_MARKER, explain_forbidden
-from foretell.kubernetes.argocd.server.helm_command import mask_helm_parameters
-from foretell.kubernetes.argocd.server.models import Application, ManifestResponse
-from foretell.kubernetes.argocd.server.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.query import OWN_REVISION, ApplicationRef, ManifestQuery
+from foretell.kubernetes.argocd.server.rest.client import ArgoCD
+from foretell.kubernetes.argocd.server.rest.errors import CACHED_ERROR_MARKER, explain_forbidden
+from foretell.kubernetes.argocd.server.rest.helm_command import mask_helm_parameters
+from foretell.kubernetes.argocd.server.rest.models import Application, ManifestResponse
+from foretell.kubernetes.argocd.server.rest.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.sources import prefix_with_source
 from foretell.kubernetes.argocd.server.target import ApplicationTarget
 from foretell.kubernetes.argocd.server.temporary_application import (

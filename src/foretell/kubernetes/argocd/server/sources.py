@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.rest.models import Application
 from foretell.kubernetes.argocd.server.template import JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSource
 

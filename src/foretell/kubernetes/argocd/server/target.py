@@ -11,9 +11,9 @@ from foretell.engine.agent.deployed_secrets import mask_deployed_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, Forbidden, NotFound
 from foretell.frozen import Frozen
-from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.models import Application, get_argocd_namespace
-from foretell.kubernetes.argocd.server.pool import ArgoCdServer
+from foretell.kubernetes.argocd.server.rest.client import ArgoCD
+from foretell.kubernetes.argocd.server.rest.models import Application, get_argocd_namespace
+from foretell.kubernetes.argocd.server.rest.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.side import ApplicationSide, read_unchecked_application
 from foretell.kubernetes.argocd.server.template import DesiredApplication
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec

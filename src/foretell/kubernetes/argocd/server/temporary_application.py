@@ -24,8 +24,8 @@ from prometheus_client import Gauge
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.argocd.application import PLAN_LABEL
-from foretell.kubernetes.argocd.server.client import ArgoCD
-from foretell.kubernetes.argocd.server.models import Application
+from foretell.kubernetes.argocd.server.rest.client import ArgoCD
+from foretell.kubernetes.argocd.server.rest.models import Application
 from foretell.kubernetes.argocd.server.template import API_VERSION, DesiredApplication, JsonMap
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
 from foretell.model.invocation import Leftovers

@@ -13,7 +13,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import UNAFFECTED
-from foretell.kubernetes.argocd.clusters import may_define_cluster, read_clusters
+from foretell.kubernetes.argocd.application_sets.clusters import may_define_cluster, read_clusters
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.findings.checks.projects import APPLICATION, PROJECT

@@ -20,7 +20,7 @@ from enum import Enum, auto
 
 from foretell.errors import ForetellError, MissingPath
 from foretell.frozen import replace
-from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER
+from foretell.kubernetes.argocd.application_sets.clusters import LOCAL_CLUSTER
 from foretell.kubernetes.gitops.diagnostics.change import TargetChange
 from foretell.kubernetes.gitops.git_paths import list_git_paths
 from foretell.kubernetes.gitops.pairs import SourcePair, list_objects

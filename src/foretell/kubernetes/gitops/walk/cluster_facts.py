@@ -16,7 +16,7 @@ from msgspec import field
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.argocd.clusters import (
+from foretell.kubernetes.argocd.application_sets.clusters import (
     mark_confined_clusters,
     may_define_cluster,
     may_use_clusters,

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
 
 from foretell.frozen import replace
-from foretell.kubernetes.argocd.clusters import may_use_clusters
+from foretell.kubernetes.argocd.application_sets.clusters import may_use_clusters
 from foretell.kubernetes.deployers.deleted_scopes import DeletedScope
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.flux.references import (

@@ -22,7 +22,7 @@ from functools import cached_property
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.argocd.clusters import add_clusters
+from foretell.kubernetes.argocd.application_sets.clusters import add_clusters
 from foretell.kubernetes.flux.references import (
     FluxReference,
     make_own_source,

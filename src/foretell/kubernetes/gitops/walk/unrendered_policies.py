@@ -17,7 +17,11 @@ from operator import attrgetter
 from typing import Any
 
 from foretell.errors import ForetellError
-from foretell.kubernetes.argocd.clusters import LOCAL_CLUSTER, may_define_cluster, read_clusters
+from foretell.kubernetes.argocd.application_sets.clusters import (
+    LOCAL_CLUSTER,
+    may_define_cluster,
+    read_clusters,
+)
 from foretell.kubernetes.argocd.named_paths import estimate_paths
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.findings.cluster import KyvernoChart, UnrenderedPolicies

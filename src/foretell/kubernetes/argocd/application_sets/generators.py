@@ -17,9 +17,9 @@ from itertools import chain, islice
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.argocd.clusters import generate_from_clusters
-from foretell.kubernetes.argocd.git_generator import generate_from_git
-from foretell.kubernetes.argocd.parameters import (
+from foretell.kubernetes.argocd.application_sets.clusters import generate_from_clusters
+from foretell.kubernetes.argocd.application_sets.git_generator import generate_from_git
+from foretell.kubernetes.argocd.application_sets.parameters import (
     Parameters,
     SetTemplates,
     flatten,

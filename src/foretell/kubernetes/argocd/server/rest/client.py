@@ -11,16 +11,16 @@ from urllib.parse import quote, urlencode
 from pydantic import ValidationError
 
 from foretell.errors import InvalidRequest, NotFound
-from foretell.kubernetes.argocd.server.concurrency import ConcurrencyLimit
 from foretell.kubernetes.argocd.server.config import DEFAULT_CONCURRENCY
-from foretell.kubernetes.argocd.server.connection import (
+from foretell.kubernetes.argocd.server.rest.concurrency import ConcurrencyLimit
+from foretell.kubernetes.argocd.server.rest.connection import (
     RETRY_POLICY,
     ArgoCdRequest,
     Connection,
     RenderRateLimiter,
 )
-from foretell.kubernetes.argocd.server.errors import make_error
-from foretell.kubernetes.argocd.server.models import (
+from foretell.kubernetes.argocd.server.rest.errors import make_error
+from foretell.kubernetes.argocd.server.rest.models import (
     Application,
     ArgoCdModel,
     ManifestResponse,

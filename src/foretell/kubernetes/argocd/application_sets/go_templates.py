@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import cast, get_args
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.go_template_rewriter import rewrite_template
+from foretell.kubernetes.argocd.application_sets.go_template_rewriter import rewrite_template
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import GoTemplateJob, MissingKey
 

@@ -12,7 +12,11 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates, to_dns_name
+from foretell.kubernetes.argocd.application_sets.parameters import (
+    Parameters,
+    SetTemplates,
+    to_dns_name,
+)
 from foretell.kubernetes.argocd.patterns import list_candidates
 from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields

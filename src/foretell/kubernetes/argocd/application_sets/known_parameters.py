@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from foretell.kubernetes.argocd.parameters import flatten
+from foretell.kubernetes.argocd.application_sets.parameters import flatten
 from foretell.text.nested import find_strings, get_map, get_maps
 
 _TEXT_AND_PARAMETER = re.compile(r"([^{]*+)\{\{ *+\.?([\w.-]++) *+\}\}")

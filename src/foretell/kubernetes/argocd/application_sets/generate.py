@@ -19,9 +19,9 @@ from typing import Any
 
 from foretell.errors import NotRenderable
 from foretell.kubernetes.argocd.application import RESOURCES_FINALIZER
-from foretell.kubernetes.argocd.clusters import has_cluster_generator
-from foretell.kubernetes.argocd.generators import GeneratorRunner, list_kinds
-from foretell.kubernetes.argocd.parameters import Parameters, SetTemplates
+from foretell.kubernetes.argocd.application_sets.clusters import has_cluster_generator
+from foretell.kubernetes.argocd.application_sets.generators import GeneratorRunner, list_kinds
+from foretell.kubernetes.argocd.application_sets.parameters import Parameters, SetTemplates
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem

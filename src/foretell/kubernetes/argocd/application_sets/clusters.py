@@ -3,7 +3,7 @@
 Argo CD stores each cluster in a Secret with the label `argocd.argoproj.io/secret-type: cluster`.
 Foretell reads those Secrets from the rendered manifests, and users can list clusters in its config.
 An unreadable Secret, such as a SealedSecret, becomes a cluster without a `server`. It generates no
-Application, and `application_set.py` reports it.
+Application, and `generate.py` reports it.
 """
 
 from base64 import b64decode
@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from foretell.errors import ForetellError
 from foretell.frozen import replace
-from foretell.kubernetes.argocd.parameters import (
+from foretell.kubernetes.argocd.application_sets.parameters import (
     Parameters,
     SetTemplates,
     matches_selector,

@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.argocd.server.client import ArgoCD, connect
-from foretell.kubernetes.argocd.server.concurrency import ConcurrencyLimit
 from foretell.kubernetes.argocd.server.config import ArgoCdConfig
-from foretell.kubernetes.argocd.server.connection import RenderRateLimiter
+from foretell.kubernetes.argocd.server.rest.client import ArgoCD, connect
+from foretell.kubernetes.argocd.server.rest.concurrency import ConcurrencyLimit
+from foretell.kubernetes.argocd.server.rest.connection import RenderRateLimiter
 from foretell.kubernetes.argocd.server.settings import ArgoCdSettings
 from foretell.system.network import Network
 from foretell.system.rate_limit import RateLimiter

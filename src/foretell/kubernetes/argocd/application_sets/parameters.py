@@ -17,8 +17,8 @@ from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.kubernetes.argocd.go_template_rewriter import uses_missing_key
-from foretell.kubernetes.argocd.go_templates import read_missing_key_option
+from foretell.kubernetes.argocd.application_sets.go_template_rewriter import uses_missing_key
+from foretell.kubernetes.argocd.application_sets.go_templates import read_missing_key_option
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import GoTemplateJob
 from foretell.kubernetes.sources.steps import StepContext

@@ -20,7 +20,7 @@ from foretell.errors import (
     NotFound,
     Unavailable,
 )
-from foretell.kubernetes.argocd.server.helm_command import mask_helm_parameters
+from foretell.kubernetes.argocd.server.rest.helm_command import mask_helm_parameters
 from foretell.system.http import Response
 from foretell.system.output import tail
 

@@ -12,8 +12,8 @@ from typing import Any, Protocol
 
 from foretell.errors import Unavailable
 from foretell.frozen import Frozen, NoRepr
-from foretell.kubernetes.argocd.server.concurrency import ConcurrencyLimit
-from foretell.kubernetes.argocd.server.errors import indicates_overload
+from foretell.kubernetes.argocd.server.rest.concurrency import ConcurrencyLimit
+from foretell.kubernetes.argocd.server.rest.errors import indicates_overload
 from foretell.system.http import HttpClient, Response, RetryPolicy
 from foretell.system.retry import Attempt, call_with_retries
 
