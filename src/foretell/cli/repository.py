@@ -10,7 +10,7 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, with_discovered_items
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.inventory.locator import InventoryLocator
-from foretell.kubernetes.sources.files import BASE, RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import BASE, RepositoryFiles
 from foretell.planning.local import read_origin
 from foretell.system.git import Checkouts
 from foretell.system.settings import read_settings

@@ -55,7 +55,7 @@ from foretell.inventory.load.schema import (
 from foretell.inventory.template import render_in_process
 from foretell.inventory.validation import find_closest
 from foretell.kubernetes.helm.values import merge_values, nest_value
-from foretell.kubernetes.sources.files import RevisionIndex, RevisionTree
+from foretell.kubernetes.sources.files.both_revisions import RevisionIndex, RevisionTree
 from foretell.kubernetes.sources.set_values import format_placeholder, is_named_like_switch
 from foretell.model.secret_reference import find_secret_references
 from foretell.text.globs import has_wildcard

@@ -28,7 +28,13 @@ from foretell.discovery.workflows import (
 )
 from foretell.frozen import replace
 from foretell.kubernetes.releases.command_parser import HelmCommand
-from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, RevisionIndex, is_within
+from foretell.kubernetes.sources.files.both_revisions import (
+    BASE,
+    HEAD,
+    RepositoryFiles,
+    RevisionIndex,
+    is_within,
+)
 
 _Versions = dict[RevisionIndex, DiscoveredTarget]
 """One target in each revision that has it."""

@@ -25,7 +25,7 @@ from foretell.discovery.graph import SourceGraph
 from foretell.discovery.names import PathNames, is_stage, read_names
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
-from foretell.kubernetes.sources.files import RevisionTree
+from foretell.kubernetes.sources.files.both_revisions import RevisionTree
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_field, get_map, get_maps
 from foretell.text.stages import rank_stage

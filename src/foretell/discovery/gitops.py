@@ -11,7 +11,7 @@ from foretell.discovery.overlays import is_base_of_other_environment
 from foretell.discovery.references import GitOpsObject, convert_json_documents, find_gitops_objects
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import replace
-from foretell.kubernetes.sources.files import is_within
+from foretell.kubernetes.sources.files.both_revisions import is_within
 
 _RELEASE_KINDS = ("HelmRelease", "GitRepository")
 """The Flux objects of a single application. Any other deployer can be a root."""

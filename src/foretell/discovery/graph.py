@@ -20,7 +20,7 @@ from foretell.discovery.aliases import FLUX_SYSTEM, RepositoryAliases
 from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.references import GitOpsObject, has_only_variable_names
 from foretell.frozen import Frozen
-from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
+from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.text.paths import find_reachable, join, list_parents
 
 _REPOSITORY_ROOT = ""  # all paths are relative to it

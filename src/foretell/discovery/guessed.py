@@ -23,7 +23,7 @@ from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.targets import PathTargetBuilder
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.renderers import find_file_renderer
-from foretell.kubernetes.sources.files import is_within
+from foretell.kubernetes.sources.files.both_revisions import is_within
 from foretell.text.paths import list_parents
 
 

@@ -21,7 +21,7 @@ from itertools import product
 from foretell.discovery.apps import AppList
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RepositoryFiles
 from foretell.text.paths import join
 
 _Slot = tuple[str, str, str, str]

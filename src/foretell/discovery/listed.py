@@ -20,7 +20,7 @@ from foretell.discovery.targets import PathTargetBuilder
 from foretell.discovery.values import list_other_values
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex
+from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RevisionIndex
 from foretell.text.globs import matches_any
 
 

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Iterator, Set
 
 from foretell.discovery.layout import is_skipped
 from foretell.discovery.targets import PathTargetBuilder
-from foretell.kubernetes.sources.files import BASE, is_within
+from foretell.kubernetes.sources.files.both_revisions import BASE, is_within
 from foretell.text.globs import matches_any
 
 

@@ -14,7 +14,7 @@ from foretell.discovery.manifest_directories import ManifestDirectories
 from foretell.discovery.target import DiscoveredTarget
 from foretell.discovery.targets import PathTargetBuilder
 from foretell.frozen import replace
-from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionTree
 from foretell.text.nested import get_field
 
 

@@ -22,7 +22,11 @@ from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.renderers import find_file_renderer
-from foretell.kubernetes.sources.files import RepositoryFiles, RevisionIndex, is_within
+from foretell.kubernetes.sources.files.both_revisions import (
+    RepositoryFiles,
+    RevisionIndex,
+    is_within,
+)
 from foretell.text.nested import get_field
 from foretell.text.paths import find_reachable
 from foretell.text.yaml.reading import load_documents

@@ -34,7 +34,12 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
 from foretell.inventory.validation import suggest
-from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, RevisionIndex
+from foretell.kubernetes.sources.files.both_revisions import (
+    BASE,
+    HEAD,
+    RepositoryFiles,
+    RevisionIndex,
+)
 from foretell.model.names import DEFAULTS_DESTINATION, TargetNames
 from foretell.text.globs import matches_any
 

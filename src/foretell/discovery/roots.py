@@ -23,7 +23,7 @@ from foretell.discovery.overlays import (
     is_included_overlay,
 )
 from foretell.frozen import Frozen
-from foretell.kubernetes.sources.files import is_within
+from foretell.kubernetes.sources.files.both_revisions import is_within
 from foretell.text.paths import list_parents
 
 

@@ -32,7 +32,7 @@ from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.helm.files.data_files import is_data_file
-from foretell.kubernetes.sources.files import BASE, RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import BASE, RepositoryFiles
 from foretell.model.evidence import SourceUse
 from foretell.model.names import is_collection
 from foretell.prose import ObjectKey, Text, compose, join_facts

@@ -15,7 +15,7 @@ from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex
+from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RevisionIndex
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inventory import Guesses
 from foretell.model.names import TargetNames

@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Any
 
 from foretell.discovery.terraform.variants import StackVariant
-from foretell.kubernetes.sources.files import RevisionIndex
+from foretell.kubernetes.sources.files.both_revisions import RevisionIndex
 from foretell.model.names import TargetNames
 from foretell.text.paths import join
 

@@ -22,7 +22,7 @@ from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles, is_within
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, is_within
 from foretell.text.globs import matches_any
 from foretell.text.stages import is_production
 

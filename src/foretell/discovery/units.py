@@ -14,7 +14,7 @@ from functools import lru_cache
 import msgspec
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionTree
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILE, UNIT_FILES, Unit, read_unit
 from foretell.text.paths import join

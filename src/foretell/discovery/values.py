@@ -26,7 +26,7 @@ from foretell.discovery.names import (
     read_values_environment,
 )
 from foretell.discovery.references import has_field
-from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionTree
 from foretell.text.paths import join, list_parents
 
 _STANDARD_CHART_FILE = re.compile(

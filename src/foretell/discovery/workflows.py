@@ -23,7 +23,7 @@ from foretell.errors import ForetellError
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.releases.ci_commands import list_helm_commands
 from foretell.kubernetes.releases.command_parser import HelmCommand
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from foretell.kubernetes.sources.set_values import set_values
 from foretell.text.paths import join, list_parents
 from foretell.text.yaml import load_documents

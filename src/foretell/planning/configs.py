@@ -27,8 +27,13 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.changes import compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
-from foretell.kubernetes.sources.files import BASE, HEAD, RepositoryFiles, open_checkouts
+from foretell.kubernetes.sources.files.both_revisions import (
+    BASE,
+    HEAD,
+    RepositoryFiles,
+    open_checkouts,
+)
+from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.model.inventory import Inventory, InventoryKind
 from foretell.system.reads import Changes
 

@@ -29,7 +29,7 @@ from foretell.kubernetes.releases.ci_edits import (
     runs_deploying_command,
     select_edited_pipelines,
 )
-from foretell.kubernetes.sources.files import is_within, open_checkouts
+from foretell.kubernetes.sources.files.both_revisions import is_within, open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.commit import EntryProblem
 from foretell.model.evidence import SourceUse

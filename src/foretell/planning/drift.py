@@ -17,7 +17,7 @@ from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
-from foretell.kubernetes.sources.files import open_checkouts
+from foretell.kubernetes.sources.files.both_revisions import open_checkouts
 from foretell.model.commit import CommitReport
 from foretell.model.drift import DriftReport
 from foretell.model.plan import PlanRequest

@@ -9,7 +9,11 @@ import pytest
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.discovery.terraform.atlantis import read_atlantis_config
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles, RevisionTree, open_checkouts
+from foretell.kubernetes.sources.files.both_revisions import (
+    RepositoryFiles,
+    RevisionTree,
+    open_checkouts,
+)
 from foretell.terraform.graph.units import Unit, read_unit
 from tests.support.discovery import ATLANTIS, BACKEND, SIZE
 from tests.support.git import write_files

@@ -8,7 +8,7 @@ from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
 from foretell.discovery.starter import format_starter_inventory
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from tests.support.discovery import BACKEND, SIZE, Discover
 from tests.support.git import write_files
 

@@ -15,12 +15,12 @@ import pytest
 from foretell.cli import app
 from foretell.errors import AgentRejected
 from foretell.kubernetes.inputs import Inputs
-from foretell.kubernetes.sources.directories import RepositoryReader
+from foretell.kubernetes.sources.files.directories import RepositoryReader
+from foretell.kubernetes.sources.files.scanning import scan_manifests
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.renderer import FileRenderer
 from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.scanning import scan_manifests
 from foretell.kubernetes.sources.specs import Directory, GitPath
 from foretell.model.file_formats import FILE_FORMATS, FileFormat
 from foretell.system.isolation.process import Limits, run

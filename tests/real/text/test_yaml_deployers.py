@@ -17,8 +17,8 @@ from typing import Any
 import pytest
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
+from foretell.kubernetes.sources.files.scanning import may_change_in_kustomize
 from foretell.kubernetes.sources.objects import parse_objects
-from foretell.kubernetes.sources.scanning import may_change_in_kustomize
 from foretell.text.yaml import load_documents, load_plain_documents, load_plain_values
 from tests.support.helm.yaml_oracle import CHART, canonicalize
 from tests.support.waiting import TIMEOUT

@@ -20,7 +20,7 @@ from foretell.discovery.stack_ambiguities import list_stack_ambiguities
 from foretell.frozen import replace
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.kubernetes.sources.files import BASE
+from foretell.kubernetes.sources.files.both_revisions import BASE
 from foretell.planning.local import locate_inventory
 from foretell.text.invisible import escape_invisible
 from foretell.text.yaml import dump

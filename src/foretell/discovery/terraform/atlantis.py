@@ -33,7 +33,7 @@ from foretell.discovery.terraform.variants import (
 from foretell.errors import InvalidRequest, NotRenderable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd.patterns import matches_path
-from foretell.kubernetes.sources.files import RevisionTree
+from foretell.kubernetes.sources.files.both_revisions import RevisionTree
 from foretell.model.secret_reference import read_secret_reference
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILES

@@ -15,7 +15,7 @@ from foretell.discovery.terraform.directories import StackDirectories
 from foretell.discovery.terraform.guesses import VariantGuesser
 from foretell.discovery.terraform.variants import FoundStack, StackVariant
 from foretell.frozen import replace
-from foretell.kubernetes.sources.files import BASE, RevisionIndex
+from foretell.kubernetes.sources.files.both_revisions import BASE, RevisionIndex
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.stages import rank_stage
 from foretell.text.wording import join_names

@@ -12,7 +12,7 @@ from functools import cached_property
 
 from foretell.discovery.layout import RepositoryLayout, is_skipped_for_terraform
 from foretell.discovery.names import PathNames, read_stack_names, read_unit_names
-from foretell.kubernetes.sources.files import RevisionIndex
+from foretell.kubernetes.sources.files.both_revisions import RevisionIndex
 from foretell.terraform.graph.configuration import AUTO_VAR_FILE, CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILES
 from foretell.terraform.stack import is_generated

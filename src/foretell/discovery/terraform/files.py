@@ -21,7 +21,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from foretell.discovery.layout import is_skipped_for_terraform
 from foretell.discovery.names import is_stage, read_stack_names
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
     CONFIGURATION_SUFFIXES,

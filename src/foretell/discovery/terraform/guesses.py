@@ -19,7 +19,7 @@ from foretell.discovery.terraform.directories import StackDirectories, is_automa
 from foretell.discovery.terraform.files import StackFile, find_stack_files, list_assigned
 from foretell.discovery.terraform.variants import STATE_OPTIONS, StackVariant
 from foretell.frozen import replace
-from foretell.kubernetes.sources.files import RevisionIndex
+from foretell.kubernetes.sources.files.both_revisions import RevisionIndex
 from foretell.terraform.graph.workspaces import WorkspaceUse, find_workspace_use
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.text.globs import matches_any

@@ -31,7 +31,7 @@ from foretell.discovery.terraform.listed import StackList
 from foretell.discovery.terraform.variants import FoundStack
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
-from foretell.kubernetes.sources.files import BASE, HEAD, RevisionIndex, RevisionTree
+from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RevisionIndex, RevisionTree
 from foretell.text.globs import matches_any
 from foretell.text.paths import list_parents
 from foretell.text.wording import join_names

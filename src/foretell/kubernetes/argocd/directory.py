@@ -14,8 +14,8 @@ from foretell.frozen import replace
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.patterns import expand_braces
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
-from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import GitPath

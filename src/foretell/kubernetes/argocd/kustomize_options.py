@@ -13,8 +13,8 @@ from typing import Any
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.kustomize.kustomization import parse_image, read_kustomization
-from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.specs import Directory, GitPath
 
 _KEEP = "*"

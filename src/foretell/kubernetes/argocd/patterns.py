@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 
 from foretell.errors import NotRenderable
-from foretell.kubernetes.sources.directories import RepositoryReader
+from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.reasons import Reason
 from foretell.system.tree import list_entries
 

@@ -29,8 +29,8 @@ from foretell.kubernetes.argocd.plugins import (
 from foretell.kubernetes.helm.files.archives import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.allow_lists import AllowList
-from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec

@@ -39,8 +39,8 @@ from foretell.kubernetes.helmfile.values_files import (
     has_prepare_hook,
 )
 from foretell.kubernetes.inputs import encode
-from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import escape_value, set_values

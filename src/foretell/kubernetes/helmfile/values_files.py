@@ -26,8 +26,8 @@ from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRen
 from foretell.frozen import Frozen
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.inputs import encode
-from foretell.kubernetes.sources.artifacts import is_ignored_by_git
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.artifacts import is_ignored_by_git
 from foretell.kubernetes.sources.problems import (
     MissingFile,
     RenderProblem,

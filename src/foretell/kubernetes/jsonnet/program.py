@@ -15,7 +15,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.jsonnet import tanka
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
-from foretell.kubernetes.sources.directories import RepositoryReader
+from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.system.reads import Reads
 from foretell.text.paths import list_parents
 

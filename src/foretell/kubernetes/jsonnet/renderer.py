@@ -9,7 +9,7 @@ from foretell.kubernetes.jsonnet.program import list_imports, prepare_program
 from foretell.kubernetes.jsonnet.render import render_program
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.jsonnet.tanka import MAIN_FILE, PROJECT_FILES
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.renderer import FileRenderer

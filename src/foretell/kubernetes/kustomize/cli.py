@@ -27,7 +27,7 @@ from foretell.kubernetes.kustomize.stub_schema import (
     suits_stub_schema,
 )
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
+from foretell.kubernetes.sources.files.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames

@@ -37,9 +37,9 @@ from foretell.kubernetes.kustomize.kustomization import (
     read_kustomization,
 )
 from foretell.kubernetes.kustomize.plugins import digest_plugin_config, read_builtin_plugins
-from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
-from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES, RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.artifacts import ArtifactFiles, is_ignored_by_git
+from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES, RepositoryReader
 from foretell.kubernetes.sources.problems import (
     MissingFile,
     RenderProblem,

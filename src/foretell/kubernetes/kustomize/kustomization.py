@@ -4,8 +4,8 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES, RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES, RepositoryReader
 from foretell.kubernetes.sources.remotes import parse_remote
 from foretell.kubernetes.sources.specs import GitPath
 

@@ -16,8 +16,8 @@ from foretell.kubernetes.kustomize.kustomization import (
     is_inline,
     read_kustomization,
 )
-from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.remotes import parse_remote
 from foretell.model.digest import digest
 from foretell.reasons import Reason

@@ -17,12 +17,12 @@ from foretell.kubernetes.kustomize.build import (
 from foretell.kubernetes.kustomize.copier import KustomizationCopier
 from foretell.kubernetes.kustomize.deployer_patches import find_deployer_patches
 from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory, read_kustomization
-from foretell.kubernetes.sources.artifacts import ArtifactFiles
-from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.artifacts import ArtifactFiles
+from foretell.kubernetes.sources.files.directories import RepositoryReader, is_chart
+from foretell.kubernetes.sources.files.scanning import ManifestScan, scan_manifests
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.scanning import ManifestScan, scan_manifests
 from foretell.kubernetes.sources.specs import Directory, Release
 from foretell.kubernetes.sources.steps import StepContext
 from foretell.system.reads import Reads

@@ -17,7 +17,7 @@ from foretell.kubernetes.releases.command_parser import (
     parse_helm_commands,
     remove_test_jobs,
 )
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from foretell.kubernetes.sources.specs import Release
 from foretell.text.nested import get_field
 from foretell.text.paths import join

@@ -19,7 +19,7 @@ from foretell.kubernetes.releases.ci_commands import (
     resolve_pattern,
 )
 from foretell.kubernetes.releases.command_parser import list_path_patterns, remove_test_jobs
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from foretell.text.nested import FieldPath, find_scalars
 from foretell.text.yaml import load_documents
 

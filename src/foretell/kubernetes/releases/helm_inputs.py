@@ -20,9 +20,9 @@ from foretell.kubernetes.helm.render_inputs import (
     read_values_file,
 )
 from foretell.kubernetes.helm.values import check_value_count, merge_values
-from foretell.kubernetes.sources.artifacts import ArtifactFiles
-from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.artifacts import ArtifactFiles
+from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.set_values import set_values
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX, EncryptedValues, GitPath, Release
 from foretell.system.reads import Reads

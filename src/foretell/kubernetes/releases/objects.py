@@ -14,7 +14,7 @@ from foretell.kubernetes.helm.object_templates import (
 )
 from foretell.kubernetes.objects.identity import CRD, read_hook_phases
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.malformed_documents import split_off_malformed_documents
+from foretell.kubernetes.sources.files.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
 from foretell.kubernetes.sources.specs import GitPath, Release
 from foretell.text.nested import get_map

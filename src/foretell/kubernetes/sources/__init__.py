@@ -5,7 +5,7 @@ interface for rendering one. A source goes through these steps:
 
 1. `inspection.py` finds the files that it reads, so that a plan can skip it if they're unchanged.
 2. `rendering.py` calls its renderer, which gets a checkout from `fetching.py`, reads it with
-   `directories.py` and `scanning.py`, and returns YAML (`objects.py`) and problems (`problems.py`).
+   `files/`, and returns YAML (`objects.py`) and problems (`problems.py`).
    Sandboxed code requests further repositories and files as in `steps.py`.
 3. `reading.py` parses the documents into objects, and substitutes Flux's variables.
 

@@ -15,8 +15,8 @@ from foretell.errors import ForetellError, NotRenderable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import InputFinder, Inputs
 from foretell.kubernetes.sources.allowed_sources import is_unlisted
-from foretell.kubernetes.sources.artifacts import IGNORE_FILE
-from foretell.kubernetes.sources.includes import find_includes
+from foretell.kubernetes.sources.files.artifacts import IGNORE_FILE
+from foretell.kubernetes.sources.files.includes import find_includes
 from foretell.kubernetes.sources.remotes import (
     Remote,
     is_named_after_repository,

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence, Set
 from typing import Generic, TypeVar
 
 from foretell.kubernetes.inputs import Inputs
-from foretell.kubernetes.sources.files import RepositoryFiles
+from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.rendering import RenderContext

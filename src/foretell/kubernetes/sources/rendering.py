@@ -24,7 +24,7 @@ from foretell.kubernetes.helm.render import HelmOutput, make_chart_error
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fetching import SourceFetcher
-from foretell.kubernetes.sources.includes import copy_with_includes, find_includes
+from foretell.kubernetes.sources.files.includes import copy_with_includes, find_includes
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoCluster, Directory, GitPath, Release, SourceSpec

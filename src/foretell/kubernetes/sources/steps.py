@@ -16,7 +16,7 @@ from typing import TypeVar, overload
 
 from foretell.errors import NotRenderable
 from foretell.frozen import Frozen
-from foretell.kubernetes.sources.directories import RepositoryReader
+from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import GitPath, GoTemplateJob, RemoteChart, RemoteFile
 from foretell.system.reads import Reads

@@ -21,7 +21,7 @@ from foretell.discovery.references import simplify
 from foretell.discovery.targets import build_graph
 from foretell.engine.coverage.inputs import InputType
 from foretell.frozen import replace
-from foretell.kubernetes.sources.files import BASE, is_within, open_checkouts
+from foretell.kubernetes.sources.files.both_revisions import BASE, is_within, open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.evidence import SourceUse
 from foretell.model.rollup import TargetRollup, is_blocked, list_open_diagnostics

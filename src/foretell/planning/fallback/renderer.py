@@ -24,7 +24,7 @@ from foretell.engine.outcomes.source_notes import diagnose_sources
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
 from foretell.inventory.load.read import LoadedInventory, with_discovered_items
-from foretell.kubernetes.sources.files import open_checkouts
+from foretell.kubernetes.sources.files.both_revisions import open_checkouts
 from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.evidence import SourceUse

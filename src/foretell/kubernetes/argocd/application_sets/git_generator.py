@@ -18,8 +18,8 @@ from foretell.kubernetes.argocd.application_sets.parameters import (
     to_dns_name,
 )
 from foretell.kubernetes.argocd.patterns import list_candidates
-from foretell.kubernetes.sources.directories import RepositoryReader
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.text.paths import list_parents
 from foretell.text.yaml import load_plain_values

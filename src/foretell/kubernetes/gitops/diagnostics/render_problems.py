@@ -32,7 +32,7 @@ from foretell.kubernetes.gitops.problem_changes import (
 )
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.renderers import list_file_renderers
-from foretell.kubernetes.sources.directories import KUSTOMIZATION_FILES
+from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.problems import (
     FluxCheck,
     MissingValue,

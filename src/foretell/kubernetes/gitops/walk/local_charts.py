@@ -27,7 +27,7 @@ from foretell.kubernetes.gitops.walk.values import is_fully_parsed
 from foretell.kubernetes.gitops.walk.word_search import may_have_flux_objects
 from foretell.kubernetes.helm.input_files import find_chart_inputs
 from foretell.kubernetes.inputs import InputFinder, Inputs, TokenIndex
-from foretell.kubernetes.sources.artifacts import IGNORE_FILE
+from foretell.kubernetes.sources.files.artifacts import IGNORE_FILE
 from foretell.kubernetes.sources.inspection import add_ignore_files
 
 _NEEDS_BUILD = re.compile(

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from foretell.errors import AgentRejected, NotRenderable
-from foretell.kubernetes.sources.artifacts import ArtifactFiles
+from foretell.kubernetes.sources.files.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.specs import Artifact, Directory, GitPath, Release
 from foretell.reasons import Reason
 from foretell.system.reads import Reads

@@ -14,7 +14,7 @@ from pathlib import Path
 from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
-from foretell.kubernetes.sources.directories import RepositoryReader, is_chart
+from foretell.kubernetes.sources.files.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
 from foretell.kubernetes.sources.specs import Directory
 from foretell.model.file_formats import find_file_format

@@ -17,8 +17,8 @@ from pathlib import Path
 from foretell.errors import AgentRejected, MissingPath, NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.helm.files.archives import MAX_CHART_BYTES
-from foretell.kubernetes.sources.artifacts import ArtifactFiles, is_ignored_by_git
-from foretell.kubernetes.sources.malformed_documents import add_hidden_deployers
+from foretell.kubernetes.sources.files.artifacts import ArtifactFiles, is_ignored_by_git
+from foretell.kubernetes.sources.files.malformed_documents import add_hidden_deployers
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.reasons import Reason
