@@ -31,8 +31,6 @@ from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
-from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, Helmfiles, read_helmfile_names
-from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.names import (
     UNNAMED_ENVIRONMENT,
     PathNames,
@@ -40,7 +38,9 @@ from foretell.discovery.names import (
     make_template_variables,
 )
 from foretell.discovery.path_targets import build_path_targets, make_target
-from foretell.discovery.references import may_render_deployer, passes_deployer_source
+from foretell.discovery.scan.helmfiles import DEFAULT_ENVIRONMENT, Helmfiles, read_helmfile_names
+from foretell.discovery.scan.layout import RepositoryLayout
+from foretell.discovery.scan.references import may_render_deployer, passes_deployer_source
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace

@@ -12,12 +12,12 @@ give a target other values.
 from collections.abc import Sequence
 
 from foretell.discovery.apps import AppList
-from foretell.discovery.graph import SourceGraph
+from foretell.discovery.guess.environments import PathTargetBuilder
+from foretell.discovery.guess.manifest_directories import ManifestDirectories
+from foretell.discovery.guess.values_files import list_other_values
 from foretell.discovery.list_edits import ListProblems, classify_problems, pair_targets
-from foretell.discovery.manifest_directories import ManifestDirectories
+from foretell.discovery.scan.graph import SourceGraph
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.targets import PathTargetBuilder
-from foretell.discovery.values import list_other_values
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RevisionIndex

@@ -10,7 +10,6 @@ both revisions.
 import posixpath
 from contextlib import suppress
 
-from foretell.discovery.layout import RepositoryLayout
 from foretell.discovery.names import (
     PathNames,
     is_generic,
@@ -18,6 +17,7 @@ from foretell.discovery.names import (
     make_slug,
     read_names,
 )
+from foretell.discovery.scan.layout import RepositoryLayout
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace

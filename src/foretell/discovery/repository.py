@@ -12,22 +12,22 @@ import posixpath
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
-from foretell.discovery.aliases import parse_url
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.gitops import mark_targets_without_deployer, share_cluster_secrets
-from foretell.discovery.graph import SourceGraph
-from foretell.discovery.guessed import build_guessed_targets
+from foretell.discovery.guess.environments import PathTargetBuilder, build_graph
+from foretell.discovery.guess.gitops import mark_targets_without_deployer, share_cluster_secrets
+from foretell.discovery.guess.labels import find_distinct_ends, label_targets
+from foretell.discovery.guess.roots import find_roots
+from foretell.discovery.guess.targets import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
-from foretell.discovery.labels import find_distinct_ends, label_targets
 from foretell.discovery.list_edits import follow_renames
 from foretell.discovery.listed import build_listed_targets, find_list_problems
 from foretell.discovery.names import is_stage, make_slug, shorten
 from foretell.discovery.overrides import is_enabled, matches_override
 from foretell.discovery.path_targets import make_target
-from foretell.discovery.roots import find_roots
+from foretell.discovery.scan.aliases import parse_url
+from foretell.discovery.scan.graph import SourceGraph
 from foretell.discovery.stack_ambiguities import list_terraform_ambiguities
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.targets import PathTargetBuilder, build_graph
 from foretell.discovery.terraform.list_writer import format_stack_list
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.frozen import Frozen, replace

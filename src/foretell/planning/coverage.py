@@ -9,8 +9,8 @@ import posixpath
 import re
 from collections.abc import Iterable, Mapping, Sequence
 
-from foretell.discovery.targets import build_graph
-from foretell.discovery.values import read_chart_keys, resembles_values
+from foretell.discovery.guess.environments import build_graph
+from foretell.discovery.guess.values_files import read_chart_keys, resembles_values
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.inputs import InputType, classify_file, may_set_variable

@@ -7,7 +7,7 @@ falsely report that nothing differs, so they are left out.
 
 from pathlib import Path
 
-from foretell.discovery.layout import read_layout
+from foretell.discovery.scan.layout import read_layout
 from foretell.discovery.terraform.directories import StackDirectories
 from foretell.discovery.terraform.listed import StackList
 from foretell.engine.agent.interface import Agents

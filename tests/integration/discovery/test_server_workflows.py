@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from foretell.discovery.init.starter import format_starter_inventory
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
-from foretell.discovery.starter import format_starter_inventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from tests.support.discovery import BACKEND, SIZE, Discover

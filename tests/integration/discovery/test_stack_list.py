@@ -7,9 +7,9 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
+from foretell.discovery.init.starter import format_starter_inventory
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.repository import RepositoryOrigin, discover_repository
-from foretell.discovery.starter import format_starter_inventory
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.inventory.load.schema import DiscoveryModel

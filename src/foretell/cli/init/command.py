@@ -15,9 +15,9 @@ from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_na
 from foretell.cli.output import write_report
 from foretell.cli.repository import discover_work_tree
 from foretell.cli.target_tables import print_deployments
+from foretell.discovery.init.starter import format_starter_inventory
 from foretell.discovery.overrides import is_enabled
 from foretell.discovery.repository import DiscoveredRepository
-from foretell.discovery.starter import format_starter_inventory
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel

@@ -10,8 +10,8 @@ import posixpath
 import re
 from functools import cached_property
 
-from foretell.discovery.layout import RepositoryLayout, is_skipped_for_terraform
 from foretell.discovery.names import PathNames, read_stack_names, read_unit_names
+from foretell.discovery.scan.layout import RepositoryLayout, is_skipped_for_terraform
 from foretell.kubernetes.sources.files.both_revisions import RevisionIndex
 from foretell.terraform.graph.configuration import AUTO_VAR_FILE, CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILES

@@ -18,8 +18,8 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from foretell.discovery.layout import is_skipped_for_terraform
 from foretell.discovery.names import is_stage, read_stack_names
+from foretell.discovery.scan.layout import is_skipped_for_terraform
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from foretell.terraform.graph.configuration import (

@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.layout import RepositoryLayout
+from foretell.discovery.scan.layout import RepositoryLayout
 from foretell.discovery.terraform.atlantis import (
     AtlantisProject,
     flag_unknown_workflow,

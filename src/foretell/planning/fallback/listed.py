@@ -16,9 +16,9 @@ import os
 from collections.abc import Sequence, Set
 from pathlib import Path
 
+from foretell.discovery.guess.environments import build_graph
 from foretell.discovery.listed import read_app_list
-from foretell.discovery.references import simplify
-from foretell.discovery.targets import build_graph
+from foretell.discovery.scan.references import simplify
 from foretell.engine.coverage.inputs import InputType
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files.both_revisions import BASE, is_within, open_checkouts

@@ -15,10 +15,10 @@ An assumed render can show a change, but proves nothing, so one without changes 
 
 from collections.abc import Iterable, Mapping, Sequence, Set
 
+from foretell.discovery.fallback.standalone import find_standalone_sources
+from foretell.discovery.fallback.standalone_sources import StandaloneSources
 from foretell.discovery.inventory_pair import RevisionInventories
-from foretell.discovery.layout import is_skipped
-from foretell.discovery.standalone import find_standalone_sources
-from foretell.discovery.standalone_sources import StandaloneSources
+from foretell.discovery.scan.layout import is_skipped
 from foretell.discovery.target import Tool
 from foretell.engine.outcomes.source_notes import diagnose_sources
 from foretell.engine.planned import PlanInputs

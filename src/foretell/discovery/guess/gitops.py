@@ -4,11 +4,15 @@ import glob
 from collections.abc import Iterable, Iterator, Sequence, Set
 from typing import NamedTuple
 
-from foretell.discovery.graph import SourceGraph
-from foretell.discovery.layout import is_skipped
+from foretell.discovery.guess.overlays import is_base_of_other_environment
 from foretell.discovery.names import is_shared, read_names
-from foretell.discovery.overlays import is_base_of_other_environment
-from foretell.discovery.references import GitOpsObject, convert_json_documents, find_gitops_objects
+from foretell.discovery.scan.graph import SourceGraph
+from foretell.discovery.scan.layout import is_skipped
+from foretell.discovery.scan.references import (
+    GitOpsObject,
+    convert_json_documents,
+    find_gitops_objects,
+)
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files.both_revisions import is_within

@@ -12,8 +12,8 @@ import glob
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Set
 
-from foretell.discovery.layout import is_skipped
-from foretell.discovery.targets import PathTargetBuilder
+from foretell.discovery.guess.environments import PathTargetBuilder
+from foretell.discovery.scan.layout import is_skipped
 from foretell.kubernetes.sources.files.both_revisions import BASE, is_within
 from foretell.text.globs import matches_any
 

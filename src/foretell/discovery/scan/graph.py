@@ -16,9 +16,9 @@ from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 
-from foretell.discovery.aliases import FLUX_SYSTEM, RepositoryAliases
-from foretell.discovery.layout import RepositoryLayout, is_skipped
-from foretell.discovery.references import GitOpsObject, has_only_variable_names
+from foretell.discovery.scan.aliases import FLUX_SYSTEM, RepositoryAliases
+from foretell.discovery.scan.layout import RepositoryLayout, is_skipped
+from foretell.discovery.scan.references import GitOpsObject, has_only_variable_names
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.text.paths import find_reachable, join, list_parents

@@ -19,6 +19,12 @@ from itertools import pairwise
 from typing import Any
 
 from foretell.discovery.apps import PLAIN_KEY
+from foretell.discovery.guess.values_files import shares_a_key
+from foretell.discovery.guess.workflows import (
+    find_common_literal,
+    find_helm_commands,
+    list_releases_of,
+)
 from foretell.discovery.listed import build_listed_targets
 from foretell.discovery.names import (
     UNNAMED_ENVIRONMENT,
@@ -29,12 +35,6 @@ from foretell.discovery.names import (
 from foretell.discovery.path_targets import build_path_targets, make_target
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.values import shares_a_key
-from foretell.discovery.workflows import (
-    find_common_literal,
-    find_helm_commands,
-    list_releases_of,
-)
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import CHART_URL, DiscoveryModel, is_chart_url

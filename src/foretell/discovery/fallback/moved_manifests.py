@@ -8,11 +8,11 @@ import posixpath
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 
-from foretell.discovery.clusters import read_manifests
-from foretell.discovery.guessed import find_directory
-from foretell.discovery.manifest_directories import ManifestDirectories
+from foretell.discovery.guess.clusters import read_manifests
+from foretell.discovery.guess.environments import PathTargetBuilder
+from foretell.discovery.guess.manifest_directories import ManifestDirectories
+from foretell.discovery.guess.targets import find_directory
 from foretell.discovery.target import DiscoveredTarget
-from foretell.discovery.targets import PathTargetBuilder
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionTree
 from foretell.text.nested import get_field

@@ -16,18 +16,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from foretell.discovery.graph import SourceGraph
-from foretell.discovery.listed import read_app_list
-from foretell.discovery.moved_manifests import build_shared_targets
-from foretell.discovery.references import simplify
-from foretell.discovery.standalone_sources import (
+from foretell.discovery.fallback.moved_manifests import build_shared_targets
+from foretell.discovery.fallback.standalone_sources import (
     StandaloneSource,
     StandaloneSources,
     collect_sources,
 )
+from foretell.discovery.guess.environments import PathTargetBuilder, build_graph, build_targets_at
+from foretell.discovery.guess.values_files import has_other_purpose, may_be_values
+from foretell.discovery.listed import read_app_list
+from foretell.discovery.scan.graph import SourceGraph
+from foretell.discovery.scan.references import simplify
 from foretell.discovery.target import DiscoveredTarget
-from foretell.discovery.targets import PathTargetBuilder, build_graph, build_targets_at
-from foretell.discovery.values import has_other_purpose, may_be_values
 from foretell.engine.outcomes.source_notes import describe_revisions
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel

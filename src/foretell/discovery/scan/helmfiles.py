@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 
 from foretell.discovery.names import PathNames, read_names
-from foretell.discovery.references import find_helmfile_paths, simplify
+from foretell.discovery.scan.references import find_helmfile_paths, simplify
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionIndex
 from foretell.text.paths import find_reachable, join
 

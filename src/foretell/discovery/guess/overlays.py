@@ -15,9 +15,9 @@ These are guesses, so they only choose which directories to plan. They never pro
 import posixpath
 import re
 
-from foretell.discovery.graph import SourceGraph
 from foretell.discovery.names import is_shared, read_names
 from foretell.discovery.path_targets import has_base
+from foretell.discovery.scan.graph import SourceGraph
 from foretell.text.paths import list_parents
 
 

@@ -21,8 +21,8 @@ from contextlib import suppress
 from itertools import pairwise, product
 from typing import NamedTuple
 
-from foretell.discovery.graph import SourceGraph
 from foretell.discovery.names import PathNames, is_stage, read_names
+from foretell.discovery.scan.graph import SourceGraph
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files.both_revisions import RevisionTree

@@ -17,7 +17,7 @@ from contextlib import suppress
 from msgspec import field
 
 from foretell.discovery.names import is_stage, read_values_environment
-from foretell.discovery.references import has_field
+from foretell.discovery.scan.references import has_field
 from foretell.discovery.target import DiscoveredTarget
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen, replace

@@ -6,11 +6,11 @@ chooses the sources.
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from foretell.discovery.aliases import RepositoryAliases
+from foretell.discovery.guess.labels import label_targets
 from foretell.discovery.inventory import describe_targets
-from foretell.discovery.labels import label_targets
-from foretell.discovery.layout import is_skipped
 from foretell.discovery.names import shorten
+from foretell.discovery.scan.aliases import RepositoryAliases
+from foretell.discovery.scan.layout import is_skipped
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems

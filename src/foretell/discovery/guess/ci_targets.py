@@ -18,14 +18,14 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from foretell.discovery.target import DiscoveredTarget
-from foretell.discovery.targets import PathTargetBuilder
-from foretell.discovery.workflows import (
+from foretell.discovery.guess.environments import PathTargetBuilder
+from foretell.discovery.guess.workflows import (
     find_common_literal,
     find_helm_commands,
     list_releases_of,
     names_file,
 )
+from foretell.discovery.target import DiscoveredTarget
 from foretell.frozen import replace
 from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files.both_revisions import (

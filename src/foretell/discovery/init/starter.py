@@ -9,7 +9,7 @@ import re
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 
-from foretell.discovery.draft import Draft, DraftRelease, draft_list
+from foretell.discovery.init.draft import Draft, DraftRelease, draft_list
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.terraform.list_writer import format_listed_path

@@ -10,17 +10,17 @@ grouped by directory:
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 
-from foretell.discovery.aliases import FLUX_SYSTEM
 from foretell.discovery.ambiguities import Ambiguity
-from foretell.discovery.ci_targets import add_ci_releases
-from foretell.discovery.clusters import ManifestCluster, assign_clusters
-from foretell.discovery.layout import RepositoryLayout
-from foretell.discovery.manifest_directories import ManifestDirectories
+from foretell.discovery.guess.ci_targets import add_ci_releases
+from foretell.discovery.guess.clusters import ManifestCluster, assign_clusters
+from foretell.discovery.guess.environments import PathTargetBuilder
+from foretell.discovery.guess.manifest_directories import ManifestDirectories
+from foretell.discovery.guess.roots import Roots
 from foretell.discovery.names import read_names
 from foretell.discovery.path_targets import make_target
-from foretell.discovery.roots import Roots
+from foretell.discovery.scan.aliases import FLUX_SYSTEM
+from foretell.discovery.scan.layout import RepositoryLayout
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.targets import PathTargetBuilder
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files.both_revisions import is_within

@@ -15,13 +15,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from foretell.discovery.graph import Reach, SourceGraph
-from foretell.discovery.layout import RepositoryLayout, is_skipped
-from foretell.discovery.overlays import (
+from foretell.discovery.guess.overlays import (
     is_base_of_other_environment,
     is_disabled_part,
     is_included_overlay,
 )
+from foretell.discovery.scan.graph import Reach, SourceGraph
+from foretell.discovery.scan.layout import RepositoryLayout, is_skipped
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files.both_revisions import is_within
 from foretell.text.paths import list_parents

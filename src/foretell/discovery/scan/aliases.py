@@ -19,8 +19,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from typing import NamedTuple
 
-from foretell.discovery.layout import RepositoryLayout, is_skipped
-from foretell.discovery.references import (
+from foretell.discovery.scan.layout import RepositoryLayout, is_skipped
+from foretell.discovery.scan.references import (
     GitOpsObject,
     convert_json_documents,
     find_gitops_objects,

@@ -16,7 +16,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from foretell.discovery.layout import RepositoryLayout, is_skipped
 from foretell.discovery.names import (
     is_generic,
     is_in_environments_directory,
@@ -25,7 +24,8 @@ from foretell.discovery.names import (
     read_chart_name,
     read_values_environment,
 )
-from foretell.discovery.references import has_field
+from foretell.discovery.scan.layout import RepositoryLayout, is_skipped
+from foretell.discovery.scan.references import has_field
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionTree
 from foretell.text.paths import join, list_parents
 

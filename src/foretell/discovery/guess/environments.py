@@ -13,13 +13,13 @@ created or deleted. So each guess considers both revisions, and applies to both.
 from collections.abc import Sequence, Set
 from dataclasses import dataclass
 
-from foretell.discovery.aliases import RepositoryAliases
-from foretell.discovery.graph import SourceGraph
-from foretell.discovery.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
-from foretell.discovery.layout import RepositoryLayout, read_layout
+from foretell.discovery.guess.values_files import EnvironmentFiles, find_values_files
 from foretell.discovery.path_targets import build_path_targets, make_target
+from foretell.discovery.scan.aliases import RepositoryAliases
+from foretell.discovery.scan.graph import SourceGraph
+from foretell.discovery.scan.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
+from foretell.discovery.scan.layout import RepositoryLayout, read_layout
 from foretell.discovery.target import DiscoveredTarget, Tool
-from foretell.discovery.values import EnvironmentFiles, find_values_files
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, is_within

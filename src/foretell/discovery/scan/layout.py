@@ -18,8 +18,8 @@ from collections.abc import Iterator, Sequence, Set
 from functools import cached_property, lru_cache
 from itertools import filterfalse
 
-from foretell.discovery.helmfiles import Helmfiles
-from foretell.discovery.references import (
+from foretell.discovery.scan.helmfiles import Helmfiles
+from foretell.discovery.scan.references import (
     GitOpsObject,
     convert_json_documents,
     find_gitops_objects,
@@ -28,7 +28,7 @@ from foretell.discovery.references import (
     find_words,
     has_field,
 )
-from foretell.discovery.units import TerragruntUnits
+from foretell.discovery.scan.terragrunt_units import TerragruntUnits
 from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionIndex
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
