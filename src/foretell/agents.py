@@ -12,13 +12,13 @@ from foretell.kubernetes.agent.base import ManifestAgent
 from foretell.kubernetes.agent.compare import compare_manifests
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.agent.sides import ConfiguredSide
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import DispatchContext, Side
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Finding, Severity
+from foretell.model.inputs.context import DispatchContext, Side
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Kind, KindResult, Outcome, Pending, Unsupported
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import Done, Kind, KindResult, Outcome, Pending, Unsupported
 from foretell.reasons import Reason
 from foretell.system.isolation.process import Limits, ProcessError, run
 from foretell.system.isolation.scratch import get_scratch_directory

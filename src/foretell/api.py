@@ -10,8 +10,8 @@ from pathlib import Path
 from foretell.bugs import unwrap
 from foretell.errors import ForetellError, InvalidRequest, MachineFailure
 from foretell.frozen import get_fields
-from foretell.model.commit import CommitReport, Risk
-from foretell.model.conclusion import Conclusion
+from foretell.model.status.commit_report import CommitReport, Risk
+from foretell.model.status.conclusion import Conclusion
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.report.document.encoding import encode, make_commit_document

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.report.document.decoding import read_commit_report
 
 

@@ -1,8 +1,8 @@
 """Read the notes of an outcome."""
 
 from foretell.kubernetes.agent.manifests import ManifestDiff
-from foretell.model.evidence import Evidence
-from foretell.model.result import Done
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.result import Done
 
 
 def list_notes(outcome: Evidence | ManifestDiff) -> tuple[str, ...]:

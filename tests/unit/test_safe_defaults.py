@@ -8,7 +8,7 @@ import pytest
 from foretell.engine.local import make_tools, open_runner
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import PlanInputs
-from foretell.model.commit import CommitReport, Risk
+from foretell.model.status.commit_report import CommitReport, Risk
 from foretell.planning.commit import plan_commit
 from foretell.planning.planner import Planner
 from foretell.planning.risk import assess_risk

@@ -18,10 +18,10 @@ from foretell.approvals.stacks import MergedRepository, MergedTarget
 from foretell.engine.agent.errors import mask_errors
 from foretell.errors import AgentError, AgentRejected, ForetellError
 from foretell.frozen import Frozen, replace
-from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inventory import Policy
-from foretell.model.result import Done, KindResult
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import Policy
+from foretell.model.results.result import Done, KindResult
 from foretell.model.verdict import Verdict
 from foretell.secrets.names import get_name_patterns
 from foretell.system.tree import safe_join

@@ -30,7 +30,7 @@ from msgspec import field, structs
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.records import Approval, PlanRecord
 from foretell.frozen import Frozen
-from foretell.model.approvers import ApproverRule, TeamMembers
+from foretell.model.inputs.approvers import ApproverRule, TeamMembers
 from foretell.model.pull_request_history import (
     CommentReaction,
     PullRequestComment,

@@ -46,7 +46,7 @@ from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
 from foretell.frozen import Frozen, replace
-from foretell.model.approvers import ApproverRule, TeamMembers
+from foretell.model.inputs.approvers import ApproverRule, TeamMembers
 from foretell.model.pull_request_history import CommentReaction, MergedPullRequest
 from foretell.planning.approvers import check_environments
 from foretell.system.git.changes import (

@@ -23,16 +23,16 @@ from foretell.approvals.conversation import Conversation
 from foretell.approvals.records import OverrideOffer
 from foretell.forges.pipeline import PullRequestClient, retry_request
 from foretell.frozen import Frozen, replace
-from foretell.model.commit import CommitReport
 from foretell.model.digest import abbreviate_plan_hashes, digest
 from foretell.model.override import Override, PlanOverride
 from foretell.model.plan import TargetId
 from foretell.model.pull_request_history import CommentReaction, PullRequestComment, Vote
 from foretell.model.roles import Role
-from foretell.model.rollup import aggregate_target
-from foretell.model.state import add_overrides
-from foretell.model.summary import summarize
-from foretell.model.summary_text import format_target_names
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.rollup import aggregate_target
+from foretell.model.status.state import add_overrides
+from foretell.model.status.summary import summarize
+from foretell.model.status.summary_text import format_target_names
 from foretell.model.verdict import Verdict
 from foretell.planning.risk import assess_risk
 from foretell.report.markdown.comment import COMMENT_LIMIT

@@ -38,10 +38,10 @@ from foretell.approvals.schedule import StackCoordinates, format_stack_name, nam
 from foretell.errors import InvalidRequest
 from foretell.forges.pipeline import AttachRecord, FitComment, retry_request
 from foretell.frozen import Frozen
-from foretell.model.commit import CommitReport
 from foretell.model.plan import ResultId, TargetId
 from foretell.model.pull_request_history import PullRequestComment, ReviewState, Vote
-from foretell.model.state import InvocationState, TargetState
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.state import InvocationState, TargetState
 from foretell.reasons import Reason
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.commit import CommitComment, fit_commit_comment

@@ -18,7 +18,7 @@ from urllib.parse import unquote
 from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.model.approvers import ApproverRule
+from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.pull_request_history import MergedPullRequest, PullRequestCommit
 from foretell.system.git.changes import read_parents
 from foretell.terraform.graph.expressions import is_known, may_be_equal

@@ -30,8 +30,8 @@ from foretell.forges.pipeline import (
 )
 from foretell.forges.registry import open_pull_request
 from foretell.frozen import Frozen
-from foretell.model.commit import CommitReport
-from foretell.model.conclusion import EXIT_CHANGES, EXIT_OK
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.conclusion import EXIT_CHANGES, EXIT_OK
 from foretell.planning.local import describe_scope, locate_inventory
 from foretell.planning.options import LocalPlanOptions
 from foretell.report.document.encoding import encode, make_commit_document

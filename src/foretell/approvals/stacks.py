@@ -17,9 +17,9 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
-from foretell.model.approvers import ApproverRule
-from foretell.model.context import Checkout, DispatchContext
-from foretell.model.inventory import Policy
+from foretell.model.inputs.approvers import ApproverRule
+from foretell.model.inputs.context import Checkout, DispatchContext
+from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.planning.destroy import match_destroy_requests
 from foretell.system.planned_checkouts import PlannedCheckouts

@@ -23,9 +23,9 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.model.change import ResourceChange
-from foretell.model.commit import CommitReport
 from foretell.model.plan import InvocationId, PlanId, ResultId
+from foretell.model.results.change import ResourceChange
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.document.decoding import read_changes, read_commit_report
 from foretell.report.document.schema import DiffMode
 from foretell.system.http import HttpClient, HttpOptions, Response

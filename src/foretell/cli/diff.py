@@ -25,9 +25,9 @@ from foretell.kubernetes.file_diff.compare import (
     diff_files,
 )
 from foretell.kubernetes.file_diff.sides import STDIN
-from foretell.model.change import ResourceChange
-from foretell.model.conclusion import choose_exit_code
 from foretell.model.plan import PlanStatus
+from foretell.model.results.change import ResourceChange
+from foretell.model.status.conclusion import choose_exit_code
 from foretell.report.comparison import TargetReport
 from foretell.report.diffs.side_by_side import Layout, LinePair, PaddedLine, format_side_by_side
 from foretell.report.sections.object_table import (

@@ -14,7 +14,7 @@ from foretell.cli.output import write, write_report
 from foretell.forges.issue import sync_drift_issue
 from foretell.forges.pipeline import retry_request
 from foretell.forges.registry import open_repository
-from foretell.model.drift import DriftReport, DriftStatus
+from foretell.model.status.drift_report import DriftReport, DriftStatus
 from foretell.planning.drift import check_drift
 from foretell.planning.local import describe_scope
 from foretell.report.markdown.drift import format_drift_issue

@@ -10,7 +10,7 @@ import typer
 from foretell.errors import InvalidRequest
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.planning.options import ResultsCallback
 from foretell.policy.input import make_policy_input
 from foretell.policy.plan_inputs import UnavailableInput, read_report_inputs

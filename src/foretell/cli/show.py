@@ -20,7 +20,7 @@ from foretell.cli.options import (
 )
 from foretell.cli.output import write_stored_plan
 from foretell.cli.stored_plan import fetch_report
-from foretell.model.plan_report import OUTDATED_NOTE
+from foretell.model.status.plan_report import OUTDATED_NOTE
 
 
 def show(  # noqa: PLR0913 - a command's options are its parameters

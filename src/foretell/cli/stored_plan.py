@@ -3,8 +3,8 @@
 from foretell.cli.client import ApiClient, DeploymentRef, open_client
 from foretell.cli.options import Server
 from foretell.frozen import replace
-from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanId
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 
 

@@ -23,8 +23,8 @@ import typer
 from foretell.errors import InvalidRequest
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.state import InvocationState, TargetState
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.state import InvocationState, TargetState
 from foretell.planning.local import locate_inventory
 from foretell.planning.options import ResultsCallback
 from foretell.text.wording import pluralize

@@ -57,7 +57,7 @@ from foretell.inventory.validation import find_closest
 from foretell.kubernetes.helm.values import merge_values, nest_value
 from foretell.kubernetes.sources.files.both_revisions import RevisionIndex, RevisionTree
 from foretell.kubernetes.sources.set_values import format_placeholder, is_named_like_switch
-from foretell.model.secret_reference import find_secret_references
+from foretell.model.inputs.secret_reference import find_secret_references
 from foretell.text.globs import has_wildcard
 from foretell.text.paths import join
 from foretell.text.wording import join_names

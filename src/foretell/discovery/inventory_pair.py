@@ -21,9 +21,9 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.load import LoadedInventory, matches_any_target, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RepositoryFiles
-from foretell.model.context import Checkout, ClusterPeer
 from foretell.model.diagnostic import Assumption, AssumptionKind
-from foretell.model.inventory import Deployment, Inventory, Policy, Resource
+from foretell.model.inputs.context import Checkout, ClusterPeer
+from foretell.model.inputs.inventory import Deployment, Inventory, Policy, Resource
 from foretell.prose import compose
 from foretell.system.reads import Changes
 from foretell.text.stages import rank_stage

@@ -6,7 +6,7 @@ from typing import Any
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.engine.targets.authority import has_own_credentials
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.model.config_merge import merge_config
+from foretell.model.inputs.config_merge import merge_config
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_map
 

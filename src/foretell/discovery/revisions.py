@@ -24,7 +24,7 @@ from foretell.inventory.load import InstalledAgents, LoadedInventory, load_inven
 from foretell.inventory.load.check import find_targets
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import open_checkouts
-from foretell.model.config_merge import merge_config
+from foretell.model.inputs.config_merge import merge_config
 from foretell.text.nested import find_strings
 
 

@@ -21,13 +21,13 @@ from foretell.engine.planned import FinalStatus
 from foretell.errors import AgentRejected, AgentUnavailable, ForetellError, MachineFailure
 from foretell.frozen import Frozen, replace
 from foretell.inventory.secrets import SecretResolver
-from foretell.model.context import DispatchContext
-from foretell.model.inventory import AgentSpec
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import AgentSpec
 from foretell.model.invocation import Invocation, Leftovers, Status
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
-from foretell.model.result import Done, Outcome, Pending, Unsupported, find_kind_problem
+from foretell.model.results.result import Done, Outcome, Pending, Unsupported, find_kind_problem
 from foretell.model.rule_input import RESERVED_INPUT_KEYS
-from foretell.model.state import TEMPORARY_REASONS
+from foretell.model.status.state import TEMPORARY_REASONS
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
 from foretell.system.tool_log import explain_tools, report_activity

@@ -44,8 +44,8 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import DispatchContext
-from foretell.model.inventory import AgentSpec, Policy
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import AgentSpec, Policy
 from foretell.model.invocation import Invocation
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
@@ -57,10 +57,10 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.plan_report import PlanReport, make_report
-from foretell.model.result import Done, KindResult
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import TargetState
+from foretell.model.results.result import Done, KindResult
+from foretell.model.status.plan_report import PlanReport, make_report
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import TargetState
 from foretell.policy.validator import Validator
 from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation

@@ -12,11 +12,11 @@ from collections.abc import Iterator, Sequence
 from foretell.engine.outcomes.evaluation import EvaluatedResponse
 from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarget
 from foretell.frozen import Frozen, replace
-from foretell.model.context import AgentRef
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, ResultId, TargetId
-from foretell.model.result import Done, KindResult
-from foretell.model.state import InvocationState, ResultState, TargetState
+from foretell.model.results.result import Done, KindResult
+from foretell.model.status.state import InvocationState, ResultState, TargetState
 from foretell.model.verdict import Verdict
 from foretell.system.ids import new_id
 

@@ -7,7 +7,9 @@ from typing import Literal
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.model.context import (
+from foretell.model.diagnostic import Assumption
+from foretell.model.finding import Amendment
+from foretell.model.inputs.context import (
     AgentRef,
     ApplicationResource,
     Checkout,
@@ -17,10 +19,8 @@ from foretell.model.context import (
     TargetBranch,
     TargetIdentity,
 )
-from foretell.model.diagnostic import Assumption
-from foretell.model.evidence import Evidence
-from foretell.model.finding import Amendment
-from foretell.model.inventory import Deployment, Environment, Inventory
+from foretell.model.inputs.inventory import Deployment, Environment, Inventory
+from foretell.model.inputs.target import Target
 from foretell.model.invocation import Status
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
@@ -34,9 +34,9 @@ from foretell.model.plan import (
     TargetId,
     WorkspaceId,
 )
-from foretell.model.result import Done
-from foretell.model.state import InvocationState
-from foretell.model.target import Target
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.result import Done
+from foretell.model.status.state import InvocationState
 from foretell.model.verdict import Verdict
 from foretell.system.ids import derive_id, new_id
 from foretell.system.reads import Changes

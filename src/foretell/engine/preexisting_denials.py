@@ -28,11 +28,11 @@ from foretell.engine.outcomes.undeployed import (
     make_branch_context,
 )
 from foretell.frozen import replace
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.revision import is_same_commit
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId
-from foretell.model.result import Done
-from foretell.model.revision import is_same_commit
+from foretell.model.results.result import Done
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.system.clock import Clock
 from foretell.system.ids import new_id

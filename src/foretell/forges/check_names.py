@@ -14,9 +14,9 @@ from collections.abc import Sequence
 
 from foretell.model.digest import digest
 from foretell.model.plan import PlanRequest
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary_text import format_target_names
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary_text import format_target_names
 from foretell.report.markdown.check import NAME_LIMIT, truncate_with_hash
 
 _SELECTOR_HASH_DIGITS = 8

@@ -12,7 +12,7 @@ from typing import Protocol
 
 from foretell.frozen import Frozen
 from foretell.model.digest import digest
-from foretell.model.drift import DriftReport, DriftStatus
+from foretell.model.status.drift_report import DriftReport, DriftStatus
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
 from foretell.report.markdown.drift import format_drift_issue
 

@@ -19,9 +19,9 @@ from foretell.forges.comment import Comments, CommentWriter, ReportLocation, mak
 from foretell.forges.history import MergeHistory
 from foretell.forges.issue import Issues
 from foretell.frozen import Frozen, replace
-from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import CommitRef, DeploymentId
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.comment import MARKER_LENGTH
 from foretell.report.markdown.commit import CommitComment, fit_commit_comment

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.inventory.load import find_inventory_files
-from foretell.model.inventory import Inventory
+from foretell.model.inputs.inventory import Inventory
 from foretell.text.yaml import dump, load_documents
 
 

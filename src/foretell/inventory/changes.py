@@ -10,10 +10,15 @@ from pydantic.alias_generators import to_camel
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, asdict, get_fields, has_fields, replace
-from foretell.model.inventory import Deployment, Inventory, InventoryItem, InventoryKind
+from foretell.model.inputs.inventory import Deployment, Inventory, InventoryItem, InventoryKind
+from foretell.model.inputs.side_builder import list_argo_clusters
+from foretell.model.inputs.target import (
+    SelectorMatcher,
+    Target,
+    select_agents,
+    select_inventory_targets,
+)
 from foretell.model.plan import DeploymentId, PlanRequest
-from foretell.model.side_builder import list_argo_clusters
-from foretell.model.target import SelectorMatcher, Target, select_agents, select_inventory_targets
 
 
 class ItemAction(StrEnum):

@@ -21,7 +21,7 @@ from pydantic.json_schema import GenerateJsonSchema
 from foretell.inventory.load.agent_checks import InstalledAgents
 from foretell.inventory.load.schema import InventoryModel
 from foretell.model.finding import Check
-from foretell.model.inventory import TYPES_WITHOUT_PLAN
+from foretell.model.inputs.inventory import TYPES_WITHOUT_PLAN
 
 Schema = dict[str, Any]
 _DYNAMIC: Final = {"$ref": "#/definitions/dynamic"}

@@ -3,9 +3,9 @@
 from foretell.frozen import Frozen
 from foretell.inventory.load import make_policy_scope
 from foretell.inventory.selectors import make_matcher
-from foretell.model.inventory import Inventory, Policy
+from foretell.model.inputs.inventory import Inventory, Policy
+from foretell.model.inputs.target import select_agents, select_targets
 from foretell.model.plan import PlanRequest
-from foretell.model.target import select_agents, select_targets
 
 
 class PolicyTargets(Frozen):

@@ -23,7 +23,7 @@ from msgspec import field
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr
-from foretell.model.secret_reference import read_secret_reference
+from foretell.model.inputs.secret_reference import read_secret_reference
 from foretell.system.target_secrets import add_target_secrets
 from foretell.system.tree import is_inside_any
 

@@ -31,7 +31,7 @@ from foretell.inventory.selector_fields import (
     tokenize,
 )
 from foretell.inventory.validation import suggest
-from foretell.model.target import SelectorMatcher, is_target_list
+from foretell.model.inputs.target import SelectorMatcher, is_target_list
 from foretell.system.isolation.process import ProcessError
 from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
 from foretell.system.isolation.sandbox_pool import ChildDied
@@ -49,7 +49,7 @@ KEYS_BY_VARIABLE: Final[Mapping[str, frozenset[str]]] = {
     "resource": frozenset(("id", "identifier", "name", "kind", "version", "config", "metadata")),
     "jobAgent": frozenset(("id", "name", "type")),
 }
-"""The keys of each variable, as returned by `to_dict()` in `model/inventory.py`."""
+"""The keys of each variable, as returned by `to_dict()` in `model/inputs/inventory.py`."""
 VARIABLES: Final = frozenset(KEYS_BY_VARIABLE)
 
 # The other names that a selector may use: CEL's types and functions.

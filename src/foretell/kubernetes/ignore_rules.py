@@ -23,7 +23,7 @@ from foretell.frozen import replace
 from foretell.inventory.validation import describe_field_errors
 from foretell.kubernetes.diff import CompareOptions, IgnoreRule
 from foretell.kubernetes.objects.identity import KubeObject
-from foretell.model.inventory import CompareSettings, IgnoreEntry
+from foretell.model.inputs.inventory import CompareSettings, IgnoreEntry
 from foretell.prose import ObjectKey
 from foretell.secrets.names import get_name_patterns
 from foretell.system.isolation.process import Limits, ProcessError

@@ -16,7 +16,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
-from foretell.model.result import UNRENDERED, KindResult
+from foretell.model.results.result import UNRENDERED, KindResult
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.inputs import find_input_secrets
 from foretell.secrets.masking import Secrets

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from foretell.model.context import DispatchContext
 from foretell.model.finding import Finding
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.plan import JsonObject
 
 RESERVED_INPUT_KEYS = frozenset(

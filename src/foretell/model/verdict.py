@@ -20,7 +20,8 @@ from foretell.frozen import asdict, replace
 from foretell.model.diagnostic import Diagnostic, assess_completeness
 from foretell.model.digest import digest
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.inventory import Policy
+from foretell.model.inputs.inventory import Policy
+from foretell.model.inputs.target import SelectorMatcher
 from foretell.model.override import (
     NOT_OVERRIDABLE,
     Override,
@@ -29,9 +30,8 @@ from foretell.model.override import (
     list_overriders,
 )
 from foretell.model.plan import JsonObject
-from foretell.model.result import KindChanges
+from foretell.model.results.result import KindChanges
 from foretell.model.roles import Role
-from foretell.model.target import SelectorMatcher
 from foretell.reasons import Consequence, Reason
 
 FINDINGS_POLICY = "findings"

@@ -8,9 +8,9 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.selectors import make_matcher
 from foretell.inventory.validation import suggest
-from foretell.model.approvers import ApproverRule, describe_weakenings
+from foretell.model.inputs.approvers import ApproverRule, describe_weakenings
+from foretell.model.inputs.target import select_agents, select_targets
 from foretell.model.plan import PlanRequest
-from foretell.model.target import select_agents, select_targets
 from foretell.text.wording import join_names
 
 

@@ -15,11 +15,11 @@ from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.read import PackedDiscovery
 from foretell.inventory.load.schema import DiscoveryModel
-from foretell.model.approvers import ApproverRule
-from foretell.model.commit import EntryProblem
-from foretell.model.context import Checkout
 from foretell.model.diagnostic import Assumption
-from foretell.model.inventory import AgentSpec, CompareSettings, Policy
+from foretell.model.inputs.approvers import ApproverRule
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.inventory import AgentSpec, CompareSettings, Policy
+from foretell.model.status.commit_report import EntryProblem
 from foretell.system.reads import Changes
 
 ALL_DEPLOYMENTS = ""

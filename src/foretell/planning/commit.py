@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable, Sequence
 from foretell.engine.local import Trust, open_runner
 from foretell.errors import InvalidRequest, ToolUnusable
 from foretell.frozen import replace
-from foretell.model.commit import CommitReport
-from foretell.model.inventory import Policy
+from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import PlanRequest
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.change import DeploymentSet, PlannedChange
 from foretell.planning.coverage import (

@@ -34,7 +34,7 @@ from foretell.kubernetes.sources.files.both_revisions import (
     open_checkouts,
 )
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
-from foretell.model.inventory import Inventory, InventoryKind
+from foretell.model.inputs.inventory import Inventory, InventoryKind
 from foretell.system.reads import Changes
 
 _SAME_RENDERER = {Tool.APP_OF_APPS: Tool.HELM, Tool.KUSTOMIZE: Tool.MANIFESTS}

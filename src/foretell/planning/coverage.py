@@ -30,10 +30,10 @@ from foretell.kubernetes.releases.ci_edits import (
     select_edited_pipelines,
 )
 from foretell.kubernetes.sources.files.both_revisions import is_within, open_checkouts
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.commit import EntryProblem
-from foretell.model.evidence import SourceUse
-from foretell.model.plan_report import PlanReport
+from foretell.model.results.evidence import SourceUse
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.commit_report import EntryProblem
+from foretell.model.status.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses, remove_targets
 from foretell.text.globs import matches_any

@@ -23,10 +23,10 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.selectors import make_matcher
 from foretell.inventory.template import render_in_process
-from foretell.model.commit import EntryProblem
-from foretell.model.destroy import DestroyEntry, StackLocation
-from foretell.model.inventory import Deployment, Inventory
+from foretell.model.inputs.destroy import DestroyEntry, StackLocation
+from foretell.model.inputs.inventory import Deployment, Inventory
 from foretell.model.plan import PlanRequest
+from foretell.model.status.commit_report import EntryProblem
 from foretell.text.nested import get_map
 from foretell.text.paths import join
 from foretell.text.wording import join_names

@@ -18,9 +18,9 @@ from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files.both_revisions import open_checkouts
-from foretell.model.commit import CommitReport
-from foretell.model.drift import DriftReport
 from foretell.model.plan import PlanRequest
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.drift_report import DriftReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.commit import plan_commit
 from foretell.planning.local import read_local_change

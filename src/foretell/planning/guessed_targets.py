@@ -8,11 +8,11 @@ from collections.abc import Sequence, Set
 
 from foretell.discovery.target import Tool
 from foretell.model.diagnostic import AssumptionKind, is_unknown
-from foretell.model.evidence import SourceUse
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, is_blocked
+from foretell.model.results.evidence import SourceUse
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup, is_blocked
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses, remove_targets
 from foretell.reasons import Reason

@@ -21,12 +21,12 @@ from foretell.errors import ForetellError, InvalidRequest
 from foretell.forges.pipeline import CiJob
 from foretell.forges.registry import open_pull_request, read_job
 from foretell.frozen import Frozen, replace
-from foretell.model.commit import CommitReport, Risk
-from foretell.model.context import Revisions
 from foretell.model.digest import digest
-from foretell.model.inventory import Policy
+from foretell.model.inputs.context import Revisions
+from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import PlanId, PlanReason, PlanRequest, PlanStatus
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.commit_report import CommitReport, Risk
+from foretell.model.status.plan_report import PlanReport
 from foretell.model.verdict import list_rules
 from foretell.planning.change import DeploymentSet, PlannedChange
 from foretell.planning.commit import plan_commit

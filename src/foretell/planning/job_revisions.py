@@ -14,7 +14,7 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.forges.pipeline import CiJob
-from foretell.model.context import Checkout, Revisions
+from foretell.model.inputs.context import Checkout, Revisions
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_default_branch, find_merge_base, has_ref, read_parents
 from foretell.system.tree import WORKTREE

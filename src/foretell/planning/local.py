@@ -28,8 +28,8 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import InventoryLocator
-from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanRequest
+from foretell.model.status.commit_report import CommitReport
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import InventoryReview, PlannedChange, TargetGuesses
 from foretell.planning.commit import plan_commit

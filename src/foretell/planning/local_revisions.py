@@ -7,7 +7,7 @@ from foretell.errors import AgentRejected, InvalidRequest, RevisionNotFound
 from foretell.frozen import Frozen
 from foretell.inventory.load import load_inventory
 from foretell.inventory.locator import InventoryLocator
-from foretell.model.context import Checkout
+from foretell.model.inputs.context import Checkout
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import (
     find_default_branch,

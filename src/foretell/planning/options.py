@@ -6,7 +6,7 @@ from pathlib import Path
 from foretell.frozen import Frozen
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.plan_report import PlanReport
 
 ProgressCallback = Callable[[str, int, int, str], None]
 """Called with (deployment name, settled invocations, total invocations, wait reason).

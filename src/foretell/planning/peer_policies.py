@@ -17,8 +17,8 @@ from pathlib import Path
 from foretell.discovery.names import UNNAMED_ENVIRONMENT
 from foretell.frozen import replace
 from foretell.kubernetes.file_search import read_input
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, select_affected
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup, select_affected
 from foretell.planning.change import PlannedChange
 from foretell.planning.guessed_targets import remove_unused_defaults
 from foretell.planning.planner import Planner

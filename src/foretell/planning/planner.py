@@ -10,12 +10,12 @@ from typing import Self
 from foretell.engine.in_memory import PlanRunner, PreparedPlan
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
-from foretell.model.context import Checkout
-from foretell.model.inventory import Policy
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.inventory import Policy
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, PlanRequest, ResultId
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import KindResult
+from foretell.model.results.result import KindResult
+from foretell.model.status.plan_report import PlanReport
 from foretell.planning.options import ProgressCallback, ignore_progress
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from foretell.system.isolation.sandbox import Isolation

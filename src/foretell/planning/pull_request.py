@@ -23,8 +23,8 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
-from foretell.model.context import Checkout
-from foretell.model.inventory import Inventory, InventoryKind, PlanSettings
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.inventory import Inventory, InventoryKind, PlanSettings
 from foretell.planning.approvers import check_approvers, list_weakenings
 from foretell.planning.change import InventoryReview, PlannedChange, TargetGuesses
 from foretell.planning.configs import add_base_targets, find_configs

@@ -14,9 +14,9 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import KubernetesAgent
 from foretell.kubernetes.agent.manifests import MANIFEST
 from foretell.kubernetes.sources.objects import parse_objects
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.plan import PlanRequest
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.planning.change import PlannedChange
 from foretell.planning.local import read_local_change
 from foretell.planning.options import LocalPlanOptions, PlanObserver

@@ -3,15 +3,15 @@
 from collections.abc import Sequence, Set
 
 from foretell.frozen import replace
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import (
+from foretell.model.results.evidence import SourceUse
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import (
     TargetRollup,
     arrange_targets,
 )
-from foretell.model.summary import summarize
+from foretell.model.status.summary import summarize
 from foretell.reasons import Reason
 
 

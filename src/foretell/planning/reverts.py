@@ -18,14 +18,14 @@ from pathlib import Path
 from foretell.engine.planned import PlanInputs
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
-from foretell.model.change import Action
-from foretell.model.context import Checkout
 from foretell.model.diagnostic import is_unknown
 from foretell.model.finding import Amendment, Check, Finding, Severity
+from foretell.model.inputs.context import Checkout
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
+from foretell.model.results.change import Action
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.planning.planner import Planner
 from foretell.prose import compose

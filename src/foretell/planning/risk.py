@@ -16,15 +16,15 @@ values behind them are checked during rendering, which sets `Evidence.is_fully_s
 
 from collections.abc import Sequence
 
-from foretell.model.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.commit import CommitReport, Risk
-from foretell.model.evidence import RemoteChange
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.impact import changes_image
-from foretell.model.rollup import TargetRollup, select_affected
+from foretell.model.results.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
+from foretell.model.results.evidence import RemoteChange
+from foretell.model.results.impact import changes_image
+from foretell.model.results.version_fields import NewVersions, is_version
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.commit_report import CommitReport, Risk
+from foretell.model.status.rollup import TargetRollup, select_affected
 from foretell.model.verdict import VerdictStatus
-from foretell.model.versions import NewVersions, is_version
 from foretell.reasons import Consequence
 from foretell.secrets.masking import MASK, MASKED_VALUE_PATTERN
 from foretell.text.diff.fields import FieldChange

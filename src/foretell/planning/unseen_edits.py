@@ -11,8 +11,8 @@ from collections.abc import Sequence, Set
 
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup
 from foretell.planning.change import PlannedChange
 from foretell.planning.coverage import omit_edited_targets
 from foretell.planning.guessed_targets import remove_unproven_targets, remove_unused_defaults

@@ -20,10 +20,10 @@ from typing import Any, Final
 
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen
-from foretell.model.change import Action
 from foretell.model.digest import digest
 from foretell.model.plan import JsonObject
-from foretell.model.result import PLAN_KIND
+from foretell.model.results.change import Action
+from foretell.model.results.result import PLAN_KIND
 from foretell.policy.rego import FORBIDDEN_FUNCTIONS, Module, RefPath
 from foretell.policy.rego_tree import read_module
 from foretell.policy.result import RuleResult, parse_rule_result

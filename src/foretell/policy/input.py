@@ -17,12 +17,12 @@ from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import DispatchContext
 from foretell.model.finding import sort_findings
-from foretell.model.impact import get_impact
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.plan import JsonObject
-from foretell.model.result import ChangeValues, KindResult
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.impact import get_impact
+from foretell.model.results.result import ChangeValues, KindResult
 from foretell.model.rule_input import KindDocument, build_rule_input
 from foretell.secrets.masking import MASK, Secrets
 from foretell.secrets.names import SecretNames

@@ -29,10 +29,11 @@ from typing import Any
 
 from foretell.frozen import Frozen
 from foretell.inventory.validation import suggest
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import AgentRef, DispatchContext, Version
 from foretell.model.finding import Finding, Severity
-from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
+from foretell.model.inputs.context import AgentRef, DispatchContext, Version
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Resource
+from foretell.model.inputs.side_builder import SideBuilder
+from foretell.model.inputs.target import Target
 from foretell.model.plan import (
     AgentId,
     DeploymentId,
@@ -42,9 +43,8 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
-from foretell.model.result import PLAN_KIND, UNRENDERED, Kind, KindResult
-from foretell.model.side_builder import SideBuilder
-from foretell.model.target import Target
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import PLAN_KIND, UNRENDERED, Kind, KindResult
 from foretell.policy.input import MANIFEST_KINDS, make_policy_input
 from foretell.policy.rego import Definition, Module, Reference, RefPath, Segment
 from foretell.text.diff.fields import FieldAction, FieldChange

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import has_inventory
-from foretell.model.inventory import Policy, PolicyRule
+from foretell.model.inputs.inventory import Policy, PolicyRule
 from foretell.policy.suite_files import EXAMPLE_SUFFIXES, RULE_SUFFIX, is_rule_file
 
 

@@ -11,10 +11,10 @@ from foretell.errors import Conflict, InvalidRequest
 from foretell.frozen import Frozen
 from foretell.model.invocation import Status
 from foretell.model.plan import InvocationId
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
-from foretell.model.state import InvocationState
-from foretell.model.summary_text import format_target_name
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.state import InvocationState
+from foretell.model.status.summary_text import format_target_name
 
 ReadInput = Callable[[InvocationId], Awaitable[Mapping[str, Any]]]
 """Returns an invocation's policy input. Raises Conflict or InvalidRequest if there is none."""

@@ -9,14 +9,14 @@ from functools import cached_property
 from typing import Any
 
 from foretell.frozen import asdict, replace
-from foretell.model.change import ResourceChange
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
-from foretell.model.result import Kind
-from foretell.model.rollup import TargetRollup, make_unnamed_target
-from foretell.model.state import ResultState
-from foretell.model.summary import Summary, summarize
-from foretell.model.summary_text import describe_changes
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.result import Kind
+from foretell.model.status.rollup import TargetRollup, make_unnamed_target
+from foretell.model.status.state import ResultState
+from foretell.model.status.summary import Summary, summarize
+from foretell.model.status.summary_text import describe_changes
 from foretell.report.changes.counts import count_images
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.document.encoding import make_change_document, make_finding_documents

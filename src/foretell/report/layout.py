@@ -19,9 +19,9 @@ They take the parts under "Reports with a table".
 from collections.abc import Sequence
 from functools import cached_property
 
-from foretell.model.commit import CommitReport
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, select_affected
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup, select_affected
 from foretell.report.changes.change_groups import (
     ChangeGroup,
     SharedChange,

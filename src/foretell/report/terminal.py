@@ -11,9 +11,9 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
-from foretell.model.wait import describe_waits
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.wait import describe_waits
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import DiffLine, format_diff_lines
 from foretell.report.layout import MAX_ITEMS, ReportLayout

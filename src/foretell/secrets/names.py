@@ -20,7 +20,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from foretell.frozen import Frozen
-from foretell.model.inventory import CompareSettings
+from foretell.model.inputs.inventory import CompareSettings
 from foretell.secrets.search import PatternSet
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from foretell.model.inventory import CLUSTER_LABEL
+from foretell.model.inputs.inventory import CLUSTER_LABEL
 from foretell.secrets.sensitivity import SensitiveFlags, SpecialFlag
 from foretell.text.nested import get_field
 

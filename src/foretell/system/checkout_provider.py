@@ -20,8 +20,8 @@ from typing import overload
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.model.context import Checkout, DispatchContext, Side
-from foretell.model.revision import selects_revision
+from foretell.model.inputs.context import Checkout, DispatchContext, Side
+from foretell.model.inputs.revision import selects_revision
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.cache import CacheLimit

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 from typing import Protocol
 
-from foretell.model.evidence import Phase
+from foretell.model.results.evidence import Phase
 
 
 class Clock(Protocol):

@@ -10,7 +10,7 @@ from a path in an agent's config: pass such a path to `CheckoutProvider`, which 
 import asyncio
 from pathlib import Path
 
-from foretell.model.context import Checkout
+from foretell.model.inputs.context import Checkout
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git.checkouts import FULL_SHA, Checkouts

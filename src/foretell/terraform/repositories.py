@@ -11,10 +11,10 @@ from typing import Final
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.model.context import Checkout, DispatchContext, Side
 from foretell.model.digest import digest
+from foretell.model.inputs.context import Checkout, DispatchContext, Side
+from foretell.model.inputs.revision import choose_revision, selects_revision
 from foretell.model.plan import CommitRef
-from foretell.model.revision import choose_revision, selects_revision
 from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.versions import (

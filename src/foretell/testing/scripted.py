@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
 from foretell.engine.agent.interface import Agent
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Kind, KindResult, Outcome
+from foretell.model.results.result import Done, Kind, KindResult, Outcome
 
 PlanFunction = Callable[[DispatchContext, JsonObject | None], Awaitable[Outcome]]
 ScriptEntry = Outcome | Exception | PlanFunction

@@ -15,11 +15,11 @@ from foretell.engine.agent.config import ConfigReader, is_template_or_reference
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected
 from foretell.inventory.validation import STRICT, FieldError
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import digest
+from foretell.model.inputs.context import DispatchContext, Side
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, Kind, KindResult, Outcome, Pending
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import Done, Kind, KindResult, Outcome, Pending
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.durations import parse_duration
 

@@ -11,7 +11,7 @@ import pytest
 from foretell.errors import AgentError
 from foretell.frozen import replace
 from foretell.model.plan import InvocationId
-from foretell.model.result import Pending
+from foretell.model.results.result import Pending
 from foretell.terraform.cloud.run import ACTIVE_STATUSES, TERMINAL_STATUSES
 from tests.support.openapi_schema import OpenApiSchema, load_published_schema
 from tests.support.services.terraform_cloud.archivist import OBJECTS

@@ -16,7 +16,7 @@ from foretell.cli.plan import pipeline
 from foretell.forges.pipeline import publish_report
 from foretell.forges.registry import open_pull_request
 from foretell.frozen import replace
-from foretell.model.changed_file import ChangedFile, Coverage
+from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.http_server import serve_app

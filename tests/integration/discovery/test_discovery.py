@@ -12,7 +12,7 @@ from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.errors import AgentRejected
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.check import find_targets
-from foretell.model.context import Checkout
+from foretell.model.inputs.context import Checkout
 from tests.support.discovery import Discover
 from tests.support.git import Files, write_files
 from tests.support.kubernetes.gitops import CANARY, CHART, DEPLOYMENT, OVERLAY, URL, manifest

@@ -14,7 +14,7 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
-from foretell.model.inventory import Guesses
+from foretell.model.inputs.inventory import Guesses
 from tests.support.discovery import ATLANTIS, BACKEND, GUESSES_WITH_ROLE, SIZE, Discover
 from tests.support.git import run_git, write_files
 from tests.support.kubernetes.gitops import DEPLOYMENT

@@ -13,7 +13,7 @@ from foretell.cli.app import run
 from foretell.cli.options import Output
 from foretell.engine.agent.diffs import add_missing_diffs
 from foretell.engine.agent.registry import GROUP
-from foretell.model.result import Done, Kind, KindResult
+from foretell.model.results.result import Done, Kind, KindResult
 from foretell.system.settings import agents
 from tests.support.everyday.plans import make_shop
 from tests.support.server.live_server import read_code_block, run_server

@@ -14,7 +14,7 @@ from foretell.kubernetes.gitops.jsonnet_agent import JsonnetAgent
 from foretell.kubernetes.helm.config import CONFIG as HELM
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
 from foretell.kubernetes.sources.config import make_config_reader
-from foretell.model.config_merge import merge_config
+from foretell.model.inputs.config_merge import merge_config
 from foretell.model.plan import JsonObject, WorkspaceId
 from foretell.terraform.cloud.config import CONFIG as TERRAFORM_CLOUD
 from foretell.terraform.local.config import CONFIG as TERRAFORM

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.model.change import Action
-from foretell.model.result import Done
+from foretell.model.results.change import Action
+from foretell.model.results.result import Done
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.support.paths import ROOT
 from tests.support.server.live_server import read_code_block

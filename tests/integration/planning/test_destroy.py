@@ -8,7 +8,7 @@ from foretell.discovery.repository import RepositoryOrigin
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import parse_inventory
 from foretell.inventory.locator import InventoryLocator
-from foretell.model.context import Checkout
+from foretell.model.inputs.context import Checkout
 from foretell.planning.change import PlannedChange
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
 from foretell.system.reads import Changes

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from foretell.errors import InvalidRequest, Problem
-from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code
-from foretell.model.inventory import PolicyRule
+from foretell.model.inputs.inventory import PolicyRule
 from foretell.model.plan import JsonObject
+from foretell.model.status.conclusion import Conclusion, choose_conclusion, choose_exit_code
 from foretell.model.verdict import Rule, Verdict
 from foretell.policy.validator import Validator
 from tests.support.policy.harness import PolicyHarness, make_policy

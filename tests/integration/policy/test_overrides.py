@@ -7,12 +7,12 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.frozen import replace
-from foretell.model.commit import CommitReport
-from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code
-from foretell.model.inventory import Policy, PolicyRule
+from foretell.model.inputs.inventory import Policy, PolicyRule
 from foretell.model.plan import PlanStatus
-from foretell.model.plan_report import PlanReport
 from foretell.model.roles import Role
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.conclusion import Conclusion, choose_conclusion, choose_exit_code
+from foretell.model.status.plan_report import PlanReport
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import format_comment
 from foretell.system.http_server import serve_app

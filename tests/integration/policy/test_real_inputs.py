@@ -9,9 +9,9 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.frozen import replace
-from foretell.model.inventory import PolicyRule
-from foretell.model.plan_report import PlanReport
+from foretell.model.inputs.inventory import PolicyRule
 from foretell.model.roles import Role
+from foretell.model.status.plan_report import PlanReport
 from foretell.system.http_server import serve_app
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.text.yaml import load_documents

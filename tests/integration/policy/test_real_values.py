@@ -10,8 +10,8 @@ from foretell.kubernetes.agent.compare import compare_renders
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.helm.values_diff import compare_values
 from foretell.model.digest import Key
-from foretell.model.inventory import CompareSettings, Policy, PolicyRule
-from foretell.model.result import Done, KindResult
+from foretell.model.inputs.inventory import CompareSettings, Policy, PolicyRule
+from foretell.model.results.result import Done, KindResult
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.policy.input import make_policy_input
 from foretell.secrets.masking import Secrets

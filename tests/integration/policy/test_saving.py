@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.model.inventory import PolicyRule
+from foretell.model.inputs.inventory import PolicyRule
 from tests.support.policy.harness import (
     WORKSPACE,
     PolicyApi,

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code
-from foretell.model.inventory import PolicyRule
-from foretell.model.plan_report import PlanReport
+from foretell.model.inputs.inventory import PolicyRule
+from foretell.model.status.conclusion import Conclusion, choose_conclusion, choose_exit_code
+from foretell.model.status.plan_report import PlanReport
 from foretell.report.document.encoding import encode_report
 from foretell.report.markdown.comment import format_comment
 from tests.support.policy.harness import KINDS, PolicyHarness, make_policy

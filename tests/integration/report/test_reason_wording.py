@@ -21,12 +21,12 @@ from foretell.kubernetes.diff import CompareOptions, compare
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
 from foretell.kubernetes.gitops.walk.related import MAX_REMOTE_RELATED_SOURCES
-from foretell.model.baseline import ComparedRevisions
-from foretell.model.context import DispatchContext, Revisions, TargetBranch
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
-from foretell.model.inventory import Guesses
+from foretell.model.inputs.context import DispatchContext, Revisions, TargetBranch
+from foretell.model.inputs.inventory import Guesses
 from foretell.model.plan import CommitRef
-from foretell.model.result import Done
+from foretell.model.results.baseline import ComparedRevisions
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.report.sections.diagnostics import get_advice
 from foretell.system.settings import Settings, make_settings

@@ -31,9 +31,9 @@ from hypothesis.stateful import (
 from foretell.engine.agent.interface import EQUAL_CONFIG
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.frozen import replace
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, Outcome
+from foretell.model.results.result import Done, Outcome
 from foretell.system.git.versions import GitSource
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.forges.github_events import Pull, send_event

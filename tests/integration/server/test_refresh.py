@@ -15,7 +15,7 @@ from foretell.frozen import replace
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.limits import PlanLimits
 from foretell.model.pull_request import PullRequestFilters
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.server.reporting.plan_writer import PlanWriter
 from foretell.server.store.queue import Step

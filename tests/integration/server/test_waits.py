@@ -6,9 +6,9 @@ from datetime import timedelta
 import pytest
 
 from foretell.errors import AgentUnavailable
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.plan import JsonObject
-from foretell.model.result import Outcome, Pending
+from foretell.model.results.result import Outcome, Pending
 from foretell.system.target_secrets import add_target_secrets
 from foretell.testing.scripted import CHANGED
 from tests.support.kubernetes.gitops import CANARY

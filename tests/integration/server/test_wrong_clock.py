@@ -9,7 +9,7 @@ import psycopg
 import pytest
 from pydantic import SecretStr
 
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.inventory import Deployment
 from foretell.model.plan import DeploymentId, PlanRequest, PlanStatus, WorkspaceId
 from foretell.model.roles import Role
 from foretell.server.auth.tokens import Grant, create_token

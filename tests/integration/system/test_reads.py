@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.model.context import Checkout
+from foretell.model.inputs.context import Checkout
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.reads import Reads
 from foretell.system.settings import make_agent_settings, make_settings

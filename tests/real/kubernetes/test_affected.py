@@ -16,9 +16,9 @@ from foretell.kubernetes.gitops.render import render_source
 from foretell.kubernetes.gitops.walk import loop, tree
 from foretell.kubernetes.sources.fetching import MAX_REMOTES
 from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.model.context import Revisions
 from foretell.model.finding import Check
-from foretell.model.result import Done
+from foretell.model.inputs.context import Revisions
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.testing.agents import plan_until_done
 from tests.support.canary import assert_absent

@@ -11,7 +11,7 @@ import pytest
 
 from foretell.frozen import replace
 from foretell.model.finding import Finding
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.text.yaml import dump
 from tests.support.helm.remote import FakeRemote, pack_chart
 from tests.support.kubernetes.fleets import make_fleet, mutate

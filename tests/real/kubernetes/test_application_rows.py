@@ -3,7 +3,7 @@
 import pytest
 
 from foretell.kubernetes.agent import compare
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from tests.support.canary import assert_absent
 from tests.support.git import Files
 from tests.support.kubernetes.deployers import OWN_SOURCE, ROOT, SECRET, application

@@ -11,7 +11,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.argocd.application_sets import go_templates
 from foretell.kubernetes.helm.client import HelmBinary, HelmClient, format_helm_error
 from foretell.kubernetes.sources.specs import GoTemplateJob, MissingKey
-from foretell.model.inventory import CLUSTER_LABEL
+from foretell.model.inputs.inventory import CLUSTER_LABEL
 from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import FunctionSandbox
 from tests.support.canary import assert_absent

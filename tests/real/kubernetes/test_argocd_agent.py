@@ -16,9 +16,9 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
-from foretell.model.change import Action
 from foretell.model.plan import CommitRef, InvocationId
-from foretell.model.result import Done, KindResult, Unsupported
+from foretell.model.results.change import Action
+from foretell.model.results.result import Done, KindResult, Unsupported
 from foretell.testing.agents import (
     AgentCase,
     AgentContract,

@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
-from foretell.model.result import KindResult
+from foretell.model.results.result import KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from tests.support.services.argocd import ADMIN, FakeArgoCD, HelmDirectory, make_application
 

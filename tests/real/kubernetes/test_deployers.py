@@ -14,7 +14,7 @@ from foretell.kubernetes.helm.chart_info import read_chart
 from foretell.kubernetes.helm.client import inspect_helm
 from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.testing.agents import agent_tools
 from tests.support.git import Files, write_files

@@ -8,7 +8,7 @@ import pytest
 from foretell.frozen import replace
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import FunctionSandbox
 from foretell.testing.agents import plan_until_done

@@ -18,7 +18,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.model.diagnostic import is_unknown
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.reasons import Reason

@@ -21,11 +21,11 @@ from foretell.kubernetes.agent.compare import UNKNOWN_CURRENT_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm import chart_info
 from foretell.kubernetes.helm.fingerprint import fingerprint_chart
-from foretell.model.change import Action
-from foretell.model.context import Checkout, DispatchContext
-from foretell.model.inventory import CompareSettings, IgnoreEntry
+from foretell.model.inputs.context import Checkout, DispatchContext
+from foretell.model.inputs.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef, InvocationId, JsonObject
-from foretell.model.result import Done, KindResult
+from foretell.model.results.change import Action
+from foretell.model.results.result import Done, KindResult
 from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import CopyingIsolation
 from foretell.system.memory_cache import MemoryCache

@@ -17,9 +17,9 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.frozen import replace
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.model.context import Checkout
+from foretell.model.inputs.context import Checkout
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, KindResult
+from foretell.model.results.result import Done, KindResult
 from foretell.reasons import Reason
 from foretell.testing.agents import make_context, make_side
 from tests.support.canary import assert_absent

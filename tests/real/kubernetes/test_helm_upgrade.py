@@ -14,9 +14,9 @@ from uuid import uuid4
 import pytest
 
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.model.change import Action
-from foretell.model.context import Checkout
-from foretell.model.result import Done
+from foretell.model.inputs.context import Checkout
+from foretell.model.results.change import Action
+from foretell.model.results.result import Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.support.kubernetes.api_server import Kubernetes

@@ -16,10 +16,10 @@ from foretell.kubernetes.helmfile import agent
 from foretell.kubernetes.helmfile import inputs as helmfile_inputs
 from foretell.kubernetes.helmfile.agent import HelmfileAgent
 from foretell.kubernetes.helmfile.build import Build, build_helmfile
-from foretell.model.context import DispatchContext
-from foretell.model.inventory import CompareSettings
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import CompareSettings
 from foretell.model.plan import PlanId
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, plan_until_done

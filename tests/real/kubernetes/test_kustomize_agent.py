@@ -12,7 +12,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
-from foretell.model.inventory import CompareSettings, IgnoreEntry
+from foretell.model.inputs.inventory import CompareSettings, IgnoreEntry
 from foretell.model.plan import CommitRef
 from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import FunctionSandbox

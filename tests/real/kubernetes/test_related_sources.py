@@ -10,8 +10,8 @@ import structlog
 
 from foretell.frozen import replace
 from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
-from foretell.model.context import Revisions
-from foretell.model.result import Done
+from foretell.model.inputs.context import Revisions
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.system import tool_log
 from foretell.system.log import forward_tool_log

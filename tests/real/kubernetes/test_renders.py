@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from foretell.kubernetes.diff import CompareOptions, compare
-from foretell.model.change import Action
-from foretell.model.summary import count_changes
+from foretell.model.results.change import Action
+from foretell.model.status.summary import count_changes
 from tests.support.canary import assert_absent
 from tests.support.waiting import TIMEOUT
 

@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 import pytest
 
-from foretell.model.change import Effect
-from foretell.model.result import Done
+from foretell.model.results.change import Effect
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from tests.support.kubernetes.gitops import URL, Planner, list_reasons, manifest
 

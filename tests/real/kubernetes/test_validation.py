@@ -22,7 +22,7 @@ from foretell.kubernetes.findings.validation.dry_run import DryRun, DryRunResult
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.model.finding import Check, Finding
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.system.api_server import ApiServer, ApiServers
 from foretell.system.isolation.sandbox import FunctionSandbox, Isolation, ThreadIsolation
 from foretell.system.schema_catalog import SchemaCatalog

@@ -16,11 +16,11 @@ from foretell.cli.app import run
 from foretell.cli.plan.pipeline import _start_sandbox
 from foretell.errors import ForetellError
 from foretell.forges.pipeline import CiJob
-from foretell.model.changed_file import Coverage
-from foretell.model.commit import CommitReport
-from foretell.model.conclusion import Conclusion
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef
+from foretell.model.status.changed_file import Coverage
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.conclusion import Conclusion
 from foretell.model.verdict import Rule, make_skipped_verdict
 from foretell.planning.job import plan_job
 from foretell.planning.options import LocalPlanOptions, PlanObserver

@@ -13,9 +13,9 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.bundle import merge_files
 from foretell.inventory.load import load_inventory, parse_inventory
 from foretell.kubernetes.diff import CompareOptions, compare, make_kind_result
-from foretell.model.context import Side, Version
 from foretell.model.digest import Key
-from foretell.model.result import Kind
+from foretell.model.inputs.context import Side, Version
+from foretell.model.results.result import Kind
 from foretell.model.verdict import Rule, VerdictStatus, list_rules
 from foretell.policy.input import make_policy_input
 from foretell.testing.agents import make_context

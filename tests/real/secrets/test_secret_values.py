@@ -11,7 +11,7 @@ import pytest
 from foretell.cli.app import run
 from foretell.cli.options import Output
 from foretell.cli.output import write_report
-from foretell.model.commit import CommitReport
+from foretell.model.status.commit_report import CommitReport
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import ROUTES, App

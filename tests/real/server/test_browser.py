@@ -14,13 +14,13 @@ from playwright.async_api import Browser, Page, Route, async_playwright, expect
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
-from foretell.model.change import Action, ResourceChange
-from foretell.model.commit import CommitReport
 from foretell.model.finding import Finding, Severity
-from foretell.model.inventory import Deployment, Environment
+from foretell.model.inputs.inventory import Deployment, Environment
 from foretell.model.plan import DeploymentId, EnvironmentId
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import Done, Kind, KindResult
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import Done, Kind, KindResult
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.operator.decisions.crd import StoredPlan, parse_plan
 from foretell.report.html.files import render_comparison_file, render_plan_file
 from foretell.report.html.render import load_assets

@@ -13,7 +13,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.digest import Key
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings
 from foretell.system.tree import remove_read_only

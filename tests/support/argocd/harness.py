@@ -11,9 +11,9 @@ import httpx
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.plan import InvocationId
-from foretell.model.result import Done, KindResult
+from foretell.model.results.result import Done, KindResult
 from foretell.system.memory_cache import MemoryCache
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from foretell.testing.clock import ManualClock

@@ -6,7 +6,7 @@ from foretell.engine.agent.interface import Agent
 from foretell.errors import Problem
 from foretell.model.delivery import DeliveryStatus, ReportDelivery
 from foretell.model.plan import JsonObject, Plan
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.model.verdict import Rule, Verdict, VerdictStatus
 from foretell.server.store.reports import Head
 

@@ -16,7 +16,7 @@ from foretell.errors import ForetellError
 from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
-from foretell.model.inventory import (
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
     Environment,
@@ -36,9 +36,9 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
-from foretell.model.state import InvocationState
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.state import InvocationState
 from foretell.policy.validator import Validator
 from foretell.server.steps.report import Reporter
 from foretell.server.steps.submit import Submission, cancel, submit

@@ -11,8 +11,8 @@ import msgspec
 import pytest
 
 from foretell.cli.app import run
-from foretell.model.changed_file import Coverage
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.status.changed_file import Coverage
 from foretell.reasons import Reason
 from foretell.report.document.decoding import read_commit_report
 from foretell.report.markdown.commit import format_commit_comment

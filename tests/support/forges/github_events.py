@@ -13,7 +13,7 @@ import httpx
 
 from foretell.forges.github.events import parse_pull_request
 from foretell.forges.github.forge import Reaction
-from foretell.model.context import TargetBranch
+from foretell.model.inputs.context import TargetBranch
 from foretell.model.plan import CommitRef
 from foretell.model.pull_request import PullRequest, QueueEntry
 

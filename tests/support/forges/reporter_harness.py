@@ -10,10 +10,8 @@ from foretell.errors import RateLimited
 from foretell.forges.github.auth import Auth, TokenAuth
 from foretell.forges.github.client import Github
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import AgentRef
-from foretell.model.evidence import Evidence
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.context import AgentRef
+from foretell.model.inputs.inventory import Deployment
 from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
@@ -30,11 +28,13 @@ from foretell.model.plan import (
     TargetId,
     WebhookContext,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import Kind
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import InvocationState, ResultState, TargetState
-from foretell.model.summary import summarize
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.result import Kind
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import InvocationState, ResultState, TargetState
+from foretell.model.status.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.server.reporting.plan_writer import ReporterOptions
 from foretell.server.reporting.reporter import GithubReporter

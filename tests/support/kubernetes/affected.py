@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
 from tests.support.kubernetes.gitops import Planner

@@ -10,11 +10,11 @@ from typing import Any
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.frozen import replace
 from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
-from foretell.model.context import ApplicationResource, Checkout, DispatchContext, Revisions
 from foretell.model.diagnostic import describe_diagnostics
-from foretell.model.inventory import NO_GUESSES, Guesses
+from foretell.model.inputs.context import ApplicationResource, Checkout, DispatchContext, Revisions
+from foretell.model.inputs.inventory import NO_GUESSES, Guesses
 from foretell.model.plan import ResourceId
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.testing.agents import make_context, make_side, plan_until_done
 from tests.support.git import Files, write_files

@@ -11,9 +11,9 @@ import psycopg
 from foretell.engine.agent.interface import Agent
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import DispatchContext
 from foretell.model.finding import Finding, Severity
-from foretell.model.inventory import (
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
     Environment,
@@ -33,9 +33,9 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import Done, Kind, KindResult, Outcome
+from foretell.model.results.result import Done, Kind, KindResult, Outcome
 from foretell.model.roles import Role
+from foretell.model.status.plan_report import PlanReport
 from foretell.policy.validator import Validator
 from foretell.server.api.app import create_app
 from foretell.server.api.services import Services

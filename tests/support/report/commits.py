@@ -1,12 +1,12 @@
 """Build the plans that the report of a commit combines."""
 
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.change_summary import assess_change
-from foretell.model.evidence import Evidence
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import InvocationState
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.results.evidence import Evidence
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import InvocationState
 from foretell.model.verdict import Verdict
 from tests.support.report.golden_plans import (
     UNCHANGED,

@@ -8,9 +8,7 @@ from typing import Any
 
 import yaml
 
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import AgentRef
-from foretell.model.evidence import Evidence
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
@@ -24,12 +22,18 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.push import PushChanges, compare_commits, compute_target_digests
-from foretell.model.result import Kind
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import InvocationState, ResultState, TargetState
-from foretell.model.summary import summarize
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.result import Kind
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.since_last_push import (
+    PushChanges,
+    compare_commits,
+    compute_target_digests,
+)
+from foretell.model.status.state import InvocationState, ResultState, TargetState
+from foretell.model.status.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import diff_texts

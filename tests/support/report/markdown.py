@@ -8,13 +8,13 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus, TargetId
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import TargetState
-from foretell.model.summary import summarize
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import TargetState
+from foretell.model.status.summary import summarize
 from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues
 
 PARSER = MarkdownIt("commonmark", {"html": True}).enable(["table", "strikethrough"])

@@ -10,9 +10,7 @@ from typing import Any, TypeVar
 from uuid import UUID
 
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import AgentRef
-from foretell.model.evidence import Evidence, Phase
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import (
@@ -27,12 +25,14 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.push import PushChanges
-from foretell.model.result import Kind
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import InvocationState, ResultState, TargetState
-from foretell.model.summary import summarize
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.evidence import Evidence, Phase
+from foretell.model.results.result import Kind
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.since_last_push import PushChanges
+from foretell.model.status.state import InvocationState, ResultState, TargetState
+from foretell.model.status.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 
 HOSTILE_TEXTS = (

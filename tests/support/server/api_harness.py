@@ -16,9 +16,14 @@ from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.validation import FieldError
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import DispatchContext
-from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import (
+    AgentSpec,
+    Deployment,
+    Environment,
+    InventoryItem,
+    Resource,
+)
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
     AgentId,
@@ -30,7 +35,8 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
-from foretell.model.result import Done, Kind, KindResult, Outcome
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import Done, Kind, KindResult, Outcome
 from foretell.model.roles import Role
 from foretell.model.verdict import Rule
 from foretell.server.api.app import create_app

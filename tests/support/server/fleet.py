@@ -14,9 +14,9 @@ from foretell.frozen import replace
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.selectors import Selectors
 from foretell.kubernetes.diff import compare, make_kind_result
-from foretell.model.context import DispatchContext
 from foretell.model.digest import Key
-from foretell.model.inventory import (
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
     Environment,
@@ -26,7 +26,7 @@ from foretell.model.inventory import (
 )
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import CommitRef, JsonObject, Plan, PlanRequest, make_page_path
-from foretell.model.result import Done, Kind, KindResult, Outcome
+from foretell.model.results.result import Done, Kind, KindResult, Outcome
 from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.server.steps.fan_out import fan_out
 from foretell.server.steps.invoke import invoke

@@ -20,7 +20,7 @@ from fastapi import FastAPI
 from foretell.errors import RateLimited, Unavailable
 from foretell.forges.github.forge import GithubForge
 from foretell.frozen import replace
-from foretell.model.inventory import Deployment, Environment
+from foretell.model.inputs.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, EnvironmentId, JsonObject
 from foretell.model.pull_request import Forks, PullRequestFilters

@@ -8,7 +8,7 @@ from typing import Any
 import httpx
 
 from foretell.inventory.template import Templates
-from foretell.model.inventory import Deployment, InventoryItem
+from foretell.model.inputs.inventory import Deployment, InventoryItem
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, WorkspaceId
 from foretell.model.pull_request import PullRequestFilters, make_pr_key

@@ -7,11 +7,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import AgentRef, Checkout, DispatchContext, Version
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.evidence import Phase, RemoteChange, SourceUse
-from foretell.model.inventory import (
+from foretell.model.inputs.context import AgentRef, Checkout, DispatchContext, Version
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
     Environment,
@@ -19,6 +17,8 @@ from foretell.model.inventory import (
     PolicyRule,
     Resource,
 )
+from foretell.model.inputs.side_builder import SideBuilder
+from foretell.model.inputs.target import Target
 from foretell.model.plan import (
     AgentId,
     CommitRef,
@@ -32,9 +32,9 @@ from foretell.model.plan import (
     TargetId,
     WorkspaceId,
 )
-from foretell.model.result import Done, Kind, KindResult, PolicySides
-from foretell.model.side_builder import SideBuilder
-from foretell.model.target import Target
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.evidence import Phase, RemoteChange, SourceUse
+from foretell.model.results.result import Done, Kind, KindResult, PolicySides
 from foretell.model.verdict import Verdict
 from foretell.reasons import Reason
 from foretell.server.store.inventory import Workspace

@@ -6,8 +6,8 @@ import pytest
 
 from foretell.errors import Conflict, NotFound
 from foretell.frozen import replace
-from foretell.model.context import Deployed, Version
-from foretell.model.inventory import (
+from foretell.model.inputs.context import Deployed, Version
+from foretell.model.inputs.inventory import (
     CompareSettings,
     Deployment,
     Environment,

@@ -11,7 +11,7 @@ from foretell.frozen import replace
 from foretell.model.invocation import Status
 from foretell.model.override import OverrideRequirement
 from foretell.model.plan import InvocationId, PlanReason, PlanStatus
-from foretell.model.result import Pending
+from foretell.model.results.result import Pending
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import (

@@ -4,12 +4,12 @@ from datetime import timedelta
 
 from foretell.engine.planned import FinalStatus, PlannedInvocation, PlannedTarget
 from foretell.frozen import replace
-from foretell.model.context import AgentRef
+from foretell.model.inputs.context import AgentRef
+from foretell.model.inputs.target import Target
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, PlanId, ResultId, TargetId
-from foretell.model.rollup import aggregate_targets
-from foretell.model.summary import summarize
-from foretell.model.target import Target
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.summary import summarize
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import (
     CHANGE,

@@ -8,10 +8,10 @@ import pytest
 from foretell.engine.planned import PlanInputs
 from foretell.errors import Conflict, IllegalTransition, NotFound
 from foretell.frozen import replace
-from foretell.model.context import Deployed, Version
+from foretell.model.inputs.context import Deployed, Version
 from foretell.model.limits import PlanUsage
 from foretell.model.plan import DeploymentId, PlanId, PlanReason, PlanRequest, make_supersede_key
-from foretell.model.push import PlannedCommit, PushChanges
+from foretell.model.status.since_last_push import PlannedCommit, PushChanges
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import (
     MINUTE,

@@ -5,7 +5,7 @@ from datetime import timedelta
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.checks import PublishedCheck
 from foretell.frozen import replace
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.inventory import Deployment
 from foretell.model.plan import DeploymentId
 from foretell.system.ids import new_id
 from tests.support.store_contract.harness import MINUTE, NOW, UNUSUAL_TEXT, StoreHarness, StoreTests

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from foretell.frozen import replace
-from foretell.model.context import Checkout, DispatchContext
+from foretell.model.inputs.context import Checkout, DispatchContext
 from foretell.model.plan import InvocationId
-from foretell.model.result import Done, Outcome, Pending
+from foretell.model.results.result import Done, Outcome, Pending
 from foretell.system.settings import make_settings
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.testing.agents import FakeRateLimiter, agent_tools, make_context, make_side

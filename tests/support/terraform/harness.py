@@ -7,9 +7,9 @@ from typing import Any
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError
-from foretell.model.context import Checkout
+from foretell.model.inputs.context import Checkout
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, KindResult
+from foretell.model.results.result import Done, KindResult
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.testing.agents import make_context, make_side
 from tests.support.git import commit_files

@@ -44,8 +44,7 @@ from foretell.approvals.schedule import (
 )
 from foretell.forges.pipeline import FitComment
 from foretell.frozen import replace
-from foretell.model.approvers import ApproverRule
-from foretell.model.commit import CommitReport
+from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.plan import TargetId
 from foretell.model.pull_request_history import (
     CommentReaction,
@@ -55,6 +54,7 @@ from foretell.model.pull_request_history import (
     ReviewState,
     Vote,
 )
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.markdown.commit import CommitComment
 from foretell.terraform.plan.approval import LINEAGE
 from foretell.terraform.plan.fingerprint import (

@@ -6,7 +6,7 @@ from foretell.approvals.protection import Protection, StackIdentity
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory
-from foretell.model.approvers import ApproverRule, describe_weakenings
+from foretell.model.inputs.approvers import ApproverRule, describe_weakenings
 from foretell.terraform.graph.expressions import UNKNOWN
 
 RULE = ApproverRule("prod", ("kim", "lee"), ("acme/sre",), count=2)

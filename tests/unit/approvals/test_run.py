@@ -32,7 +32,7 @@ from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger
 from foretell.frozen import replace
-from foretell.model.approvers import ApproverRule
+from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,

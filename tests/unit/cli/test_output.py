@@ -7,10 +7,7 @@ import pytest
 from foretell.cli.options import Output
 from foretell.cli.output import write_report, write_stored_plan
 from foretell.frozen import replace
-from foretell.model.change import ResourceChange
-from foretell.model.commit import CommitReport
-from foretell.model.context import AgentRef
-from foretell.model.evidence import Evidence
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
@@ -21,10 +18,13 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import Kind, KindResult
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import InvocationState, ResultState, TargetState
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.result import Kind, KindResult
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import InvocationState, ResultState, TargetState
 from tests.support.kubernetes.manifests import config_map, diff
 from tests.support.report.golden_plans import SCENARIOS
 from tests.support.report.random_reports import RandomValues

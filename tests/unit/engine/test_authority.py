@@ -11,9 +11,9 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory
 from foretell.inventory.selectors import make_matcher
-from foretell.model.inventory import Inventory
-from foretell.model.side_builder import SideBuilder
-from foretell.model.target import Target
+from foretell.model.inputs.inventory import Inventory
+from foretell.model.inputs.side_builder import SideBuilder
+from foretell.model.inputs.target import Target
 from foretell.terraform.local.agent import TerraformAgent
 
 HELM = AgentKeys({"chart", "revision", "values"}, {"chart", "revision", "repoURL"})

@@ -14,13 +14,13 @@ from foretell.engine.coverage.inputs import InputType, classify_file, classify_o
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.context import AgentRef
-from foretell.model.evidence import Evidence
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId
-from foretell.model.state import InvocationState
-from foretell.model.update import Update
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.update import Update
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.state import InvocationState
 from foretell.text.paths import list_parents
 from tests.support.report.golden_plans import (
     CHANGED,

@@ -12,9 +12,8 @@ from foretell.errors import AgentUnavailable, Unavailable
 from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
-from foretell.model.conclusion import choose_exit_code
-from foretell.model.context import Checkout, DispatchContext, Revisions
-from foretell.model.inventory import (
+from foretell.model.inputs.context import Checkout, DispatchContext, Revisions
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
     Environment,
@@ -32,7 +31,8 @@ from foretell.model.plan import (
     PlanRequest,
     ResourceId,
 )
-from foretell.model.result import Outcome, Pending
+from foretell.model.results.result import Outcome, Pending
+from foretell.model.status.conclusion import choose_exit_code
 from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.testing.agents import make_context, make_side
 from foretell.testing.clock import ManualClock

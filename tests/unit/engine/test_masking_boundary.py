@@ -10,10 +10,10 @@ from foretell.engine.agent.interface import Agent
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
-from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, Outcome, Pending, Unmasked, Unsupported
+from foretell.model.results.result import Done, Outcome, Pending, Unmasked, Unsupported
 from foretell.reasons import Reason
 from foretell.system.log import configure_logging
 from foretell.system.settings import Settings

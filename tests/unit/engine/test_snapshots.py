@@ -12,12 +12,12 @@ from foretell.engine.targets.snapshots import (
     build_recorded_side,
     take_snapshot,
 )
-from foretell.model.context import Deployed, Version
 from foretell.model.diagnostic import is_unknown
-from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
+from foretell.model.inputs.context import Deployed, Version
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Resource
+from foretell.model.inputs.side_builder import SideBuilder
+from foretell.model.inputs.target import Target
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
-from foretell.model.side_builder import SideBuilder
-from foretell.model.target import Target
 from foretell.reasons import Reason
 
 KEYS = SnapshotKeys(unrecorded=frozenset({"allowed"}), connection=frozenset({"url"}))

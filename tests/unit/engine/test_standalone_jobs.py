@@ -6,7 +6,7 @@ from foretell.engine.outcomes.assumptions import apply_assumption
 from foretell.frozen import replace
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.result import Done, Kind, KindResult
+from foretell.model.results.result import Done, Kind, KindResult
 from foretell.testing.agents import make_context, make_side
 
 

@@ -11,11 +11,11 @@ from foretell.forges.github.issues import GithubIssues
 from foretell.forges.gitlab.client import Gitlab, GitlabIssues
 from foretell.forges.issue import Issues, sync_drift_issue
 from foretell.frozen import replace
-from foretell.model.commit import CommitReport
-from foretell.model.drift import DriftReport, DriftStatus
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanStatus
-from foretell.model.state import InvocationState
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.drift_report import DriftReport, DriftStatus
+from foretell.model.status.state import InvocationState
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.network import UNRESTRICTED

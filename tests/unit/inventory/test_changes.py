@@ -2,7 +2,7 @@
 
 from foretell.inventory.changes import ItemAction, ItemChange, compare_inventories
 from foretell.inventory.load import parse_inventory
-from foretell.model.inventory import Inventory, InventoryKind
+from foretell.model.inputs.inventory import Inventory, InventoryKind
 
 BEFORE = """
 resources: [{identifier: a, config: {namespace: x, size: 1}}, {identifier: b}]

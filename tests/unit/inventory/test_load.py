@@ -7,7 +7,7 @@ import pytest
 
 from foretell.errors import InvalidRequest, Problem
 from foretell.inventory.load import LoadedInventory, load_inventory, parse_inventory
-from foretell.model.inventory import CompareSettings, IgnoreEntry
+from foretell.model.inputs.inventory import CompareSettings, IgnoreEntry
 
 INVENTORY = """\
 workspace: shop

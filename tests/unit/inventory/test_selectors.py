@@ -14,7 +14,7 @@ from foretell.inventory.selectors import (
     compile_selector,
     make_matcher,
 )
-from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
 from tests.support.paths import ROOT
 

@@ -9,8 +9,8 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.agent.compare import compare_manifests
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests
 from foretell.kubernetes.sources.error_messages import strip_positions
-from foretell.model.change import Action
-from foretell.model.inventory import CompareSettings, IgnoreEntry
+from foretell.model.inputs.inventory import CompareSettings, IgnoreEntry
+from foretell.model.results.change import Action
 from foretell.testing.agents import agent_tools
 from tests.support.notes import list_notes
 

@@ -6,7 +6,7 @@ from pydantic import create_model
 
 from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
-from foretell.model.inventory import Guesses
+from foretell.model.inputs.inventory import Guesses
 from foretell.testing.agents import make_context, make_side
 
 

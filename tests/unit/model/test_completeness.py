@@ -4,7 +4,7 @@ import pytest
 
 from foretell.engine.outcomes.evaluation import evaluate_response
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import Done, Kind, KindResult
+from foretell.model.results.result import Done, Kind, KindResult
 from foretell.reasons import Consequence, Reason
 from foretell.testing.agents import make_context, make_side
 

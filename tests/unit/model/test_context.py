@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
-from foretell.model.config_merge import merge_config
-from foretell.model.context import AgentRef, DispatchContext, Version
-from foretell.model.inventory import (
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.context import AgentRef, DispatchContext, Version
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
     Environment,
@@ -18,6 +18,8 @@ from foretell.model.inventory import (
     Variable,
     VariableValue,
 )
+from foretell.model.inputs.side_builder import SideBuilder, resolve_variables
+from foretell.model.inputs.target import Target
 from foretell.model.plan import (
     AgentId,
     DeploymentId,
@@ -27,8 +29,6 @@ from foretell.model.plan import (
     ResourceId,
     WorkspaceId,
 )
-from foretell.model.side_builder import SideBuilder, resolve_variables
-from foretell.model.target import Target
 
 keys = st.sampled_from("abc")
 scalars = st.integers(0, 3) | st.lists(st.integers(0, 3), max_size=2) | st.booleans()

@@ -7,10 +7,10 @@ import yaml
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
-from foretell.model.change import Action, Impact, ResourceChange
-from foretell.model.change_summary import assess_change
-from foretell.model.images import list_new_images
-from foretell.model.impact import determine_impact, rank_by_risk
+from foretell.model.results.change import Action, Impact, ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.results.images import list_new_images
+from foretell.model.results.impact import determine_impact, rank_by_risk
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 
 

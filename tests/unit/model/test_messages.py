@@ -3,12 +3,12 @@
 import pytest
 
 from foretell.frozen import replace
-from foretell.model.changed_file import ChangedFile
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.evidence import Evidence
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.result import Done, KindChanges
-from foretell.model.update import Update
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.result import Done, KindChanges
+from foretell.model.results.update import Update
+from foretell.model.status.changed_file import ChangedFile
 from foretell.model.verdict import (
     Denial,
     Rule,

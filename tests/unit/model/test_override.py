@@ -15,10 +15,10 @@ from foretell.model.override import (
     list_overriders,
 )
 from foretell.model.plan import TargetId
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import add_overrides
-from foretell.model.summary import summarize
-from foretell.model.summary_text import describe_overrides
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import add_overrides
+from foretell.model.status.summary import summarize
+from foretell.model.status.summary_text import describe_overrides
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from tests.support.report.random_reports import RandomValues
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from foretell.model.agent_pairs import pair_agents
-from foretell.model.inventory import AgentSpec
+from foretell.model.inputs.agent_pairs import pair_agents
+from foretell.model.inputs.inventory import AgentSpec
 from foretell.model.plan import AgentId
 
 

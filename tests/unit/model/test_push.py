@@ -6,15 +6,15 @@ from hypothesis import strategies as st
 
 from foretell.frozen import replace
 from foretell.model.invocation import Status
-from foretell.model.push import (
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.since_last_push import (
     PlannedCommit,
     PushChanges,
     compare_commits,
     compute_target_digests,
     update_commit_history,
 )
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import TargetState
+from foretell.model.status.state import TargetState
 from tests.support.report.random_reports import RandomValues
 
 FIRST, SECOND, THIRD = "a" * 40, "b" * 40, "c" * 40

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from foretell.frozen import replace
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
-from foretell.model.rollup import (
+from foretell.model.status.rollup import (
     aggregate_agent,
     aggregate_has_changes,
     aggregate_target,
@@ -18,9 +18,9 @@ from foretell.model.rollup import (
     are_settled,
     find_worst_status,
 )
-from foretell.model.selector import suggest_selector
-from foretell.model.state import ResultState
-from foretell.model.summary import LineCounts, summarize
+from foretell.model.status.state import ResultState
+from foretell.model.status.summary import LineCounts, summarize
+from foretell.model.status.target_selector import suggest_selector
 from foretell.report.changes.change_groups import group_by_changes, list_shared_changes
 from foretell.report.markdown.check_text import format_target_text
 from foretell.testing.scripted import make_result

@@ -11,9 +11,7 @@ from hypothesis import strategies as st
 
 from foretell.frozen import replace
 from foretell.inventory.selectors import compile_selector
-from foretell.model.change import Action, ResourceChange
-from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code, needs_comment
-from foretell.model.context import AgentRef
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import (
@@ -26,11 +24,17 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import Kind
-from foretell.model.rollup import aggregate_targets
-from foretell.model.selector import SELECTOR_LIMIT, build_selector, suggest_selector
-from foretell.model.state import InvocationState, ResultState, TargetState
-from foretell.model.summary import (
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import Kind
+from foretell.model.status.conclusion import (
+    Conclusion,
+    choose_conclusion,
+    choose_exit_code,
+    needs_comment,
+)
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import InvocationState, ResultState, TargetState
+from foretell.model.status.summary import (
     ResourceCounts,
     Summary,
     TargetCategory,
@@ -38,7 +42,8 @@ from foretell.model.summary import (
     count_distinct_changes,
     summarize,
 )
-from foretell.model.summary_text import describe_changes, format_summary_line
+from foretell.model.status.summary_text import describe_changes, format_summary_line
+from foretell.model.status.target_selector import SELECTOR_LIMIT, build_selector, suggest_selector
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.text.diff.fields import FieldAction, FieldChange
 from tests.support.report.random_reports import HOSTILE_TEXTS, RandomValues

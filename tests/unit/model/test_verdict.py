@@ -8,12 +8,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.frozen import replace
-from foretell.model.context import AgentRef, DispatchContext, Side, Version
-from foretell.model.inventory import Policy, PolicyRule
+from foretell.model.inputs.context import AgentRef, DispatchContext, Side, Version
+from foretell.model.inputs.inventory import Policy, PolicyRule
 from foretell.model.invocation import Invocation
 from foretell.model.override import Override, OverrideRequirement
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanStatus, TargetId, WorkspaceId
-from foretell.model.result import Kind, KindResult, find_kind_problem
+from foretell.model.results.result import Kind, KindResult, find_kind_problem
 from foretell.model.rule_input import RESERVED_INPUT_KEYS, KindDocument, build_rule_input
 from foretell.model.verdict import (
     Denial,

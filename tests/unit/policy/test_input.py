@@ -5,11 +5,11 @@ import pytest
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare, make_kind_result
-from foretell.model.change import Action, ResourceChange
-from foretell.model.context import AgentRef, DispatchContext, Side, Version
 from foretell.model.digest import Key
+from foretell.model.inputs.context import AgentRef, DispatchContext, Side, Version
 from foretell.model.plan import AgentId, InvocationId, PlanId, WorkspaceId
-from foretell.model.result import Kind, KindResult, PolicySides
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import Kind, KindResult, PolicySides
 from foretell.policy.input import MANIFEST_KINDS, make_policy_input
 
 CONTEXT = DispatchContext(

@@ -5,9 +5,9 @@ from typing import Any
 from foretell.frozen import replace
 from foretell.kubernetes.diff import IgnoreRule, make_kind_result
 from foretell.kubernetes.gitops.compare.comparer import _merge_cluster_results
-from foretell.model.change import Action, Impact
 from foretell.model.digest import Key
-from foretell.model.result import Kind, KindResult
+from foretell.model.results.change import Action, Impact
+from foretell.model.results.result import Kind, KindResult
 from foretell.policy.input import _parse_result
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 import pytest
 
 from foretell.frozen import replace
-from foretell.model.commit import CommitReport
 from foretell.model.override import Override, OverrideRequirement
+from foretell.model.status.commit_report import CommitReport
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file

@@ -5,11 +5,11 @@ from operator import eq
 import pytest
 
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.change_summary import assess_change
 from foretell.model.plan import ResultId
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import TargetState
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import TargetState
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.counts import describe_groups
 from foretell.report.markdown.table import format_table_row

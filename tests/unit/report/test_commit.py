@@ -10,14 +10,14 @@ from foretell.cli.options import Output
 from foretell.cli.output import write_report
 from foretell.frozen import replace
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.commit import CommitReport, Risk
-from foretell.model.conclusion import Conclusion
-from foretell.model.evidence import Evidence
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanStatus, ResultId
-from foretell.model.state import ResultState
-from foretell.model.summary_text import format_target_name
+from foretell.model.results.evidence import Evidence
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.commit_report import CommitReport, Risk
+from foretell.model.status.conclusion import Conclusion
+from foretell.model.status.state import ResultState
+from foretell.model.status.summary_text import format_target_name
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.document.encoding import encode_report
 from foretell.report.markdown.check import make_commit_check, make_plan_check

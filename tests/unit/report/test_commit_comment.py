@@ -10,18 +10,18 @@ from rich.console import Console
 
 from foretell.frozen import replace
 from foretell.kubernetes.findings.cluster import Address
-from foretell.model.change import Action, ResourceChange
-from foretell.model.change_summary import assess_change
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.commit import CommitReport, Risk
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.evidence import Evidence
 from foretell.model.finding import NO_SCHEMA, Check, Finding, Severity
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import ASSUMED
-from foretell.model.state import TargetState
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.results.evidence import Evidence
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.commit_report import CommitReport, Risk
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import ASSUMED
+from foretell.model.status.state import TargetState
 from foretell.model.verdict import Denial, Verdict, VerdictStatus, evaluate_findings
 from foretell.prose import ObjectKey
 from foretell.reasons import Reason

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from foretell.kubernetes.diff.comparison import compare
-from foretell.model.commit import CommitReport
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.markdown.commit import format_commit_comment
 from tests.support.report.golden_plans import Scenario, make_invocation, make_result, make_target
 

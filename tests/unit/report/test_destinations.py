@@ -1,6 +1,6 @@
 """How a report names and counts clusters and stacks."""
 
-from foretell.model.rollup import TargetRollup, aggregate_targets
+from foretell.model.status.rollup import TargetRollup, aggregate_targets
 from foretell.report.changes.destinations import Destinations
 from tests.support.report.golden_plans import ARGO, CLOUD, make_invocation, make_target
 

@@ -4,8 +4,7 @@ import pytest
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff import CompareOptions, compare
-from foretell.model.change import ResourceChange
-from foretell.model.context import AgentRef
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import (
     AgentId,
@@ -15,10 +14,11 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import Kind
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import InvocationState, ResultState, TargetState
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.result import Kind
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import InvocationState, ResultState, TargetState
 from foretell.report.diffs.context import find_results_to_fetch, with_context_lines
 from tests.support.apply_diff import apply_diff
 from tests.support.report.random_reports import RandomValues

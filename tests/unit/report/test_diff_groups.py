@@ -4,10 +4,10 @@ import pytest
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
-from foretell.model.change import Action, ResourceChange
-from foretell.model.change_summary import assess_change
-from foretell.model.rollup import TargetRollup, aggregate_targets
-from foretell.model.summary import ResourceCounts, count_distinct_changes
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.status.rollup import TargetRollup, aggregate_targets
+from foretell.model.status.summary import ResourceCounts, count_distinct_changes
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.sections.object_table import list_table_rows

@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
-from foretell.model.context import AgentRef
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import InvocationState
-from foretell.model.summary import summarize
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import InvocationState
+from foretell.model.status.summary import summarize
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.report.document.encoding import encode, encode_report
 from foretell.report.document.schema import DiffMode

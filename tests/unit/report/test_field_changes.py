@@ -4,12 +4,12 @@ from typing import Any
 
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.helm.values_diff import compare_values
-from foretell.model.change import Impact, ResourceChange
 from foretell.model.digest import Key
-from foretell.model.impact import is_metadata
 from foretell.model.plan import ResultId
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import ResultState
+from foretell.model.results.change import Impact, ResourceChange
+from foretell.model.results.impact import is_metadata
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import ResultState
 from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
 from foretell.report.changes.counts import count_images
 from foretell.report.diffs.diff_groups import group_diffs

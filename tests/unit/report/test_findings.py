@@ -10,21 +10,21 @@ from rich.console import Console
 
 from foretell.engine.coverage.lines import locate_findings
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.commit import CommitReport
-from foretell.model.conclusion import Conclusion
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding, Severity
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import Kind
-from foretell.model.rollup import aggregate_targets
-from foretell.model.state import ResultState, TargetState
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.result import Kind
+from foretell.model.results.version_fields import NewVersions
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.conclusion import Conclusion
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.state import ResultState, TargetState
 from foretell.model.verdict import evaluate_findings
-from foretell.model.versions import NewVersions
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.changes.sentences import format_predicate, list_facts
 from foretell.report.document.encoding import encode_report

@@ -7,11 +7,11 @@ import pytest
 from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.change_summary import assess_change, describe_change
-from foretell.model.commit import CommitReport
-from foretell.model.impact import MINOR_RANK
-from foretell.model.plan_report import PlanReport
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change_summary import assess_change, describe_change
+from foretell.model.results.impact import MINOR_RANK
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.comparison import list_object_diffs

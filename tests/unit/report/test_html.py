@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 from foretell.frozen import replace
 from foretell.kubernetes.diff import Comparison
 from foretell.kubernetes.diff.report import make_target_report
-from foretell.model.change import Action, ResourceChange
-from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
-from foretell.model.summary import Summary
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.summary import Summary
 from foretell.report.html.diff import render_diff
 from foretell.report.html.files import render_plan_file
 from foretell.report.layout import ReportLayout

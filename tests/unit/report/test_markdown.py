@@ -7,13 +7,13 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.commit import CommitReport
-from foretell.model.evidence import Evidence
 from foretell.model.plan import PlanStatus
-from foretell.model.rollup import aggregate_targets
-from foretell.model.summary import TargetCategory, classify_target, summarize
-from foretell.model.summary_text import describe_changes
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.evidence import Evidence
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.summary import TargetCategory, classify_target, summarize
+from foretell.model.status.summary_text import describe_changes
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import format_diff_lines

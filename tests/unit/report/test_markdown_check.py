@@ -7,8 +7,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from foretell.frozen import replace
-from foretell.model.conclusion import Conclusion, choose_conclusion
-from foretell.model.summary import summarize
+from foretell.model.status.conclusion import Conclusion, choose_conclusion
+from foretell.model.status.summary import summarize
 from foretell.report.markdown.budget import compute_fair_share
 from foretell.report.markdown.check import (
     CHECK_LIMIT,

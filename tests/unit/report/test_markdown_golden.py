@@ -11,11 +11,11 @@ import pytest
 from markdown_it import MarkdownIt
 
 from foretell.frozen import replace
-from foretell.model.change import Action
 from foretell.model.invocation import Status
-from foretell.model.rollup import aggregate_targets
-from foretell.model.summary import summarize
-from foretell.model.summary_text import describe_changes, format_summary_line
+from foretell.model.results.change import Action
+from foretell.model.status.rollup import aggregate_targets
+from foretell.model.status.summary import summarize
+from foretell.model.status.summary_text import describe_changes, format_summary_line
 from foretell.report.changes.change_groups import group_by_changes
 from foretell.report.diffs.diff_groups import group_diffs
 from foretell.report.layout import ReportLayout

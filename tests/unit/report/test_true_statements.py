@@ -13,16 +13,16 @@ from random import Random
 import pytest
 
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.change_summary import assess_change
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.commit import CommitReport
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.evidence import Evidence
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.invocation import Status
-from foretell.model.state import TargetState
-from foretell.model.update import Update
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.update import Update
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.state import TargetState
 from foretell.model.verdict import evaluate_findings
 from foretell.prose import ObjectKey, compose
 from foretell.reasons import Reason

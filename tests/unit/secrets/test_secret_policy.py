@@ -9,7 +9,7 @@ import pytest
 
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
-from foretell.model.change import Action
+from foretell.model.results.change import Action
 from foretell.policy.input import make_policy_input
 from foretell.secrets.documents import list_unquoted_parts
 from foretell.secrets.masking import Secrets

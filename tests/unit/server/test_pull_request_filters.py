@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.inventory.repository import make_repository
-from foretell.model.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
 from foretell.model.plan import AgentId, DeploymentId, EnvironmentId, ResourceId
 from foretell.model.pull_request import Forks, PullRequest, PullRequestEvent, PullRequestFilters
 from foretell.server.plans.repository_deployments import find_referring_deployments

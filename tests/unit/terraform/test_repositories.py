@@ -6,7 +6,7 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.model.context import Checkout, Side
+from foretell.model.inputs.context import Checkout, Side
 from foretell.model.plan import CommitRef, PlanId
 from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git import Checkouts

@@ -10,10 +10,10 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.inventory.template import Templates
-from foretell.model.change import Action
-from foretell.model.context import Side
+from foretell.model.inputs.context import Side
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, KindResult, Outcome, Pending
+from foretell.model.results.change import Action
+from foretell.model.results.result import Done, KindResult, Outcome, Pending
 from foretell.testing.agents import (
     AgentCase,
     AgentContract,

@@ -26,10 +26,10 @@ from foretell.errors import AgentError, InvalidRequest
 from foretell.frozen import Frozen
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.locator import InventoryLocator
-from foretell.model.context import AgentRef, Checkout, DispatchContext, Side, Version
-from foretell.model.inventory import Policy
+from foretell.model.inputs.context import AgentRef, Checkout, DispatchContext, Side, Version
+from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import AgentId, InvocationId, PlanId, PlanRequest, WorkspaceId
-from foretell.model.result import Done, KindResult
+from foretell.model.results.result import Done, KindResult
 from foretell.model.verdict import Verdict
 from foretell.planning.local import read_origin
 from foretell.system.settings import Settings

@@ -16,7 +16,7 @@ from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_na
 from foretell.cli.output import write_report
 from foretell.cli.progress import show_progress
 from foretell.errors import AgentError
-from foretell.model.commit import CommitReport
+from foretell.model.status.commit_report import CommitReport
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.settings import Settings, read_settings

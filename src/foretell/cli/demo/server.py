@@ -17,11 +17,11 @@ from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import LoadedInventory, load_inventory
 from foretell.inventory.selectors import make_matcher
-from foretell.model.context import Deployed, Version
-from foretell.model.inventory import InventoryKind
+from foretell.model.inputs.context import Deployed, Version
+from foretell.model.inputs.inventory import InventoryKind
+from foretell.model.inputs.target import select_inventory_targets
 from foretell.model.plan import PlanRequest, WorkspaceId, make_page_path
 from foretell.model.roles import Role
-from foretell.model.target import select_inventory_targets
 from foretell.system.settings import Settings
 
 if TYPE_CHECKING:

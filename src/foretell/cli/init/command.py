@@ -22,8 +22,8 @@ from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
 from foretell.inventory.locator import InventoryLocator
-from foretell.model.commit import CommitReport
-from foretell.model.summary_text import format_target_name
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.summary_text import format_target_name
 from foretell.planning.example_change import choose_example_change
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions

@@ -28,13 +28,13 @@ from foretell.cli.options import (
 )
 from foretell.cli.plan.modes import PlanMode, select_mode
 from foretell.frozen import Frozen
-from foretell.model.conclusion import EXIT_BLOCKED, EXIT_ERROR
 from foretell.model.delivery import DeliveryStatus, ReportDelivery
+from foretell.model.status.conclusion import EXIT_BLOCKED, EXIT_ERROR
 from foretell.system.tree import WORKTREE
 
 if TYPE_CHECKING:
     from foretell.cli.plan.remote import RemotePlanOptions
-    from foretell.model.commit import CommitReport
+    from foretell.model.status.commit_report import CommitReport
     from foretell.planning.options import LocalPlanOptions, ResultsCallback
 
 

@@ -14,7 +14,7 @@ import typer
 
 from foretell.cli.local_plan import run_locally
 from foretell.errors import InvalidRequest
-from foretell.model.commit import CommitReport
+from foretell.model.status.commit_report import CommitReport
 from foretell.planning.options import LocalPlanOptions, PlanObserver, ResultsCallback
 from foretell.system.isolation.sandbox import FunctionSandbox
 from foretell.system.settings import Settings, make_agent_settings, read_settings

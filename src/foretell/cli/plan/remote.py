@@ -9,10 +9,10 @@ from foretell.cli.options import Server
 from foretell.cli.stored_plan import apply_context_lines
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
-from foretell.model.commit import CommitReport
 from foretell.model.delivery import DeliveryStatus
 from foretell.model.plan import CommitRef
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.planning.options import ProgressCallback
 from foretell.report.document.schema import DiffMode
 from foretell.system.ids import new_id

@@ -10,7 +10,7 @@ from foretell.cli.repository import add_discovered_items, find_default_files
 from foretell.engine.agent.registry import has_plugin_agents
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DEFAULT_FILE
-from foretell.model.inventory import Inventory
+from foretell.model.inputs.inventory import Inventory
 from foretell.policy.local_files import find_standalone_rules
 from foretell.policy.opa import Opa
 from foretell.system.settings import read_settings

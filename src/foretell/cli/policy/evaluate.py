@@ -23,7 +23,7 @@ from foretell.cli.policy.arguments import Files, TargetOption, make_opa, read_in
 from foretell.cli.policy.inputs import PlanRef, fetch_policy_inputs
 from foretell.engine.outcomes.rules import evaluate_rules
 from foretell.inventory.selectors import make_matcher
-from foretell.model.inventory import Policy
+from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import PlanId
 from foretell.model.verdict import Verdict, VerdictStatus, find_rules, make_errored_verdicts
 from foretell.policy.local_files import read_standalone_policies

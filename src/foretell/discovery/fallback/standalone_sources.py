@@ -17,9 +17,9 @@ from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RevisionIndex
 from foretell.model.diagnostic import Assumption, AssumptionKind
-from foretell.model.inventory import Guesses
+from foretell.model.inputs.inventory import Guesses
 from foretell.model.names import TargetNames
-from foretell.model.rollup import ASSUMED
+from foretell.model.status.rollup import ASSUMED
 from foretell.prose import Text
 
 _MAX_TARGETS = 200

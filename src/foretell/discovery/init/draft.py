@@ -45,7 +45,7 @@ from foretell.kubernetes.releases.ci_commands import list_helm_commands
 from foretell.kubernetes.releases.command_parser import UNKNOWN_TEXT, HelmCommand
 from foretell.kubernetes.sources.files.both_revisions import BASE, RepositoryFiles, is_within
 from foretell.kubernetes.sources.set_values import is_named_like_switch
-from foretell.model.secret_reference import read_secret_reference
+from foretell.model.inputs.secret_reference import read_secret_reference
 from foretell.secrets.masking import Secrets
 from foretell.text.nested import get_field
 from foretell.text.paths import join

@@ -13,7 +13,7 @@ from foretell.discovery.init.draft import Draft, DraftRelease, draft_list
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.terraform.list_writer import format_listed_path
-from foretell.model.secret_reference import find_secret_references
+from foretell.model.inputs.secret_reference import find_secret_references
 from foretell.text.invisible import escape_invisible
 from foretell.text.nested import map_strings
 from foretell.text.yaml.compact import format_flow, format_pair

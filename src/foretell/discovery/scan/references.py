@@ -15,7 +15,7 @@ from contextlib import suppress
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
-from foretell.model.revision import is_pinned
+from foretell.model.inputs.revision import is_pinned
 from foretell.text.nested import find_maps, get_field, get_maps
 from foretell.text.yaml import dump, load_documents
 

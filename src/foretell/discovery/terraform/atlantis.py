@@ -34,7 +34,7 @@ from foretell.errors import InvalidRequest, NotRenderable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.argocd.patterns import matches_path
 from foretell.kubernetes.sources.files.both_revisions import RevisionTree
-from foretell.model.secret_reference import read_secret_reference
+from foretell.model.inputs.secret_reference import read_secret_reference
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILES
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE

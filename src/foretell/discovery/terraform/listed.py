@@ -34,8 +34,8 @@ from foretell.inventory.load.schema import (
     StackPathModel,
 )
 from foretell.inventory.template import render_in_process
-from foretell.model.config_merge import merge_config
-from foretell.model.secret_reference import find_secret_references
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.secret_reference import find_secret_references
 from foretell.text.globs import has_wildcard
 from foretell.text.paths import join
 from foretell.text.wording import join_names

@@ -22,9 +22,9 @@ from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.inventory.secrets import ResolvedValue
 from foretell.inventory.validation import FieldError, describe_field_errors
-from foretell.model.context import Side
+from foretell.model.inputs.context import Side
+from foretell.model.inputs.secret_reference import read_secret_reference
 from foretell.model.plan import JsonObject, WorkspaceId
-from foretell.model.secret_reference import read_secret_reference
 from foretell.system.target_secrets import add_target_secrets
 from foretell.text.nested import get_field
 

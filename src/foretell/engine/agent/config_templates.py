@@ -25,8 +25,8 @@ from foretell.engine.agent.protected_fields import get_trusted_variables, is_pro
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.inventory.secrets import ResolvedValue
-from foretell.model.config_merge import merge_config
-from foretell.model.context import Side
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.context import Side
 from foretell.model.plan import JsonObject, WorkspaceId
 from foretell.text.nested import map_strings
 

@@ -3,7 +3,7 @@
 import asyncio
 
 from foretell.frozen import replace
-from foretell.model.result import Done, KindResult
+from foretell.model.results.result import Done, KindResult
 from foretell.text.diff.unified import diff_texts
 
 

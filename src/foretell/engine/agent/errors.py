@@ -17,7 +17,7 @@ from foretell.errors import (
     RevisionNotFound,
 )
 from foretell.frozen import replace
-from foretell.model.result import Done, Outcome, Pending, Unsupported
+from foretell.model.results.result import Done, Outcome, Pending, Unsupported
 from foretell.prose import Mask
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames

@@ -17,11 +17,11 @@ from foretell.engine.agent.errors import mask_errors, mask_outcome
 from foretell.inventory.load.agent_checks import describe_load_error
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
-from foretell.model.context import DispatchContext
-from foretell.model.inventory import TYPES_WITHOUT_PLAN
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import TYPES_WITHOUT_PLAN
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Outcome
+from foretell.model.results.result import Done, Outcome
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock

@@ -20,8 +20,8 @@ from urllib.parse import quote
 from foretell.errors import AgentRejected
 from foretell.inventory.secrets import MaskedSecret, ResolvedValue, SecretResolver
 from foretell.model.digest import MIN_KEY_BYTES, derive_key, digest_with_key
+from foretell.model.inputs.secret_reference import PLACEHOLDER, read_secret_reference
 from foretell.model.plan import JsonObject, WorkspaceId
-from foretell.model.secret_reference import PLACEHOLDER, read_secret_reference
 from foretell.text.nested import map_strings
 
 _CONNECTION_MARKER = "secret"

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.model.context import Side, Version
+from foretell.model.inputs.context import Side, Version
 from foretell.model.plan import JsonObject
 
 _PROBE_VERSION: Final = Version("")

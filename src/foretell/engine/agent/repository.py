@@ -10,10 +10,10 @@ from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import InvalidRequest
 from foretell.frozen import asdict, replace
-from foretell.model.context import Checkout, DispatchContext, Revisions, Side
-from foretell.model.inventory import Deployment, RepositorySettings
+from foretell.model.inputs.context import Checkout, DispatchContext, Revisions, Side
+from foretell.model.inputs.inventory import Deployment, RepositorySettings
+from foretell.model.inputs.secret_reference import reject_secret_references
 from foretell.model.plan import JsonObject
-from foretell.model.secret_reference import reject_secret_references
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.tool_log import wait_for_git
 from foretell.text.wording import join_names

@@ -31,12 +31,12 @@ from foretell.engine.coverage.inputs import (
 from foretell.engine.coverage.readers import ReaderIndex, TargetReader
 from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
-from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.invocation import Status
 from foretell.model.plan import TargetId
-from foretell.model.plan_report import PlanReport
-from foretell.model.update import Update
-from foretell.model.versions import list_new_dependencies
+from foretell.model.results.update import Update
+from foretell.model.results.version_fields import list_new_dependencies
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.plan_report import PlanReport
 from foretell.policy.suite_files import is_example_of, is_rule_file, read_example
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.paths import list_parents

@@ -19,9 +19,9 @@ from fnmatch import fnmatchcase
 
 from foretell.engine.coverage.inputs import ComparedFiles
 from foretell.inventory.repository import READS_LABEL
-from foretell.model.config_merge import merge_config
-from foretell.model.context import TERRAFORM_AGENTS, Side
-from foretell.model.inventory import AgentSpec, Deployment, Environment, Resource
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.context import TERRAFORM_AGENTS, Side
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Resource
 from foretell.model.plan import JsonObject
 from foretell.text.nested import find_strings, get_field, map_strings
 from foretell.text.paths import list_parents

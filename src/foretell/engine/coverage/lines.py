@@ -18,9 +18,9 @@ from typing import NamedTuple
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.model.changed_file import ChangedFile
 from foretell.model.finding import Finding, Severity
-from foretell.model.rollup import TargetRollup, pair_findings_with_files
+from foretell.model.status.changed_file import ChangedFile
+from foretell.model.status.rollup import TargetRollup, pair_findings_with_files
 from foretell.system.tree import safe_join
 from foretell.text.diff.fields import FieldChange, read_path
 from foretell.text.yaml.lines import ManifestLines

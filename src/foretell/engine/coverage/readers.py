@@ -21,10 +21,10 @@ from foretell.engine.coverage.inputs import (
     InputType,
 )
 from foretell.engine.planned import PlanInputs
-from foretell.model.inventory import Deployment, Inventory, Resource
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import AgentRollup
-from foretell.model.state import TargetState
+from foretell.model.inputs.inventory import Deployment, Inventory, Resource
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import AgentRollup
+from foretell.model.status.state import TargetState
 
 
 @dataclass(frozen=True)

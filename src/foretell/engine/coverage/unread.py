@@ -10,10 +10,10 @@ from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.config_paths import find_side_paths
 from foretell.engine.coverage.inputs import InputType, may_be_input
 from foretell.frozen import replace
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.context import DispatchContext
-from foretell.model.inventory import Policy
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import UnreadFile
+from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.system.reads import Changes
 from foretell.text.globs import matches_any
 from foretell.text.paths import list_parents

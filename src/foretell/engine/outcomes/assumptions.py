@@ -22,7 +22,6 @@ from collections.abc import Iterable
 from foretell.engine.outcomes.source_notes import diagnose_sources
 from foretell.engine.planned import FinalStatus
 from foretell.frozen import replace
-from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import (
     Assumption,
     AssumptionKind,
@@ -31,9 +30,10 @@ from foretell.model.diagnostic import (
     is_unknown,
 )
 from foretell.model.finding import Check, Finding, Severity, sort_findings
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.invocation import Status
-from foretell.model.result import Done, Kind, KindResult
-from foretell.model.state import CRASH_REASONS
+from foretell.model.results.result import Done, Kind, KindResult
+from foretell.model.status.state import CRASH_REASONS
 from foretell.prose import Text, compose
 from foretell.reasons import Reason
 

@@ -12,11 +12,11 @@ that the pull request doesn't make:
 
 from foretell.engine.agent.interface import Agent
 from foretell.frozen import replace
-from foretell.model.baseline import Baseline, ComparedRevisions
-from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import VALUES, Done
-from foretell.model.revision import is_same_commit
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.revision import is_same_commit
+from foretell.model.results.baseline import Baseline, ComparedRevisions
+from foretell.model.results.result import VALUES, Done
 from foretell.reasons import Reason
 from foretell.text.wording import abbreviate_hashes
 

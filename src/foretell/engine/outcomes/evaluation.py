@@ -14,13 +14,13 @@ from foretell.engine.outcomes.rule_selection import find_environment
 from foretell.engine.outcomes.rules import PolicyGate
 from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.frozen import Frozen, replace
-from foretell.model.context import ApplicationResource, DispatchContext
-from foretell.model.evidence import TARGET_ENVIRONMENT
 from foretell.model.finding import Amendment, sort_findings
-from foretell.model.inventory import Policy
+from foretell.model.inputs.context import ApplicationResource, DispatchContext
+from foretell.model.inputs.inventory import Policy
 from foretell.model.names import TargetNames
 from foretell.model.plan import ResourceId
-from foretell.model.result import Done, require_proof_of_no_changes
+from foretell.model.results.evidence import TARGET_ENVIRONMENT
+from foretell.model.results.result import Done, require_proof_of_no_changes
 from foretell.model.verdict import Verdict, evaluate_findings
 from foretell.system.ids import derive_id
 

@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
 from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors, make_matcher
-from foretell.model.context import ComparisonMode, DispatchContext, TargetIdentity
-from foretell.model.evidence import TARGET_ENVIRONMENT
-from foretell.model.inventory import Environment, Policy
+from foretell.model.inputs.context import ComparisonMode, DispatchContext, TargetIdentity
+from foretell.model.inputs.inventory import Environment, Policy
+from foretell.model.inputs.target import SelectorMatcher
 from foretell.model.plan import EnvironmentId, JsonObject
-from foretell.model.target import SelectorMatcher
+from foretell.model.results.evidence import TARGET_ENVIRONMENT
 from foretell.model.verdict import (
     Rule,
     Verdict,

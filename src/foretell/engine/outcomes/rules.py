@@ -19,11 +19,11 @@ from foretell.engine.planned import FinalStatus, PlannedApplication
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen, replace
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import ComparisonMode, DispatchContext, Side, TargetIdentity
-from foretell.model.inventory import Policy
+from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side, TargetIdentity
+from foretell.model.inputs.inventory import Policy
 from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, KindResult
+from foretell.model.results.result import Done, KindResult
 from foretell.model.verdict import (
     Denial,
     Rule,

@@ -10,8 +10,8 @@ Each function needs at least one deployer.
 from collections.abc import Sequence
 
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.evidence import SourceUse
-from foretell.model.revision import is_pinned
+from foretell.model.inputs.revision import is_pinned
+from foretell.model.results.evidence import SourceUse
 from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.text.wording import join_names

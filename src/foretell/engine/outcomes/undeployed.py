@@ -20,14 +20,14 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, Agents
 from foretell.engine.planned import FinalStatus
 from foretell.errors import AgentError, ForetellError
 from foretell.frozen import replace
-from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic, assess_completeness, is_unknown
 from foretell.model.finding import Severity
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.revision import is_same_commit, make_merge_base_side
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import PlanReason, PlanStatus
-from foretell.model.result import UNRENDERED, Done, KindResult
-from foretell.model.revision import is_same_commit, make_merge_base_side
-from foretell.model.state import TEMPORARY_REASONS
+from foretell.model.results.result import UNRENDERED, Done, KindResult
+from foretell.model.status.state import TEMPORARY_REASONS
 from foretell.reasons import Consequence, Reason
 from foretell.system.quiet import get_log
 from foretell.system.target_secrets import collect_target_secrets

@@ -14,8 +14,8 @@ from foretell.engine.targets.request_config import check_request_config
 from foretell.engine.targets.snapshots import SnapshotKeys, collect_snapshot_keys
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
-from foretell.model.config_merge import merge_config
-from foretell.model.inventory import AgentSpec, Deployment
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.inventory import AgentSpec, Deployment
 from foretell.model.plan import Plan, PlanRequest
 
 

@@ -21,13 +21,18 @@ from contextlib import suppress
 from foretell.engine.targets.template_inputs import ANY_VERSION, with_template_inputs
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, asdict, replace
-from foretell.model.context import Side
 from foretell.model.digest import digest
-from foretell.model.inventory import AgentSpec, Inventory
+from foretell.model.inputs.context import Side
+from foretell.model.inputs.inventory import AgentSpec, Inventory
+from foretell.model.inputs.secret_reference import find_secret_references, read_secret_reference
+from foretell.model.inputs.side_builder import SideBuilder
+from foretell.model.inputs.target import (
+    SelectorMatcher,
+    Target,
+    select_agents,
+    select_inventory_targets,
+)
 from foretell.model.plan import JsonObject, PlanRequest
-from foretell.model.secret_reference import find_secret_references, read_secret_reference
-from foretell.model.side_builder import SideBuilder
-from foretell.model.target import SelectorMatcher, Target, select_agents, select_inventory_targets
 from foretell.text.nested import find_maps, find_strings, get_field
 from foretell.text.urls import to_git_syntax
 from foretell.text.wording import join_names

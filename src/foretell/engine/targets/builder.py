@@ -25,9 +25,9 @@ from foretell.engine.targets.revisions import InventoryRevision, TargetKey, Targ
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import ApplicationResource
+from foretell.model.inputs.context import ApplicationResource
+from foretell.model.inputs.target import PART_OF, SelectorMatcher, Target
 from foretell.model.plan import Plan, PlanRequest, TargetId
-from foretell.model.target import PART_OF, SelectorMatcher, Target
 from foretell.system.ids import new_id
 
 MAX_REPOSITORY_TARGETS = 10_000

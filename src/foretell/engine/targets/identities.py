@@ -10,10 +10,10 @@ from collections.abc import Iterable, Sequence
 
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
-from foretell.model.context import AgentRef, TargetIdentity
-from foretell.model.inventory import Deployment, Environment, Inventory, Resource
+from foretell.model.inputs.context import AgentRef, TargetIdentity
+from foretell.model.inputs.inventory import Deployment, Environment, Inventory, Resource
+from foretell.model.inputs.target import SelectorMatcher, Target, select_targets
 from foretell.model.plan import PlanRequest
-from foretell.model.target import SelectorMatcher, Target, select_targets
 
 
 class TargetIdentities:

@@ -25,14 +25,21 @@ from foretell.engine.targets.revisions import RevisionTarget, TargetPair
 from foretell.engine.targets.snapshots import CurrentSide, build_recorded_side
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.frozen import replace
-from foretell.model.agent_pairs import AgentPair
-from foretell.model.context import AgentRef, DispatchContext, Revisions, Side, Version, make_version
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inventory import AgentSpec
+from foretell.model.inputs.agent_pairs import AgentPair
+from foretell.model.inputs.context import (
+    AgentRef,
+    DispatchContext,
+    Revisions,
+    Side,
+    Version,
+    make_version,
+)
+from foretell.model.inputs.inventory import AgentSpec
+from foretell.model.inputs.revision import is_plain_commit, make_merge_base_side, selects_revision
+from foretell.model.inputs.target import SelectorMatcher
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId, InvocationId, Plan
-from foretell.model.revision import is_plain_commit, make_merge_base_side, selects_revision
-from foretell.model.target import SelectorMatcher
 from foretell.system.ids import new_id
 from foretell.system.reads import Changes
 

@@ -12,16 +12,16 @@ from foretell.engine.agent.interface import Agents
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.inventory.selectors import Selectors
-from foretell.model.config_merge import merge_config
-from foretell.model.inventory import AgentSpec, Deployment, Inventory
-from foretell.model.plan import DeploymentId, PlanRequest
-from foretell.model.target import (
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Inventory
+from foretell.model.inputs.target import (
     SelectorMatcher,
     Target,
     TargetIds,
     select_agents,
     select_inventory_targets,
 )
+from foretell.model.plan import DeploymentId, PlanRequest
 
 _RecordReaders = Mapping[DeploymentId, Sequence[AgentSpec]]
 """For each deployment, the job agents that would compare with a recorded version."""

@@ -2,9 +2,9 @@
 
 from foretell.engine.agent.interface import Agents
 from foretell.errors import InvalidRequest, Problem
-from foretell.model.inventory import AgentSpec, Deployment, Inventory
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Inventory
+from foretell.model.inputs.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.model.plan import JsonObject, PlanRequest
-from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
 
 
 def check_request_config(config: JsonObject, spec: AgentSpec, agents: Agents) -> None:

@@ -7,13 +7,18 @@ from collections.abc import Sequence
 
 from foretell.engine.targets.template_inputs import ANY_VERSION, digest_config
 from foretell.frozen import Frozen
-from foretell.model.agent_pairs import AgentPair, pair_agents
-from foretell.model.context import Checkout
-from foretell.model.inventory import AgentSpec, Deployment, Inventory
+from foretell.model.inputs.agent_pairs import AgentPair, pair_agents
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Inventory
+from foretell.model.inputs.side_builder import SideBuilder, list_argo_clusters
+from foretell.model.inputs.target import (
+    SelectorMatcher,
+    Target,
+    select_agents,
+    select_inventory_targets,
+)
 from foretell.model.plan import PlanRequest
-from foretell.model.side_builder import SideBuilder, list_argo_clusters
 from foretell.model.sides import Sides
-from foretell.model.target import SelectorMatcher, Target, select_agents, select_inventory_targets
 
 TargetKey = tuple[str, str]
 """`Target.key`: the environment's name and the resource's identifier."""

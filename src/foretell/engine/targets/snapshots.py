@@ -24,20 +24,20 @@ from foretell.engine.agent.interface import Agents
 from foretell.engine.targets.revisions import InventoryRevision, RevisionTarget
 from foretell.engine.targets.template_inputs import with_template_inputs
 from foretell.frozen import Frozen, replace
-from foretell.model.agent_pairs import pair_agents
-from foretell.model.config_merge import merge_config
-from foretell.model.context import Deployed, InventorySnapshot, Side
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.inventory import AgentSpec, Deployment, Inventory
-from foretell.model.plan import JsonObject
-from foretell.model.secret_reference import (
+from foretell.model.inputs.agent_pairs import pair_agents
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.context import Deployed, InventorySnapshot, Side
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Inventory
+from foretell.model.inputs.secret_reference import (
     SecretReference,
     find_secret_references,
     read_secret_reference,
 )
-from foretell.model.side_builder import resolve_variables
-from foretell.model.target import SelectorMatcher, Target, TargetIds
+from foretell.model.inputs.side_builder import resolve_variables
+from foretell.model.inputs.target import SelectorMatcher, Target, TargetIds
+from foretell.model.plan import JsonObject
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, map_strings
 from foretell.text.urls import remove_credentials

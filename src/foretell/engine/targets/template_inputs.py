@@ -10,8 +10,8 @@ import re
 from collections.abc import Mapping
 
 from foretell.frozen import asdict, replace
-from foretell.model.context import Side, Version
 from foretell.model.digest import digest
+from foretell.model.inputs.context import Side, Version
 from foretell.text.nested import find_strings
 
 ANY_VERSION = Version("")

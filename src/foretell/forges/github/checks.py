@@ -20,8 +20,8 @@ from foretell.errors import NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.frozen import Frozen, replace
-from foretell.model.conclusion import Conclusion
 from foretell.model.digest import digest
+from foretell.model.status.conclusion import Conclusion
 from foretell.report.markdown.annotations import Annotation
 from foretell.report.markdown.check import (
     DESCRIPTION_LIMIT,

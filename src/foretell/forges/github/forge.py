@@ -17,11 +17,11 @@ from foretell.forges.github.client import Github
 from foretell.forges.github.events import parse_pull_request, parse_queue_branch
 from foretell.forges.github.history import has_write_access
 from foretell.frozen import Frozen
-from foretell.model.context import TargetBranch
 from foretell.model.digest import digest
+from foretell.model.inputs.context import TargetBranch
+from foretell.model.inputs.revision import is_same_commit
 from foretell.model.plan import CommitRef
 from foretell.model.pull_request import PullRequest, QueueEntry
-from foretell.model.revision import is_same_commit
 from foretell.system.git.checkouts import FULL_SHA
 
 MAX_LISTED_FILES = 3000

@@ -14,8 +14,8 @@ from foretell.forges.gitlab.history import GitlabHistory
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import CiJob, CiSystem, JobTrigger, require_env
 from foretell.frozen import Frozen
-from foretell.model.conclusion import Conclusion
 from foretell.model.plan import CommitRef
+from foretell.model.status.conclusion import Conclusion
 from foretell.report.markdown.check import CheckContent
 from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.network import UNRESTRICTED

@@ -18,8 +18,8 @@ from foretell.inventory.load.check import TargetsBySlug
 from foretell.inventory.load.parsed import ParsedInventory, get_slug
 from foretell.inventory.load.source_file import KeyPath, SourceFile
 from foretell.inventory.validation import FieldError, suggest
-from foretell.model.config_merge import merge_config
-from foretell.model.inventory import TYPES_WITHOUT_PLAN, AgentSpec, Inventory
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.inventory import TYPES_WITHOUT_PLAN, AgentSpec, Inventory
 from foretell.model.plan import JsonObject
 
 

@@ -1,7 +1,7 @@
 """Convert validated inventory files to an `Inventory`, the form that the rest of Foretell uses.
 
 Each `_build_*` function copies one pydantic model of `schema.py` into a class of
-`model/inventory.py`, and fills in ids and defaults. `errors.py` has already checked the rule files.
+`model/inputs/inventory.py`, and fills in ids and defaults. `errors.py` has already checked the rule files.
 """
 
 from collections.abc import Iterable
@@ -21,7 +21,7 @@ from foretell.inventory.load.schema import (
     VariableModel,
 )
 from foretell.inventory.load.source_file import SourceFile
-from foretell.model.inventory import (
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
     Environment,

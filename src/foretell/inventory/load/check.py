@@ -17,9 +17,15 @@ from foretell.inventory.selectors import (
     make_matcher,
 )
 from foretell.inventory.template import find_undefined_template_keys
-from foretell.model.inventory import AgentSpec, Deployment, Inventory, Policy
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Inventory, Policy
+from foretell.model.inputs.target import (
+    PART_OF,
+    SelectorMatcher,
+    Target,
+    select_agents,
+    select_targets,
+)
 from foretell.model.plan import PlanRequest
-from foretell.model.target import PART_OF, SelectorMatcher, Target, select_agents, select_targets
 
 _VERSION_KEYS = frozenset(("tag", "name", "config", "metadata"))
 

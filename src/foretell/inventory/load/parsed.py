@@ -19,10 +19,10 @@ from foretell.inventory.load.schema import (
     VariableModel,
 )
 from foretell.inventory.load.source_file import KeyPath, SourceFile
-from foretell.model.approvers import ApproverRule
-from foretell.model.destroy import DestroyEntry
 from foretell.model.finding import Severity
-from foretell.model.inventory import (
+from foretell.model.inputs.approvers import ApproverRule
+from foretell.model.inputs.destroy import DestroyEntry
+from foretell.model.inputs.inventory import (
     COMPARE_ALL,
     CompareSettings,
 )

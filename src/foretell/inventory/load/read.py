@@ -36,9 +36,9 @@ from foretell.inventory.load.schema import (
 )
 from foretell.inventory.load.schema_errors import validate_files
 from foretell.inventory.load.source_file import SourceFile, parse_source_file
-from foretell.model.approvers import ApproverRule
-from foretell.model.destroy import DestroyEntry
-from foretell.model.inventory import COMPARE_ALL, CompareSettings, Guesses, Inventory
+from foretell.model.inputs.approvers import ApproverRule
+from foretell.model.inputs.destroy import DestroyEntry
+from foretell.model.inputs.inventory import COMPARE_ALL, CompareSettings, Guesses, Inventory
 from foretell.system.isolation.sandbox import Isolation, reject_expensive_input
 
 DEFAULT_WORKSPACE = "default"

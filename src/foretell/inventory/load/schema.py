@@ -33,10 +33,10 @@ from pydantic import (
 from pydantic_core import InitErrorDetails, PydanticCustomError
 
 from foretell.inventory.validation import STRICT, Duration, suggest
-from foretell.model.approvers import ApproverRule
-from foretell.model.destroy import DestroyEntry
 from foretell.model.finding import Check
-from foretell.model.inventory import IgnoreEntry
+from foretell.model.inputs.approvers import ApproverRule
+from foretell.model.inputs.destroy import DestroyEntry
+from foretell.model.inputs.inventory import IgnoreEntry
 from foretell.model.verdict import FINDINGS_POLICY
 from foretell.text.durations import format_duration
 from foretell.text.globs import compile_path_pattern, has_wildcard

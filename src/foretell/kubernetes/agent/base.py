@@ -37,12 +37,12 @@ from foretell.kubernetes.agent.manifests import (
     Manifests,
 )
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
-from foretell.model.context import ComparisonMode, DispatchContext, Side, Version
 from foretell.model.diagnostic import Diagnostic, describe_new_errors
+from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side, Version
+from foretell.model.inputs.revision import is_plain_commit, is_same_commit
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done, KindResult, Outcome, require_proof_of_no_changes
-from foretell.model.revision import is_plain_commit, is_same_commit
-from foretell.model.state import TEMPORARY_REASONS
+from foretell.model.results.result import Done, KindResult, Outcome, require_proof_of_no_changes
+from foretell.model.status.state import TEMPORARY_REASONS
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer

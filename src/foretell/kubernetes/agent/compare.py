@@ -31,10 +31,10 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplicati
 from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules, open_compare_options
 from foretell.kubernetes.objects.identity import format_title
-from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import Key, derive_key_with_id
-from foretell.model.result import Done
+from foretell.model.inputs.context import ComparisonMode, DispatchContext
+from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns

@@ -18,8 +18,8 @@ from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.objects.identity import Identity
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.inventory import CompareSettings
-from foretell.model.result import Kind, KindResult
+from foretell.model.inputs.inventory import CompareSettings
+from foretell.model.results.result import Kind, KindResult
 from foretell.prose import ObjectKey
 
 MANIFEST = Kind("manifest")

@@ -35,7 +35,7 @@ from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec
 from foretell.kubernetes.sources.steps import StepContext
-from foretell.model.config_merge import merge_config
+from foretell.model.inputs.config_merge import merge_config
 from foretell.prose import compose
 from foretell.reasons import Reason
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from foretell.kubernetes.deployers.releases import DeployerRules, ReleaseObjects, ReleaseSetting
 from foretell.kubernetes.objects.identity import format_title
-from foretell.model.change import Effect
+from foretell.model.results.change import Effect
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -15,8 +15,8 @@ from foretell.kubernetes.deployers.chart_versions import (
 )
 from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.objects.identity import format_title
-from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.results.change import Action, ResourceChange
 from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.text.versions import is_image_update, is_minor_update

@@ -14,7 +14,7 @@ from foretell.kubernetes.objects.identity import (
     read_crd_scopes,
     read_group_kind,
 )
-from foretell.model.change import Effect
+from foretell.model.results.change import Effect
 
 
 class DeletedScope(Frozen):

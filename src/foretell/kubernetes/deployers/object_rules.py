@@ -11,7 +11,7 @@ from functools import partial
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.releases import CrdPolicy, DeployerRules, DeployTool
 from foretell.kubernetes.objects.identity import CRD, NAMESPACE, KubeObject, read_group_kind
-from foretell.model.change import INSTALL_ONLY
+from foretell.model.results.change import INSTALL_ONLY
 from foretell.text.nested import find_strings, get_map
 
 _HELM_HOOK = "helm.sh/hook"

@@ -32,8 +32,14 @@ from foretell.kubernetes.objects.identity import (
 )
 from foretell.kubernetes.objects.immutable_fields import find_immutable_changes
 from foretell.kubernetes.objects.quantities import normalize_quantities
-from foretell.model.change import DEPLOYER_KINDS, REENCRYPTED, Action, Impact, ResourceChange
-from foretell.model.change_summary import assess_change
+from foretell.model.results.change import (
+    DEPLOYER_KINDS,
+    REENCRYPTED,
+    Action,
+    Impact,
+    ResourceChange,
+)
+from foretell.model.results.change_summary import assess_change
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.secret_manifests import is_secret_manifest

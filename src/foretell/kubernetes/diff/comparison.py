@@ -18,11 +18,11 @@ from foretell.kubernetes.diff.variants import make_variant
 from foretell.kubernetes.objects.documents import ManifestInput
 from foretell.kubernetes.objects.identity import Identity, KubeObject, summarize_titles
 from foretell.kubernetes.objects.secret_values import list_hidden_keys
-from foretell.model.change import Action, Effect, ResourceChange
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.digest import Key, digest_with_key
-from foretell.model.impact import raise_impact
-from foretell.model.result import ChangeValues, Kind, KindResult, Unmasked
+from foretell.model.results.change import Action, Effect, ResourceChange
+from foretell.model.results.impact import raise_impact
+from foretell.model.results.result import ChangeValues, Kind, KindResult, Unmasked
 from foretell.prose import Text, compose
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets

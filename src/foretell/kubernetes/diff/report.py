@@ -4,9 +4,9 @@ from foretell.kubernetes.diff import Comparison
 from foretell.model.finding import Finding
 from foretell.model.invocation import Status
 from foretell.model.plan import ResultId
-from foretell.model.result import Kind
-from foretell.model.rollup import make_unnamed_target
-from foretell.model.state import ResultState
+from foretell.model.results.result import Kind
+from foretell.model.status.rollup import make_unnamed_target
+from foretell.model.status.state import ResultState
 from foretell.report.comparison import TargetReport
 
 

@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from foretell.kubernetes.diff.randomness.unstable_fields import find_unstable_values
 from foretell.kubernetes.objects.identity import Identity, KubeObject, Objects, read_hook_phases
 from foretell.kubernetes.objects.secret_values import list_hidden_keys
-from foretell.model.change import Action, ResourceChange
-from foretell.model.change_summary import assess_change
-from foretell.model.result import ChangeValues, ObjectVariant
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.results.result import ChangeValues, ObjectVariant
 from foretell.text.diff.fields import LocatedValue, find_field_changes
 from foretell.text.nested import is_equal, replace_at
 

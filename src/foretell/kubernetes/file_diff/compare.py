@@ -15,7 +15,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplicati
 from foretell.kubernetes.findings.collect import Review, collect_findings
 from foretell.kubernetes.ignore_rules import IgnoreRules
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.inventory import CompareSettings
+from foretell.model.inputs.inventory import CompareSettings
 from foretell.report.comparison import TargetReport
 from foretell.system.api_server import ApiServers
 from foretell.system.git import Checkouts

@@ -35,10 +35,10 @@ from foretell.kubernetes.objects.identity import (
 )
 from foretell.kubernetes.objects.manifests import Manifest
 from foretell.kubernetes.objects.normalize import Normalizer
-from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Severity
-from foretell.model.inventory import COMPARE_ALL, CompareSettings
-from foretell.model.result import Unmasked
+from foretell.model.inputs.inventory import COMPARE_ALL, CompareSettings
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.result import Unmasked
 from foretell.prose import ObjectKey, Text, compose, join_facts
 from foretell.text.nested import FieldPath, get_at, get_field, get_map
 

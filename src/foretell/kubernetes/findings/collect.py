@@ -26,10 +26,10 @@ from foretell.kubernetes.findings.validation.dry_run import DryRun, DryRunResult
 from foretell.kubernetes.findings.validation.harmless import is_image_update
 from foretell.kubernetes.findings.validation.selection import plan_baseline, plan_dry_run
 from foretell.kubernetes.findings.validation.verdicts import find_accepted_updates
-from foretell.model.change import ResourceChange
-from foretell.model.change_summary import assess_change
 from foretell.model.finding import Finding, sort_findings
-from foretell.model.result import KindResult
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.results.result import KindResult
 from foretell.system.api_server import ApiServers, CannotStart
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.schema_catalog import SchemaCatalog

@@ -17,7 +17,7 @@ from foretell.kubernetes.findings.cluster import (
 )
 from foretell.kubernetes.findings.managed_namespaces import make_states
 from foretell.kubernetes.objects.identity import NAMESPACE, GroupKind
-from foretell.model.change import Effect, ResourceChange
+from foretell.model.results.change import Effect, ResourceChange
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 

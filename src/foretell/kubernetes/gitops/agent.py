@@ -56,11 +56,17 @@ from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.problems import RaisedError
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.shared_state import SharedRenderState
-from foretell.model.baseline import ComparedRevisions
-from foretell.model.context import Checkout, ClusterPeer, ComparisonMode, DispatchContext, Revisions
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.result import Done
+from foretell.model.inputs.context import (
+    Checkout,
+    ClusterPeer,
+    ComparisonMode,
+    DispatchContext,
+    Revisions,
+)
+from foretell.model.results.baseline import ComparedRevisions
+from foretell.model.results.result import Done
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree

@@ -36,7 +36,7 @@ from foretell.kubernetes.gitops.pairs import DeployerKey, Render, SourcePairs, l
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import RemoteChart
-from foretell.model.change import Effect
+from foretell.model.results.change import Effect
 from foretell.prose import ObjectKey
 from foretell.system.isolation.sandbox import Isolation
 

@@ -25,7 +25,7 @@ from foretell.kubernetes.gitops.pairs import (
 )
 from foretell.kubernetes.objects.identity import CRD, NAMESPACE
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.model.change import Effect
+from foretell.model.results.change import Effect
 from foretell.text.nested import is_equal
 
 _ObjectKey = tuple[str, ...]

@@ -8,10 +8,10 @@ from pydantic import BaseModel
 from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSide
 from foretell.kubernetes.sources.config import DirectoryConfig
-from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.revision import is_same_commit
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.revision import is_same_commit
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
 from foretell.system.memory_cache import MemoryCache

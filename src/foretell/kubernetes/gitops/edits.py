@@ -25,8 +25,8 @@ from foretell.kubernetes.helm.edits import (
     select_edited,
 )
 from foretell.kubernetes.sources.specs import DeploySpec, Release
-from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.sides import Sides
 from foretell.system.reads import compare_directories
 from foretell.system.tree import safe_join

@@ -41,10 +41,10 @@ from foretell.kubernetes.sources.objects import (
 )
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
-from foretell.model.context import ComparisonMode
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.inputs.context import ComparisonMode
 from foretell.model.plan import JsonObject
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.secrets.masking import MASK

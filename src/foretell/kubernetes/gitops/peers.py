@@ -43,7 +43,7 @@ from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.sides import Sides
 from foretell.system.isolation.sandbox import Isolation
 

@@ -11,7 +11,7 @@ from foretell.engine.agent.config import ConfigReader
 from foretell.engine.agent.field_types import OneLine, UrlOrPathText, make_pattern_validator
 from foretell.frozen import Frozen, replace
 from foretell.inventory.validation import STRICT, Duration
-from foretell.model.evidence import RemoteVersion
+from foretell.model.results.evidence import RemoteVersion
 from foretell.text.urls import HTTP_SCHEMES, Url, UrlOrPath, parse_url_or_path
 
 _LABEL = r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?"

@@ -40,7 +40,7 @@ from foretell.kubernetes.helm.templates.apis import APIS_NOTE
 from foretell.kubernetes.helm.templates.features import TemplateFeature, values_to_search_text
 from foretell.kubernetes.helm.values import encode_values
 from foretell.model.digest import digest
-from foretell.model.inventory import CompareSettings
+from foretell.model.inputs.inventory import CompareSettings
 from foretell.secrets.names import get_name_patterns
 from foretell.system.isolation.process import CompletedProcess
 from foretell.system.isolation.scratch import get_scratch_directory

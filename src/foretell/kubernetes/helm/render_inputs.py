@@ -20,8 +20,8 @@ from foretell.kubernetes.helm.values import (
     parse_single_map,
 )
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
-from foretell.model.config_merge import merge_config
 from foretell.model.digest import digest
+from foretell.model.inputs.config_merge import merge_config
 from foretell.reasons import Reason
 from foretell.system.tree import safe_join
 from foretell.text.nested import find_strings

@@ -6,8 +6,8 @@ caller marks the rules' input as incomplete.
 
 import re
 
-from foretell.model.change import Action
-from foretell.model.result import KindResult
+from foretell.model.results.change import Action
+from foretell.model.results.result import KindResult
 
 _GITOPS_TYPE = re.compile(
     r"argoproj\.io/\w++ Application(?:Set)?|(?:helm|kustomize|source)\.toolkit\.fluxcd\.io/.*"

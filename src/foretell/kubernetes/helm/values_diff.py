@@ -8,7 +8,7 @@ from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.comparison import SCHEME
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
 from foretell.model.digest import Key, digest_with_key
-from foretell.model.result import VALUES, KindResult, Unmasked
+from foretell.model.results.result import VALUES, KindResult, Unmasked
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames

@@ -23,7 +23,7 @@ from foretell.frozen import Frozen
 from foretell.kubernetes.jsonnet.source import JsonnetVariable
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.directories import RepositoryReader
-from foretell.model.config_merge import merge_config
+from foretell.model.inputs.config_merge import merge_config
 from foretell.text.nested import describe_type, get_dotted
 from foretell.text.paths import list_parents
 

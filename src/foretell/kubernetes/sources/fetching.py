@@ -37,9 +37,9 @@ from foretell.kubernetes.sources.remotes import (
 )
 from foretell.kubernetes.sources.shared_state import SharedRenderState
 from foretell.kubernetes.sources.specs import GitPath, RemoteChart, RemoteFile
-from foretell.model.context import Checkout
 from foretell.model.digest import digest
-from foretell.model.evidence import RemoteVersion
+from foretell.model.inputs.context import Checkout
+from foretell.model.results.evidence import RemoteVersion
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.network import Network

@@ -24,7 +24,7 @@ from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument, pa
 from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders
 from foretell.kubernetes.sources.variables import InvalidSubstitution, Substitution
-from foretell.model.config_merge import merge_config
+from foretell.model.inputs.config_merge import merge_config
 from foretell.prose import ObjectKey, Text, compose
 from foretell.text.nested import get_map, is_equal
 from foretell.text.wording import join_names

@@ -29,7 +29,7 @@ from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoCluster, Directory, GitPath, Release, SourceSpec
 from foretell.model.digest import digest
-from foretell.model.inventory import COMPARE_ALL, CompareSettings
+from foretell.model.inputs.inventory import COMPARE_ALL, CompareSettings
 from foretell.system.isolation.scratch import get_scratch_directory
 
 _MAX_SOURCES = 4000

@@ -14,9 +14,9 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, parse_inventory
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.inventory import BASE_BRANCH, build_inventory
-from foretell.model.commit import CommitReport
-from foretell.model.inventory import Inventory
+from foretell.model.inputs.inventory import Inventory
 from foretell.model.plan import PlanRequest
+from foretell.model.status.commit_report import CommitReport
 from foretell.planning.argocd.applications import make_argo_server
 from foretell.planning.argocd.change import ArgoChange, read_argo_change, resolve_commit
 from foretell.planning.change import DeploymentSet

@@ -9,11 +9,11 @@ from collections.abc import Mapping, Sequence, Set
 from typing import Self
 
 from foretell.frozen import Frozen, replace
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, detach_application, is_blocked
+from foretell.model.results.evidence import SourceUse
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup, detach_application, is_blocked
 from foretell.planning.reports import list_targets, list_uses, remove_targets, replace_targets
 from foretell.reasons import Reason
 

@@ -22,9 +22,9 @@ from foretell.discovery.scan.references import simplify
 from foretell.engine.coverage.inputs import InputType
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files.both_revisions import BASE, is_within, open_checkouts
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.evidence import SourceUse
-from foretell.model.rollup import TargetRollup, is_blocked, list_open_diagnostics
+from foretell.model.results.evidence import SourceUse
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.rollup import TargetRollup, is_blocked, list_open_diagnostics
 from foretell.planning.change import PlannedChange
 from foretell.planning.fallback.draft import DraftReport, lacks_only_deployers
 from foretell.reasons import Consequence, Reason

@@ -25,12 +25,12 @@ from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
 from foretell.inventory.load.read import LoadedInventory, with_discovered_items
 from foretell.kubernetes.sources.files.both_revisions import open_checkouts
-from foretell.model.changed_file import ChangedFile, Coverage
 from foretell.model.diagnostic import Assumption, AssumptionKind
-from foretell.model.evidence import SourceUse
 from foretell.model.plan import TargetId
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import (
+from foretell.model.results.evidence import SourceUse
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import (
     ASSUMED,
     TargetRollup,
     is_blocked,

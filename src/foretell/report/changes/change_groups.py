@@ -16,14 +16,14 @@ from functools import cached_property
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.model.change import Action, Impact, ResourceChange
-from foretell.model.impact import DENIAL_RANK, RANKS, rank_by_risk
 from foretell.model.plan import TargetId
-from foretell.model.result import UNRENDERED, VALUES, KindChanges
-from foretell.model.rollup import TargetRollup, is_blocked
-from foretell.model.state import ResultState
-from foretell.model.summary import ChangeKey, ChangeKeys, TargetCategory, classify_target
-from foretell.model.summary_text import describe_changes, explain_missing_result
+from foretell.model.results.change import Action, Impact, ResourceChange
+from foretell.model.results.impact import DENIAL_RANK, RANKS, rank_by_risk
+from foretell.model.results.result import UNRENDERED, VALUES, KindChanges
+from foretell.model.status.rollup import TargetRollup, is_blocked
+from foretell.model.status.state import ResultState
+from foretell.model.status.summary import ChangeKey, ChangeKeys, TargetCategory, classify_target
+from foretell.model.status.summary_text import describe_changes, explain_missing_result
 from foretell.report.changes.digests import (
     digest_change,
     digest_group,

@@ -6,11 +6,11 @@ A `ChangeGroup` holds the targets that have the same changes.
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
-from foretell.model.change import ResourceChange
-from foretell.model.images import list_new_images
-from foretell.model.result import UNRENDERED, VALUES
-from foretell.model.summary import TargetCategory
-from foretell.model.summary_text import describe_unsettled
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.images import list_new_images
+from foretell.model.results.result import UNRENDERED, VALUES
+from foretell.model.status.summary import TargetCategory
+from foretell.model.status.summary_text import describe_unsettled
 from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
 from foretell.report.changes.updates import list_declared_updates
 from foretell.text.wording import pluralize

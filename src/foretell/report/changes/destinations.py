@@ -28,10 +28,10 @@ from functools import cached_property
 from itertools import filterfalse
 from typing import NamedTuple
 
-from foretell.model.change import ResourceChange
 from foretell.model.message import Message
 from foretell.model.plan import TargetId
-from foretell.model.rollup import TargetRollup, select_affected
+from foretell.model.results.change import ResourceChange
+from foretell.model.status.rollup import TargetRollup, select_affected
 from foretell.prose import ObjectKey
 from foretell.report.changes.quoting import format_code, quote_name
 from foretell.report.changes.sentences import name_object, wrap_names

@@ -9,13 +9,13 @@ of the full content of each target.
 
 from collections.abc import Iterable, Sequence
 
-from foretell.model.change import ResourceChange
 from foretell.model.digest import digest
 from foretell.model.finding import Severity
-from foretell.model.impact import is_destructive
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary import ChangeKey, classify_target
-from foretell.model.summary_text import explain_missing_result
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.impact import is_destructive
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import ChangeKey, classify_target
+from foretell.model.status.summary_text import explain_missing_result
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.changes.target_status import UNDEPLOYED
 

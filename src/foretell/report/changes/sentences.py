@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from itertools import filterfalse
 from typing import NamedTuple
 
-from foretell.model.change import (
+from foretell.model.results.change import (
     INSTALL_ONLY,
     READ_DURING_APPLY,
     REENCRYPTED,
@@ -23,11 +23,11 @@ from foretell.model.change import (
     Effect,
     ResourceChange,
 )
-from foretell.model.change_summary import shorten_path, shorten_value
-from foretell.model.impact import is_metadata, rank_by_risk
-from foretell.model.result import PLAN_KIND, UNRENDERED, VALUES
-from foretell.model.update import Update
-from foretell.model.versions import NewVersions, is_checksum
+from foretell.model.results.change_summary import shorten_path, shorten_value
+from foretell.model.results.impact import is_metadata, rank_by_risk
+from foretell.model.results.result import PLAN_KIND, UNRENDERED, VALUES
+from foretell.model.results.update import Update
+from foretell.model.results.version_fields import NewVersions, is_checksum
 from foretell.report.changes.quoting import format_code, quote_change, quote_name
 from foretell.report.changes.updates import (
     list_declared_updates,

@@ -3,10 +3,10 @@
 A target's `TargetRollup` combines all of its results, findings and policy verdicts.
 """
 
-from foretell.model.change import ResourceChange
 from foretell.model.finding import Check, Severity
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary import TargetCategory, classify_target
+from foretell.model.results.change import ResourceChange
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import TargetCategory, classify_target
 from foretell.reasons import Consequence
 from foretell.text.wording import join_names
 

@@ -8,11 +8,11 @@ remaining fields.
 import re
 from collections.abc import Iterable, Iterator
 
-from foretell.model.change import Action, ResourceChange
-from foretell.model.images import list_image_changes, split_image
-from foretell.model.impact import changes_image, is_metadata
-from foretell.model.update import Update
-from foretell.model.versions import NewVersions, changes_chart_version, is_checksum
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.images import list_image_changes, split_image
+from foretell.model.results.impact import changes_image, is_metadata
+from foretell.model.results.update import Update
+from foretell.model.results.version_fields import NewVersions, changes_chart_version, is_checksum
 from foretell.text.diff.fields import FieldChange
 
 _DECLARED_VERSIONS = {

@@ -8,11 +8,11 @@ yields, and pass their changes to `with_context_lines`.
 from collections.abc import Iterator, Mapping
 
 from foretell.frozen import replace
-from foretell.model.change import ResourceChange
 from foretell.model.plan import ResultId
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import aggregate_target
-from foretell.model.state import ResultState, TargetState
+from foretell.model.results.change import ResourceChange
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_target
+from foretell.model.status.state import ResultState, TargetState
 from foretell.text.diff.unified import diff_texts
 
 ChangesByResult = Mapping[ResultId, tuple[ResourceChange, ...]]

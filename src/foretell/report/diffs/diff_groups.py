@@ -19,13 +19,13 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from foretell.frozen import Frozen
-from foretell.model.change import Action, Impact, ResourceChange
-from foretell.model.change_summary import PAST_TENSE, describe_outliers
-from foretell.model.images import list_image_changes
-from foretell.model.impact import DENIAL_RANK, MINOR_RANK, get_impact, rank_by_risk
-from foretell.model.rollup import is_blocked
-from foretell.model.summary import TargetCategory
-from foretell.model.summary_text import format_target_name
+from foretell.model.results.change import Action, Impact, ResourceChange
+from foretell.model.results.change_summary import PAST_TENSE, describe_outliers
+from foretell.model.results.images import list_image_changes
+from foretell.model.results.impact import DENIAL_RANK, MINOR_RANK, get_impact, rank_by_risk
+from foretell.model.status.rollup import is_blocked
+from foretell.model.status.summary import TargetCategory
+from foretell.model.status.summary_text import format_target_name
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, list_shared_changes
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.versions import (

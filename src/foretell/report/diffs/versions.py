@@ -14,9 +14,9 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.model.change import ResourceChange
-from foretell.model.impact import MINOR_RANK, changes_image, rank_by_risk, rank_fields
-from foretell.model.versions import NewVersions, is_checksum
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.impact import MINOR_RANK, changes_image, rank_by_risk, rank_fields
+from foretell.model.results.version_fields import NewVersions, is_checksum
 from foretell.text.diff.fields import FieldChange
 from foretell.text.diff.hunks import Hunk, Patch
 

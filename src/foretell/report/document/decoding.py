@@ -11,14 +11,14 @@ from typing import Any
 import msgspec
 
 from foretell.errors import InvalidRequest
-from foretell.model.change import ResourceChange
-from foretell.model.commit import CommitReport
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.evidence import Evidence
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import aggregate_target
-from foretell.model.state import InvocationState, ResultState, TargetState
-from foretell.model.summary import Summary
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.evidence import Evidence
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import aggregate_target
+from foretell.model.status.state import InvocationState, ResultState, TargetState
+from foretell.model.status.summary import Summary
 from foretell.report.document.derive import D, restore
 from foretell.report.document.schema import (
     CommitDocument,

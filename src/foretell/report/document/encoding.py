@@ -11,16 +11,16 @@ from typing import Any, NamedTuple
 import msgspec
 
 from foretell.frozen import replace
-from foretell.model.change import ResourceChange
-from foretell.model.change_summary import describe_change
-from foretell.model.commit import CommitReport
 from foretell.model.finding import Finding
-from foretell.model.impact import get_impact
 from foretell.model.invocation import Status
 from foretell.model.plan import Plan, PlanStatus, ResultId
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import KindResult
-from foretell.model.rollup import AgentRollup, TargetRollup
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.change_summary import describe_change
+from foretell.model.results.impact import get_impact
+from foretell.model.results.result import KindResult
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import AgentRollup, TargetRollup
 from foretell.report.changes.change_groups import ChangeGroup, SharedChange, group_by_changes
 from foretell.report.changes.counts import count_images
 from foretell.report.document.derive import publish

@@ -23,26 +23,26 @@ from typing import Literal
 
 from msgspec import UNSET, field
 
-from foretell.model.baseline import ComparedRevisions
-from foretell.model.change import Effect, Impact, ResourceChange
-from foretell.model.changed_file import ChangedFile
-from foretell.model.commit import CommitReport, EntryProblem, Risk
-from foretell.model.conclusion import Conclusion
 from foretell.model.delivery import ReportDelivery
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.invocation import Status
 from foretell.model.names import TargetNames
 from foretell.model.override import OverrideRequirement
 from foretell.model.plan import CommitRef, PlanReason, PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.push import PushChanges
-from foretell.model.state import InvocationState, ResultState, TargetState
-from foretell.model.summary import Summary
-from foretell.model.update import Update
+from foretell.model.results.baseline import ComparedRevisions
+from foretell.model.results.change import Effect, Impact, ResourceChange
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.update import Update
+from foretell.model.status.changed_file import ChangedFile
+from foretell.model.status.commit_report import CommitReport, EntryProblem, Risk
+from foretell.model.status.conclusion import Conclusion
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.since_last_push import PushChanges
+from foretell.model.status.state import InvocationState, ResultState, TargetState
+from foretell.model.status.summary import Summary
+from foretell.model.status.wait import Wait
 from foretell.model.verdict import Denial, Verdict
-from foretell.model.wait import Wait
 from foretell.prose import ObjectKey, Text
 from foretell.report.document.derive import Document, Id, Omittable, Time, derive
 

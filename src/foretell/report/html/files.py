@@ -1,6 +1,6 @@
 """Render `--output html`: a single file without scripts, built from the web UI's templates."""
 
-from foretell.model.commit import CommitReport
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.changes.change_groups import SharedChange
 from foretell.report.comparison import TargetReport
 from foretell.report.html.group_view import ObjectView, list_shared_objects

@@ -12,12 +12,12 @@ from functools import cached_property
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.model.change import ResourceChange
-from foretell.model.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
-from foretell.model.result import UNRENDERED
-from foretell.model.rollup import aggregate_has_changes
-from foretell.model.summary import LineCounts
-from foretell.model.versions import NewVersions
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.impact import DENIAL_RANK, MINOR_RANK, rank_by_risk
+from foretell.model.results.result import UNRENDERED
+from foretell.model.results.version_fields import NewVersions
+from foretell.model.status.rollup import aggregate_has_changes
+from foretell.model.status.summary import LineCounts
 from foretell.report.changes.change_groups import SharedChange
 from foretell.report.changes.sentences import format_predicate, list_facts, name_object
 from foretell.report.changes.updates import find_new_versions

@@ -14,11 +14,11 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
 
-from foretell.model.change import ResourceChange
-from foretell.model.impact import is_destructive, scales_to_zero
-from foretell.model.result import KindChanges
-from foretell.model.rollup import TargetRollup, is_blocked
-from foretell.model.summary import LineCounts
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.impact import is_destructive, scales_to_zero
+from foretell.model.results.result import KindChanges
+from foretell.model.status.rollup import TargetRollup, is_blocked
+from foretell.model.status.summary import LineCounts
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.target_status import UNDEPLOYED, changes_immutable_field, is_breaking
 from foretell.report.html.query import Query

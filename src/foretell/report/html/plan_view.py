@@ -16,16 +16,16 @@ from collections.abc import Container, Iterable, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
-from foretell.model.change import ResourceChange
-from foretell.model.commit import CommitReport
-from foretell.model.impact import rank_by_risk
 from foretell.model.plan import PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
-from foretell.model.selector import build_selector
-from foretell.model.summary import TargetCategory
-from foretell.model.summary_text import format_target_names, list_unique_name_parts
-from foretell.model.versions import NewVersions
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.impact import rank_by_risk
+from foretell.model.results.version_fields import NewVersions
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import TargetCategory
+from foretell.model.status.summary_text import format_target_names, list_unique_name_parts
+from foretell.model.status.target_selector import build_selector
 from foretell.report.changes.change_groups import (
     MANY_TARGETS,
     SharedChange,

@@ -17,7 +17,7 @@ from jinja2 import ChoiceLoader, Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from foretell.model.plan import make_page_path
-from foretell.model.summary_text import format_denial_note
+from foretell.model.status.summary_text import format_denial_note
 from foretell.report.html.diff import render_diff
 from foretell.report.html.paging import TablePage, select_page
 from foretell.report.html.prose import render_prose

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from foretell.model.plan import ResultId
-from foretell.model.result import KindResult
+from foretell.model.results.result import KindResult
 from foretell.report.diffs.listing import Listing, Section, has_more_lines, make_listing, show_hunks
 
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from markupsafe import Markup
 
-from foretell.model.result import PLAN_KIND
+from foretell.model.results.result import PLAN_KIND
 from foretell.text.invisible import escape_invisible
 
 if TYPE_CHECKING:

@@ -16,13 +16,13 @@ from itertools import chain
 from typing import Any
 
 from foretell.frozen import Frozen, replace
-from foretell.model.change import Action
-from foretell.model.change_summary import PAST_TENSE
-from foretell.model.changed_file import ChangedFile, find_causes
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.finding import Finding, Severity
-from foretell.model.rollup import TargetRollup, pair_findings_with_files
-from foretell.model.summary_text import format_target_name
+from foretell.model.results.change import Action
+from foretell.model.results.change_summary import PAST_TENSE
+from foretell.model.status.changed_file import ChangedFile, find_causes
+from foretell.model.status.rollup import TargetRollup, pair_findings_with_files
+from foretell.model.status.summary_text import format_target_name
 from foretell.report.markdown.escape import replace_invisible
 from foretell.report.sections.findings import LABELS
 from foretell.text.wording import join_names

@@ -17,8 +17,8 @@ from collections import Counter
 from collections.abc import Sequence
 
 from foretell.model.digest import abbreviate_plan_hashes
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary_text import format_target_name
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary_text import format_target_name
 from foretell.report.changes.change_groups import MANY_TARGETS
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.layout import ReportLayout

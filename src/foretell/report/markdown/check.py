@@ -13,14 +13,18 @@ import hashlib
 from collections.abc import Sequence
 
 from foretell.frozen import Frozen, replace
-from foretell.model.commit import CommitReport, describe_failure
-from foretell.model.conclusion import Conclusion
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.plan import PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary import Summary, summarize
-from foretell.model.summary_text import describe_changes, describe_unaffected, format_summary_line
+from foretell.model.status.commit_report import CommitReport, describe_failure
+from foretell.model.status.conclusion import Conclusion
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import Summary, summarize
+from foretell.model.status.summary_text import (
+    describe_changes,
+    describe_unaffected,
+    format_summary_line,
+)
 from foretell.report.changes.target_status import is_breaking, is_failing
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import Annotation, make_annotations

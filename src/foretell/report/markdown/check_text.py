@@ -15,10 +15,10 @@ from collections.abc import Sequence
 
 from foretell.frozen import Frozen, replace
 from foretell.model.invocation import Status
-from foretell.model.result import UNRENDERED
-from foretell.model.rollup import AgentRollup, TargetRollup
-from foretell.model.state import ResultState
-from foretell.model.summary_text import format_target_names
+from foretell.model.results.result import UNRENDERED
+from foretell.model.status.rollup import AgentRollup, TargetRollup
+from foretell.model.status.state import ResultState
+from foretell.model.status.summary_text import format_target_names
 from foretell.report.changes.change_groups import (
     ChangeGroup,
     SharedChange,

@@ -8,12 +8,12 @@ CI pipelines and the webhook report on a whole commit instead, with `commit.py`.
 
 from collections.abc import Iterator, Sequence
 
-from foretell.model.commit import describe_failure
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.plan import PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.push import PushChanges
-from foretell.model.summary_text import describe_unaffected, format_summary_line
+from foretell.model.status.commit_report import describe_failure
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.since_last_push import PushChanges
+from foretell.model.status.summary_text import describe_unaffected, format_summary_line
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.body import format_body
 from foretell.report.markdown.budget import join_lines_within_limit

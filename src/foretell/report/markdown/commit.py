@@ -18,9 +18,9 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from foretell.model.commit import CommitReport
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.plan import TargetId
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.changes.target_status import is_stack
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import MAX_LINE_LENGTH, format_diff_lines

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from foretell.model.drift import DriftReport
-from foretell.model.rollup import TargetRollup
+from foretell.model.status.drift_report import DriftReport
+from foretell.model.status.rollup import TargetRollup
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.body import format_body
 from foretell.report.markdown.comment import COMMENT_LIMIT, format_short_sha

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby, zip_longest
 from typing import NamedTuple
 
-from foretell.model.impact import MINOR_RANK
+from foretell.model.results.impact import MINOR_RANK
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import limit_line_count, limit_line_width
 from foretell.report.markdown.budget import compute_fair_share

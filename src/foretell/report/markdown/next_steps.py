@@ -8,10 +8,10 @@ import shlex
 from collections.abc import Sequence
 from typing import Final
 
-from foretell.model.commit import CommitReport
-from foretell.model.conclusion import Conclusion
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import list_blocking_verdicts
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.conclusion import Conclusion
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import list_blocking_verdicts
 from foretell.model.verdict import Verdict
 from foretell.reasons import Reason
 from foretell.report.markdown.escape import format_code, format_code_block

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 from typing import TypeVar
 
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary import TargetCategory, classify_target
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import TargetCategory, classify_target
 from foretell.report.changes.change_groups import MANY_TARGETS
 from foretell.report.changes.counts import describe_groups
 from foretell.report.changes.target_status import is_breaking, is_failing

@@ -12,14 +12,14 @@ same message share a line.
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from foretell.model.changed_file import ChangedFile
 from foretell.model.diagnostic import describe_diagnostics, describe_new_errors
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
-from foretell.model.result import join_notes
-from foretell.model.rollup import TargetRollup, list_open_diagnostics
-from foretell.model.state import InvocationState
-from foretell.model.summary_text import describe_changes, format_denial_note
+from foretell.model.results.result import join_notes
+from foretell.model.status.changed_file import ChangedFile
+from foretell.model.status.rollup import TargetRollup, list_open_diagnostics
+from foretell.model.status.state import InvocationState
+from foretell.model.status.summary_text import describe_changes, format_denial_note
 from foretell.model.verdict import Denial, Verdict, VerdictStatus
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations

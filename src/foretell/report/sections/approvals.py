@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Final
 
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary_text import format_target_names
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary_text import format_target_names
 
 APPROVALS: Final = "Approvals"
 

@@ -4,8 +4,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import filterfalse
 
-from foretell.model.baseline import Baseline, ComparedRevisions
-from foretell.model.rollup import TargetRollup
+from foretell.model.results.baseline import Baseline, ComparedRevisions
+from foretell.model.status.rollup import TargetRollup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import quote_name
 from foretell.report.changes.target_status import is_stack

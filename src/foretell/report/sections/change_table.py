@@ -13,9 +13,9 @@ from collections.abc import Sequence
 from operator import itemgetter
 from typing import NamedTuple
 
-from foretell.model.impact import is_destructive
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary import TargetCategory
+from foretell.model.results.impact import is_destructive
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import TargetCategory
 from foretell.report.changes.change_groups import (
     ChangeGroup,
 )

@@ -13,11 +13,11 @@ import re
 from collections.abc import Iterator, Sequence
 
 from foretell.frozen import replace
-from foretell.model.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
-from foretell.model.impact import is_metadata
-from foretell.model.result import UNRENDERED, VALUES
-from foretell.model.rollup import TargetRollup
-from foretell.model.versions import NewVersions
+from foretell.model.results.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
+from foretell.model.results.impact import is_metadata
+from foretell.model.results.result import UNRENDERED, VALUES
+from foretell.model.results.version_fields import NewVersions
+from foretell.model.status.rollup import TargetRollup
 from foretell.report.changes.change_groups import SharedChange
 from foretell.report.changes.destinations import (
     MAX_NAMESPACES,

@@ -12,10 +12,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from foretell.model.change import IF_PRUNED, Action, Effect, ResourceChange
 from foretell.model.finding import Check, Severity
-from foretell.model.impact import is_destructive, rank_by_risk, scales_to_zero
-from foretell.model.rollup import TargetRollup
+from foretell.model.results.change import IF_PRUNED, Action, Effect, ResourceChange
+from foretell.model.results.impact import is_destructive, rank_by_risk, scales_to_zero
+from foretell.model.status.rollup import TargetRollup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code
 from foretell.report.changes.sentences import Verb, join_objects

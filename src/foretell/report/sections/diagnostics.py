@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence, Set
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
-from foretell.model.rollup import TargetRollup, list_open_diagnostics
+from foretell.model.status.rollup import TargetRollup, list_open_diagnostics
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.sentences import join_objects, wrap_names

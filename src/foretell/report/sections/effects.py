@@ -3,10 +3,10 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from foretell.model.change import Effect, ResourceChange
 from foretell.model.finding import Severity
-from foretell.model.result import PLAN_KIND
-from foretell.model.rollup import TargetRollup
+from foretell.model.results.change import Effect, ResourceChange
+from foretell.model.results.result import PLAN_KIND
+from foretell.model.status.rollup import TargetRollup
 from foretell.report.changes.change_groups import SharedChange
 from foretell.report.changes.destinations import Destinations, NameGroup
 from foretell.report.sections.findings import DiffLink, FindingLine

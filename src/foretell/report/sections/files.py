@@ -7,10 +7,10 @@ gets an alert, because it may have an effect that the report doesn't show.
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.model.plan import PlanStatus
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.changes.quoting import format_code, quote_name
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline_model import Clause, DisplayStatus

@@ -14,13 +14,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from foretell.model.change import IF_PRUNED
-from foretell.model.changed_file import ChangedFile, find_causes
 from foretell.model.finding import Check, Finding, Severity
-from foretell.model.impact import scales_to_zero
 from foretell.model.plan import TargetId
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary_text import format_denial_note
+from foretell.model.results.change import IF_PRUNED
+from foretell.model.results.impact import scales_to_zero
+from foretell.model.status.changed_file import ChangedFile, find_causes
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary_text import format_denial_note
 from foretell.model.verdict import Verdict
 from foretell.prose import ObjectKey, Text
 from foretell.reasons import Reason

@@ -1,9 +1,9 @@
 """Write the last line of a report: "Nothing changes on staging · 04e7f92 compared with 5d77023"."""
 
-from foretell.model.changed_file import Coverage
-from foretell.model.commit import CommitReport
 from foretell.model.finding import NO_SCHEMA
-from foretell.model.rollup import TargetRollup
+from foretell.model.status.changed_file import Coverage
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.rollup import TargetRollup
 from foretell.reasons import Consequence
 from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.quoting import format_code

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
-from foretell.model.rollup import TargetRollup
+from foretell.model.status.rollup import TargetRollup
 from foretell.report.changes.destinations import Scopes
 
 NAMES_WIDTH = 40

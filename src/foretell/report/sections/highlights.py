@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from foretell.model.change import Action
-from foretell.model.impact import rank_by_risk
+from foretell.model.results.change import Action
+from foretell.model.results.impact import rank_by_risk
 from foretell.report.changes.change_groups import ChangeGroup, list_shared_changes
 from foretell.report.changes.counts import (
     count_charts,

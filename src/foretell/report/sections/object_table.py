@@ -11,10 +11,10 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.model.change import Action, Impact, ResourceChange
-from foretell.model.change_summary import PAST_TENSE
-from foretell.model.impact import get_impact, rank_by_risk
-from foretell.model.result import PLAN_KIND
+from foretell.model.results.change import Action, Impact, ResourceChange
+from foretell.model.results.change_summary import PAST_TENSE
+from foretell.model.results.impact import get_impact, rank_by_risk
+from foretell.model.results.result import PLAN_KIND
 from foretell.report.sections.cells import Cell, CellPart, Column, Style
 
 DESTRUCTIVE_ACTIONS = frozenset({Action.DELETE, Action.REPLACE})

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from foretell.frozen import replace
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.finding import Check
-from foretell.model.rollup import TargetRollup, list_open_diagnostics
+from foretell.model.status.rollup import TargetRollup, list_open_diagnostics
 from foretell.report.changes.sentences import wrap_names
 from foretell.report.sections.diagnostics import is_consequence, is_stated_assumption
 

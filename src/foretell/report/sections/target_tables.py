@@ -7,12 +7,16 @@ every output format that shows the table.
 
 from collections.abc import Iterable
 
-from foretell.model.change import Action, ResourceChange
-from foretell.model.impact import rank_by_risk
 from foretell.model.invocation import Status
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary import TargetCategory, classify_target, count_denials
-from foretell.model.summary_text import describe_changes, explain_missing_result, format_target_name
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.impact import rank_by_risk
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import TargetCategory, classify_target, count_denials
+from foretell.model.status.summary_text import (
+    describe_changes,
+    explain_missing_result,
+    format_target_name,
+)
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.target_status import (
     describe_inputs,

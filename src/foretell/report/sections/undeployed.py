@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from foretell.frozen import replace
 from foretell.model.finding import Severity
-from foretell.model.rollup import list_open_diagnostics
+from foretell.model.status.rollup import list_open_diagnostics
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.target_status import UNDEPLOYED

@@ -22,7 +22,7 @@ from msgspec import field
 
 from foretell.errors import ForetellError, NotFound
 from foretell.frozen import Frozen
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.operator.client.client import KubernetesClient, connect
 from foretell.operator.client.config import load_context
 from foretell.operator.client.plans import list_plans

@@ -18,9 +18,9 @@ from pydantic_core import PydanticCustomError
 from foretell.errors import Problem
 from foretell.inventory.load.schema import JsonMap, Name, Slug, StrictModel
 from foretell.inventory.validation import describe_field_errors
-from foretell.model.context import Deployed, Version
+from foretell.model.inputs.context import Deployed, Version
+from foretell.model.inputs.revision import reject_contradictions
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest
-from foretell.model.revision import reject_contradictions
 from foretell.server.api.requests import make_validation_error, validate
 
 MAX_REASON_LENGTH = 1_000

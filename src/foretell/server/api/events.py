@@ -15,8 +15,8 @@ from fastapi import HTTPException
 
 from foretell.errors import Forbidden, NotFound, Unavailable
 from foretell.model.plan import Plan, PlanId, PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, group_applications
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup, group_applications
 from foretell.report.document.encoding import encode, make_plan_end_document, make_target_document
 from foretell.report.document.schema import DiffMode
 from foretell.server.api.services import Services

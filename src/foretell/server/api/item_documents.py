@@ -6,7 +6,7 @@ A client can send the result back in a PUT request, so the keys must match the m
 
 from typing import Any
 
-from foretell.model.inventory import (
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
     Environment,

@@ -18,7 +18,7 @@ from foretell.frozen import replace
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load import LoadedInventory, parse_untrusted_inventory
-from foretell.model.inventory import InventoryItem, InventoryKind
+from foretell.model.inputs.inventory import InventoryItem, InventoryKind
 from foretell.server.api.requests import make_validation_error
 from foretell.server.api.services import Services
 

@@ -36,7 +36,7 @@ from foretell.inventory.load.schema import (
     ResourceModel,
 )
 from foretell.inventory.repository import OWNER_LABEL, REPO_LABEL, find_repositories
-from foretell.model.inventory import (
+from foretell.model.inputs.inventory import (
     Inventory,
     InventoryItem,
     InventoryKind,

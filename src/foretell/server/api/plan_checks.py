@@ -9,10 +9,10 @@ from foretell.engine.targets.request_config import check_request_config, find_ag
 from foretell.errors import InvalidRequest, Problem
 from foretell.frozen import replace
 from foretell.inventory.load import SupportsConfigCheck
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.inventory import Deployment
+from foretell.model.inputs.revision import require_commit
+from foretell.model.inputs.secret_reference import reject_secret_references
 from foretell.model.plan import PlanRequest
-from foretell.model.revision import require_commit
-from foretell.model.secret_reference import reject_secret_references
 from foretell.server.api.requests import make_validation_error
 from foretell.server.api.services import Services, require_deployment
 from foretell.server.auth.dependencies import Access

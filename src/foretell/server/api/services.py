@@ -11,7 +11,7 @@ from foretell.errors import Expired, NotFound
 from foretell.frozen import Frozen, NoRepr
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.selectors import Selectors
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.inventory import Deployment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import Plan, PlanStatus
 from foretell.policy.validator import Validator

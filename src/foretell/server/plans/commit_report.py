@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 
 from foretell.frozen import Frozen, replace
-from foretell.model.commit import CommitReport
-from foretell.model.conclusion import Conclusion, needs_comment
 from foretell.model.plan import DeploymentId, Plan, PlanRequest
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.conclusion import Conclusion, needs_comment
+from foretell.model.status.plan_report import PlanReport
 from foretell.planning.reports import flag_unseen_files
 from foretell.planning.risk import assess_risk
 from foretell.server.plans.delivery import ReportPostponed

@@ -7,10 +7,10 @@ from datetime import timedelta
 
 from foretell.errors import Unavailable
 from foretell.frozen import replace
-from foretell.model.commit import CommitReport
 from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus, make_supersede_key
-from foretell.model.plan_report import PlanReport
-from foretell.model.push import (
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.since_last_push import (
     PushChanges,
     compare_commits,
     compute_target_digests,

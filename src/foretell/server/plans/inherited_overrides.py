@@ -25,8 +25,8 @@ from typing import NamedTuple
 
 from foretell.model.digest import digest
 from foretell.model.plan import Plan
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup
 from foretell.model.verdict import VerdictStatus
 from foretell.server.store.overrides import OverriddenDenial, OverrideRecord
 from foretell.server.store.postgres import Tx

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from foretell.engine.planned import PlannedTarget
 from foretell.model.plan import Plan
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.server.store.inventory import ObservedTarget
 from foretell.server.store.postgres import Tx
 

@@ -11,15 +11,15 @@ from datetime import datetime, timedelta
 from foretell.errors import AgentError, ForetellError
 from foretell.model.invocation import Status
 from foretell.model.plan import DeploymentId, Plan, PlanReason
-from foretell.model.plan_report import PlanReport
 from foretell.model.pull_request import InputsChanged
-from foretell.model.rollup import (
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import (
     TargetRollup,
     group_applications,
     is_blocked,
     list_open_diagnostics,
 )
-from foretell.model.state import TEMPORARY_REASONS
+from foretell.model.status.state import TEMPORARY_REASONS
 from foretell.reasons import Reason
 from foretell.report.markdown.check import NAME_LIMIT
 from foretell.report.markdown.escape import format_code_block

@@ -13,11 +13,11 @@ The webhook's plans of open pull requests are then repeated. Such a plan is a *r
 from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 
-from foretell.model.plan import DeploymentId, Plan, WorkspaceId, make_supersede_key
-from foretell.model.pull_request import InputsChanged
-from foretell.model.target import (
+from foretell.model.inputs.target import (
     TargetIds,
 )
+from foretell.model.plan import DeploymentId, Plan, WorkspaceId, make_supersede_key
+from foretell.model.pull_request import InputsChanged
 from foretell.server.store.postgres import Tx
 from foretell.server.store.pull_requests import Delivery
 from foretell.server.store.queue import Job, Step

@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.planned import PlannedInvocation, PlannedTarget
-from foretell.model.context import Side
+from foretell.model.inputs.context import Side
 from foretell.model.invocation import Status
 from foretell.server.store.queue import Job, Step
 

@@ -32,12 +32,12 @@ from foretell.inventory.repository import (
 )
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
-from foretell.model.config_merge import merge_config
-from foretell.model.context import Side, Version
-from foretell.model.inventory import AgentSpec, Deployment, Inventory
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.context import Side, Version
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Inventory
+from foretell.model.inputs.side_builder import SideBuilder
+from foretell.model.inputs.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.model.plan import DeploymentId, PlanRequest, WebhookContext, WorkspaceId
-from foretell.model.side_builder import SideBuilder
-from foretell.model.target import SelectorMatcher, select_agents, select_inventory_targets
 from foretell.system.quiet import get_log
 
 if TYPE_CHECKING:  # the sandbox imports this module, and needs no database driver

@@ -8,10 +8,10 @@ a `RepositoryRecord` with their names and the changed files. Comments and pages 
 from collections import defaultdict
 
 from foretell.frozen import replace
-from foretell.model.commit import CommitReport, RepositoryRecord
 from foretell.model.plan import Plan, PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.summary import summarize
+from foretell.model.status.commit_report import CommitReport, RepositoryRecord
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.summary import summarize
 from foretell.planning.risk import assess_risk
 from foretell.server.store.postgres import Tx
 

@@ -24,13 +24,13 @@ from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.inventory.locator import InventoryLocator
-from foretell.model.commit import CommitReport, RepositoryRecord
-from foretell.model.context import Checkout, Revisions, TargetBranch
-from foretell.model.inventory import Deployment, RepositorySettings
+from foretell.model.inputs.context import Checkout, Revisions, TargetBranch
+from foretell.model.inputs.inventory import Deployment, RepositorySettings
+from foretell.model.inputs.revision import is_commit_id, is_same_commit, require_commit
 from foretell.model.invocation import Invocation
 from foretell.model.plan import InvocationId, Plan, PlanId, PlanRequest
-from foretell.model.plan_report import PlanReport
-from foretell.model.revision import is_commit_id, is_same_commit, require_commit
+from foretell.model.status.commit_report import CommitReport, RepositoryRecord
+from foretell.model.status.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.commit import conclude_commit
 from foretell.planning.planner import Planner

@@ -21,13 +21,13 @@ from foretell.engine.planned import FinalStatus, PlannedApplication, PlannedTarg
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, asdict, replace
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import AgentRef, ApplicationResource, DispatchContext
 from foretell.model.digest import digest
+from foretell.model.inputs.context import AgentRef, ApplicationResource, DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, InvocationId, Plan, Refresh, TargetId
-from foretell.model.result import Done
-from foretell.model.rollup import aggregate_target
-from foretell.model.state import InvocationState, TargetState
+from foretell.model.results.result import Done
+from foretell.model.status.rollup import aggregate_target
+from foretell.model.status.state import InvocationState, TargetState
 from foretell.model.verdict import Rule, Verdict, VerdictStatus
 from foretell.server.store.postgres import Tx
 

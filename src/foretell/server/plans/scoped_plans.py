@@ -14,9 +14,9 @@ from collections.abc import Iterable, Sequence
 
 from foretell.frozen import replace
 from foretell.model.plan import Plan
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, arrange_targets, group_applications
-from foretell.model.summary import summarize
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup, arrange_targets, group_applications
+from foretell.model.status.summary import summarize
 
 _TargetKey = tuple[str, str, str]
 

@@ -24,12 +24,12 @@ from foretell.engine.coverage.unread import list_unread_files
 from foretell.errors import AgentRejected, Forbidden
 from foretell.forges.github.forge import Forge
 from foretell.frozen import Frozen, replace
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.plan import Plan, PlanRequest, UnreadFile
-from foretell.model.rollup import TargetRollup, aggregate_targets, group_applications
-from foretell.model.state import InvocationState
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.rollup import TargetRollup, aggregate_targets, group_applications
+from foretell.model.status.state import InvocationState
 from foretell.server.plans.git_sources import retry_briefly
 from foretell.server.store.postgres import Store, Tx
 from foretell.system.git.versions import check_out_pull_request

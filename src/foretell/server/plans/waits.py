@@ -12,7 +12,7 @@ import structlog
 
 from foretell.errors import ForetellError
 from foretell.model.plan import PlanId
-from foretell.model.wait import WaitKind
+from foretell.model.status.wait import WaitKind
 from foretell.server.store.postgres import Store
 from foretell.system.clock import Clock
 from foretell.system.tool_log import track_git_waits

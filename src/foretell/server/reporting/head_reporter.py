@@ -14,10 +14,10 @@ from foretell.forges.comment import ReportLocation
 from foretell.forges.github.checks import SUPERSEDED_CHECK
 from foretell.forges.github.client import Github
 from foretell.frozen import Frozen
-from foretell.model.conclusion import Conclusion
 from foretell.model.delivery import ReportDelivery
-from foretell.model.plan_report import OUTDATED_NOTE
 from foretell.model.pull_request import PullRequest
+from foretell.model.status.conclusion import Conclusion
+from foretell.model.status.plan_report import OUTDATED_NOTE
 from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import list_server_steps

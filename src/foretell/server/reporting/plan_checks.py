@@ -14,9 +14,9 @@ from foretell.forges.check_names import (
 )
 from foretell.frozen import Frozen, replace
 from foretell.model.plan import PlanRequest, PlanStatus
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, group_applications
-from foretell.model.summary import summarize
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup, group_applications
+from foretell.model.status.summary import summarize
 from foretell.report.markdown.check import CheckContent, make_plan_check, make_target_check
 
 

@@ -33,7 +33,7 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.delivery import ReportDelivery
 from foretell.model.digest import digest
 from foretell.model.plan import Plan, make_page_path
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.report.markdown.check import CheckContent
 from foretell.report.markdown.comment import COMMENT_LIMIT, MARKER_LENGTH
 from foretell.server.plans.delivery import ReportPostponed, describe_failure

@@ -22,11 +22,11 @@ from foretell.forges.comment import ReportLocation
 from foretell.forges.github.client import Github
 from foretell.forges.github.forge import HeadCommit, find_head
 from foretell.frozen import replace
-from foretell.model.conclusion import Conclusion
 from foretell.model.delivery import ReportDelivery
 from foretell.model.digest import derive_key
 from foretell.model.plan import CommitRef, DeploymentId, Plan, PlanReason, PlanStatus
-from foretell.model.plan_report import OUTDATED_NOTE, PlanReport
+from foretell.model.status.conclusion import Conclusion
+from foretell.model.status.plan_report import OUTDATED_NOTE, PlanReport
 from foretell.report.markdown.check import make_commit_check
 from foretell.report.markdown.comment import describe_earlier_plans, format_comment
 from foretell.report.markdown.commit import format_commit_comment

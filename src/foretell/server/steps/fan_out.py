@@ -18,9 +18,9 @@ from foretell.errors import AgentRejected, ForetellError, InvalidRequest, Machin
 from foretell.forges.github.forge import Forge
 from foretell.frozen import replace
 from foretell.inventory.selectors import Selectors
-from foretell.model.commit import RepositoryRecord
-from foretell.model.context import TargetBranch, make_version
+from foretell.model.inputs.context import TargetBranch, make_version
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanRequest, PlanStatus
+from foretell.model.status.commit_report import RepositoryRecord
 from foretell.server.plans.observations import save_repository_targets
 from foretell.server.plans.other_versions import are_all_head, attach, list_other_revisions
 from foretell.server.plans.outages import fail_plan

@@ -25,11 +25,11 @@ from foretell.engine.planned import FinalStatus
 from foretell.engine.preexisting_denials import exempt_preexisting_denials
 from foretell.errors import AgentUnavailable
 from foretell.frozen import replace
-from foretell.model.inventory import Policy
+from foretell.model.inputs.inventory import Policy
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId
-from foretell.model.result import Done
-from foretell.model.wait import WaitKind
+from foretell.model.results.result import Done
+from foretell.model.status.wait import WaitKind
 from foretell.server.plans.waits import report_waits
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, Step

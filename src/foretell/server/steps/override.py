@@ -11,8 +11,8 @@ from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Probl
 from foretell.frozen import Frozen, replace
 from foretell.model.override import Override, PlanOverride, list_overriders
 from foretell.model.plan import Plan, PlanId, PlanStatus, TargetId, make_supersede_key
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.document.encoding import encode_for_storage
 from foretell.server.plans.commit_report import list_current_plans

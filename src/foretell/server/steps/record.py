@@ -17,13 +17,13 @@ from foretell.engine.targets.snapshots import (
 from foretell.errors import AgentError, RevisionNotFound
 from foretell.frozen import asdict, replace
 from foretell.inventory.selectors import Selectors
-from foretell.model.context import Deployed, InventorySnapshot, Version
 from foretell.model.digest import digest
-from foretell.model.inventory import Deployment, Inventory
+from foretell.model.inputs.context import Deployed, InventorySnapshot, Version
+from foretell.model.inputs.inventory import Deployment, Inventory
+from foretell.model.inputs.revision import choose_revision, is_commit_id, is_pinned, is_same_commit
+from foretell.model.inputs.target import Target, TargetIds
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import PlanRequest, WorkspaceId
-from foretell.model.revision import choose_revision, is_commit_id, is_pinned, is_same_commit
-from foretell.model.target import Target, TargetIds
 from foretell.server.plans.git_sources import group_by_source
 from foretell.server.plans.outdated import mark_outdated
 from foretell.server.store.postgres import Store

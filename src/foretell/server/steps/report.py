@@ -22,7 +22,7 @@ from foretell.forges.errors import CredentialsRejected
 from foretell.frozen import replace
 from foretell.model.delivery import DeliveryStatus, ReportDelivery
 from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus
-from foretell.model.plan_report import PlanReport
+from foretell.model.status.plan_report import PlanReport
 from foretell.server.plans.delivery import (
     NEWER_COMMIT,
     NEWER_PLAN,

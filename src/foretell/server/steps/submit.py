@@ -19,6 +19,7 @@ from foretell.errors import (
 from foretell.frozen import Frozen, asdict, replace
 from foretell.inventory.selectors import Selectors
 from foretell.model.digest import digest
+from foretell.model.inputs.secret_reference import reject_secret_references
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
     DeploymentId,
@@ -31,7 +32,6 @@ from foretell.model.plan import (
     WorkspaceId,
     make_supersede_key,
 )
-from foretell.model.secret_reference import reject_secret_references
 from foretell.server.plans.progress import make_first_report_job
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, Step

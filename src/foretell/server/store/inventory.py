@@ -17,8 +17,8 @@ from foretell.engine.planned import PlanInputs
 from foretell.errors import Conflict, NotFound
 from foretell.frozen import Frozen, asdict, replace
 from foretell.inventory.identity import parse_uuid
-from foretell.model.context import Deployed
-from foretell.model.inventory import (
+from foretell.model.inputs.context import Deployed
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
     Environment,
@@ -28,8 +28,8 @@ from foretell.model.inventory import (
     Policy,
     Resource,
 )
+from foretell.model.inputs.target import TargetIds
 from foretell.model.plan import DeploymentId, EnvironmentId, JsonObject, ResourceId, WorkspaceId
-from foretell.model.target import TargetIds
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, decode_all, dump
 from foretell.server.store.session import Row, Session

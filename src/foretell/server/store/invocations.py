@@ -34,11 +34,11 @@ from foretell.engine.planned import (
 )
 from foretell.errors import IllegalTransition
 from foretell.frozen import asdict, replace
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, Plan, PlanId, ResultId, TargetId
-from foretell.model.result import Done, KindResult, Pending
-from foretell.model.state import InvocationState, TargetState, strip_before_after
+from foretell.model.results.result import Done, KindResult, Pending
+from foretell.model.status.state import InvocationState, TargetState, strip_before_after
 from foretell.model.verdict import Verdict
 from foretell.server.metrics import record_invocation
 from foretell.server.store.adapters import Json

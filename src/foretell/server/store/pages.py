@@ -21,7 +21,7 @@ from foretell.model.plan import (
     make_supersede_key,
 )
 from foretell.model.pull_request import PullRequest
-from foretell.model.summary import Summary
+from foretell.model.status.summary import Summary
 from foretell.report.document.decoding import read_summary
 from foretell.report.sections.headline_model import Headline
 from foretell.server.store.adapters import Json

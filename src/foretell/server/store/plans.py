@@ -24,7 +24,6 @@ import msgspec
 from foretell.engine.planned import PlanInputs
 from foretell.errors import IllegalTransition
 from foretell.frozen import replace
-from foretell.model.commit import RepositoryRecord
 from foretell.model.limits import PlanUsage
 from foretell.model.plan import (
     DeploymentId,
@@ -35,11 +34,17 @@ from foretell.model.plan import (
     WorkspaceId,
     make_supersede_key,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.push import PlannedCommit, PushChanges
-from foretell.model.rollup import TargetRollup, aggregate_target, aggregate_targets, arrange_targets
-from foretell.model.state import TargetState, add_overrides
-from foretell.model.wait import Wait, WaitKind
+from foretell.model.status.commit_report import RepositoryRecord
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import (
+    TargetRollup,
+    aggregate_target,
+    aggregate_targets,
+    arrange_targets,
+)
+from foretell.model.status.since_last_push import PlannedCommit, PushChanges
+from foretell.model.status.state import TargetState, add_overrides
+from foretell.model.status.wait import Wait, WaitKind
 from foretell.report.sections.headline_model import Headline
 from foretell.server.metrics import record_plan
 from foretell.server.store.adapters import Json

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 
 from foretell.forges.comment import ReportLocation
 from foretell.frozen import Frozen, replace
+from foretell.model.inputs.target import TargetIds
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
 from foretell.model.pull_request import (
     CheckRerequested,
@@ -25,7 +26,6 @@ from foretell.model.pull_request import (
     PullRequest,
     PullRequestEvent,
 )
-from foretell.model.target import TargetIds
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import decode, dump
 from foretell.server.store.reports import CheckNotice, Head

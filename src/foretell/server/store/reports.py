@@ -20,9 +20,9 @@ from uuid import UUID
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.checks import PublishedCheck
 from foretell.frozen import Frozen, asdict, get_fields
-from foretell.model.conclusion import Conclusion
 from foretell.model.delivery import ReportDelivery
 from foretell.model.plan import DeploymentId, Plan, PlanId, WorkspaceId
+from foretell.model.status.conclusion import Conclusion
 from foretell.server.store.adapters import Json
 from foretell.server.store.codec import dump
 from foretell.server.store.queue import Job, Step

@@ -10,18 +10,18 @@ from operator import itemgetter
 from typing import Any
 
 from foretell.frozen import replace
-from foretell.model.change import ResourceChange
-from foretell.model.context import AgentRef, DispatchContext
 from foretell.model.delivery import ReportDelivery
-from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
+from foretell.model.inputs.context import AgentRef, DispatchContext
 from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import Plan, PlanReason, PlanRequest, PlanStatus, UnreadFile
-from foretell.model.plan_report import PlanReport, make_report
-from foretell.model.push import PushChanges
-from foretell.model.result import Kind, KindResult, PolicySides
-from foretell.model.rollup import TargetRollup
-from foretell.model.state import InvocationState, ResultState, TargetState
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.result import Kind, KindResult, PolicySides
+from foretell.model.status.plan_report import PlanReport, make_report
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.since_last_push import PushChanges
+from foretell.model.status.state import InvocationState, ResultState, TargetState
 from foretell.model.verdict import Verdict
 from foretell.server.store.codec import decode, decode_all, load
 from foretell.server.store.session import Row

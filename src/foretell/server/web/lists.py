@@ -11,8 +11,8 @@ from fastapi import Request, Response
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
-from foretell.model.inventory import Environment, InventoryKind
-from foretell.model.summary import Summary
+from foretell.model.inputs.inventory import Environment, InventoryKind
+from foretell.model.status.summary import Summary
 from foretell.report.html.paging import select_page
 from foretell.report.html.query import Query
 from foretell.report.sections.headline.counts import summarize_plan

@@ -17,7 +17,7 @@ from fastapi.responses import StreamingResponse
 from foretell.errors import NotFound, Unavailable
 from foretell.frozen import Frozen
 from foretell.model.plan import Plan, PlanId
-from foretell.model.wait import Wait, describe_waits
+from foretell.model.status.wait import Wait, describe_waits
 from foretell.report.html.paging import ROWS_PER_PAGE, select_page
 from foretell.report.html.plan_rows import TargetRow
 from foretell.report.html.plan_view import PlanView

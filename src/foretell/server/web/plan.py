@@ -14,12 +14,12 @@ from fastapi.responses import HTMLResponse
 from pydantic import BaseModel, NonNegativeInt
 
 from foretell.errors import Conflict, InvalidRequest, NotFound
+from foretell.model.inputs.target import explain_no_targets
 from foretell.model.override import normalize_token_name
 from foretell.model.plan import Plan, PlanStatus, ResultId, make_page_path
-from foretell.model.plan_report import OUTDATED_NOTE
 from foretell.model.roles import Role
-from foretell.model.target import explain_no_targets
-from foretell.model.wait import describe_waits
+from foretell.model.status.plan_report import OUTDATED_NOTE
+from foretell.model.status.wait import describe_waits
 from foretell.operator.decisions.crd import StoredPlan
 from foretell.report.diffs.listing import Gap, Listing
 from foretell.report.html.group_view import GroupView, find_inline_group, list_shared_objects

@@ -16,11 +16,11 @@ from datetime import datetime
 from enum import StrEnum
 
 from foretell.frozen import Frozen
-from foretell.model.commit import CommitReport
-from foretell.model.conclusion import Conclusion, choose_conclusion
+from foretell.model.inputs.revision import is_same_commit
 from foretell.model.plan import Plan, PlanId, PlanStatus
-from foretell.model.revision import is_same_commit
-from foretell.model.summary import Summary
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.conclusion import Conclusion, choose_conclusion
+from foretell.model.status.summary import Summary
 from foretell.report.layout import ReportLayout
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.headline_model import DisplayStatus, Headline

@@ -12,7 +12,7 @@ from operator import attrgetter
 
 from foretell.engine.targets.overview import TargetSelection, select_all_targets
 from foretell.frozen import Frozen, replace
-from foretell.model.inventory import Inventory
+from foretell.model.inputs.inventory import Inventory
 from foretell.model.plan import EnvironmentId
 from foretell.server.api.services import Services
 from foretell.server.store.inventory import ObservedTarget, RecordedVersion

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 from fastapi import Request, Response
 
 from foretell.frozen import Frozen, replace
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.inventory import Deployment
 from foretell.model.plan import EnvironmentId
 from foretell.report.html.paging import select_page
 from foretell.report.html.query import Query

@@ -23,11 +23,11 @@ from foretell.engine.agent.interface import EQUAL_INPUTS, Agent, AgentTools
 from foretell.errors import AgentRejected
 from foretell.inventory.secrets import ResolvedValue
 from foretell.inventory.validation import FieldError
-from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import digest, digest_with_key
+from foretell.model.inputs.context import DispatchContext, Side
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Outcome, Unsupported
+from foretell.model.results.result import Done, Outcome, Unsupported
 from foretell.system.git.versions import GitSource
 from foretell.system.network import Network
 from foretell.system.quiet import get_log

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.frozen import replace
-from foretell.model.result import Pending
+from foretell.model.results.result import Pending
 from foretell.terraform.cloud.client import CloudWorkspace, TooManyRequests
 from foretell.terraform.cloud.follow_run import cancel_run, describe_cancellation
 from foretell.terraform.cloud.invocation import CloudInvocation

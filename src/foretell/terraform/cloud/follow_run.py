@@ -9,7 +9,7 @@ from typing import Final, assert_never
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.model.result import Done, Outcome, Pending
+from foretell.model.results.result import Done, Outcome, Pending
 from foretell.terraform.cloud.client import CloudClient
 from foretell.terraform.cloud.invocation import CloudInvocation
 from foretell.terraform.cloud.progress import (

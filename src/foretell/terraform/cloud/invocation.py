@@ -7,10 +7,10 @@ builds a new `CloudInvocation`.
 from datetime import timedelta
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.model.context import DispatchContext, Side
 from foretell.model.digest import Key
+from foretell.model.inputs.context import DispatchContext, Side
 from foretell.model.plan import InvocationId
-from foretell.model.result import Pending
+from foretell.model.results.result import Pending
 from foretell.secrets import masking
 from foretell.system.clock import Clock
 from foretell.system.isolation.sandbox import Isolation

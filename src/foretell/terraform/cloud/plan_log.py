@@ -18,9 +18,9 @@ import msgspec
 
 from foretell.errors import AgentError
 from foretell.frozen import Frozen
-from foretell.model.change import Action, ResourceChange
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import PLAN_KIND, KindResult
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import PLAN_KIND, KindResult
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames
 from foretell.system.output import tail

@@ -12,11 +12,11 @@ from typing import Final
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.model.baseline import ComparedRevisions
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key
-from foretell.model.evidence import Phase
-from foretell.model.result import Done, Outcome
+from foretell.model.results.baseline import ComparedRevisions
+from foretell.model.results.evidence import Phase
+from foretell.model.results.result import Done, Outcome
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.terraform.cloud.invocation import CloudInvocation

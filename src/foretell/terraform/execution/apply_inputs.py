@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from foretell.model.result import KindResult
+from foretell.model.results.result import KindResult
 from foretell.model.verdict import Verdict
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.execution.operations import RunOptions

@@ -26,14 +26,14 @@ from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.errors import AgentRejected, MachineFailure
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.inventory.validation import FieldError
-from foretell.model.context import ComparisonMode, DispatchContext
-from foretell.model.destroy import DestroyEntry
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import MIN_KEY_BYTES
+from foretell.model.inputs.context import ComparisonMode, DispatchContext
+from foretell.model.inputs.destroy import DestroyEntry
+from foretell.model.inputs.secret_reference import read_secret_reference
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Outcome, Unsupported
-from foretell.model.secret_reference import read_secret_reference
+from foretell.model.results.result import Done, Outcome, Unsupported
 from foretell.reasons import Reason
 from foretell.system.clock import PhaseTimer
 from foretell.system.git.versions import GitSource

@@ -25,8 +25,8 @@ from msgspec import field
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.model.context import ComparisonMode, DispatchContext, Side
 from foretell.model.digest import digest
+from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side
 from foretell.system.tree import safe_join
 from foretell.terraform.graph.configuration import have_same_backend, list_guarded
 from foretell.terraform.graph.expressions import is_known

@@ -9,8 +9,8 @@ from pydantic_core import PydanticCustomError
 from foretell.engine.agent.config import ConfigReader
 from foretell.engine.agent.field_types import OneLine, PlanKey, Token, make_pattern_validator
 from foretell.inventory.validation import STRICT, Duration
+from foretell.model.inputs.secret_reference import read_secret_reference
 from foretell.model.plan import JsonObject
-from foretell.model.secret_reference import read_secret_reference
 from foretell.terraform.local.commands import is_reserved_variable
 from foretell.text.nested import get_map
 

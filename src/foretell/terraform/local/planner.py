@@ -23,7 +23,7 @@ from typing import Final
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError
 from foretell.frozen import Frozen, replace
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.system.tree import safe_join
 from foretell.terraform.cli import (
     TerraformCli,

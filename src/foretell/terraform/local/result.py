@@ -12,11 +12,11 @@ from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
-from foretell.model.baseline import ComparedRevisions
-from foretell.model.context import ComparisonMode, DispatchContext
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import Key
-from foretell.model.result import PLAN_KIND, Done, KindResult, require_proof_of_no_changes
+from foretell.model.inputs.context import ComparisonMode, DispatchContext
+from foretell.model.results.baseline import ComparedRevisions
+from foretell.model.results.result import PLAN_KIND, Done, KindResult, require_proof_of_no_changes
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.terraform.diagnostics import format_warnings

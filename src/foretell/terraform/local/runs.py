@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import replace
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.local.base_comparison import BaseComparer, changes_encryption
 from foretell.terraform.local.commands import PlanEnvironment

@@ -22,8 +22,8 @@ from msgspec import field
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, MachineFailure
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.inputs.context import DispatchContext
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.terraform.graph.expressions import is_known

@@ -19,8 +19,8 @@ from pathlib import Path
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
-from foretell.model.context import DispatchContext
-from foretell.model.destroy import DestroyEntry
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.destroy import DestroyEntry
 from foretell.model.plan import InvocationId
 from foretell.model.sides import Sides
 from foretell.system.planned_checkouts import PlannedCheckouts

@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from foretell.model.destroy import DestroyEntry
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.inputs.destroy import DestroyEntry
 from foretell.reasons import Reason
 from foretell.terraform.plan.configuration import is_data_source, remove_instance_keys
 from foretell.terraform.plan.plan import ParsedPlan

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Any, Final
 
-from foretell.model.impact import TAG_ATTRIBUTES, is_metadata
+from foretell.model.results.impact import TAG_ATTRIBUTES, is_metadata
 from foretell.secrets.sensitivity import SensitiveFlags, get_child_flags, normalize_flags
 from foretell.terraform.plan.plan import Change
 from foretell.terraform.plan.value_changes import (

@@ -7,7 +7,7 @@ For example, the address `aws_instance.web` with the notes `create before destro
 from collections.abc import Iterator
 from typing import Final
 
-from foretell.model.change import READ_DURING_APPLY
+from foretell.model.results.change import READ_DURING_APPLY
 from foretell.terraform.plan.attributes import (
     SENSITIVITY_NOTE,
     Attribute,

@@ -1,7 +1,7 @@
 """Sort and group the changes of a plan, so that all reports list them in the same order.
 
 The riskiest changes come first. A change's *impact* is its class of risk, such as a deletion or a
-change of metadata (see `model/impact.py`). Resources that get the same update form a *group*, for
+change of metadata (see `model/results/impact.py`). Resources that get the same update form a *group*, for
 which a report shows only one diff.
 """
 
@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Hashable, Sequence
 from typing import Final
 
-from foretell.model.change import Action, Impact, ResourceChange
-from foretell.model.impact import RANKS, determine_impact
+from foretell.model.results.change import Action, Impact, ResourceChange
+from foretell.model.results.impact import RANKS, determine_impact
 from foretell.terraform.plan.attributes import (
     find_tag_only_changes,
     format_block_body,

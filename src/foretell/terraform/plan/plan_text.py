@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from foretell.errors import InvalidRequest
-from foretell.model.change_summary import describe_outliers
+from foretell.model.results.change_summary import describe_outliers
 from foretell.terraform.plan.attributes import (
     NO_DIFFERENCE_NOTE,
     find_tag_only_changes,

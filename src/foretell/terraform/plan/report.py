@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from foretell.frozen import replace
 from foretell.model.finding import Finding
-from foretell.model.impact import is_metadata
+from foretell.model.results.impact import is_metadata
 from foretell.report.markdown.escape import (
     escape_inline,
     format_code,

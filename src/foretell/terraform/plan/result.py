@@ -17,14 +17,14 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, Final
 
 from foretell.frozen import Frozen, replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import Key, abbreviate_plan_hashes
 from foretell.model.finding import sort_findings
-from foretell.model.impact import raise_impact
-from foretell.model.inventory import CompareSettings
-from foretell.model.result import PLAN_KIND, ChangeValues, KindResult, PolicySides, Unmasked
+from foretell.model.inputs.inventory import CompareSettings
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.results.impact import raise_impact
+from foretell.model.results.result import PLAN_KIND, ChangeValues, KindResult, PolicySides, Unmasked
 from foretell.reasons import Reason
 from foretell.terraform.plan.attributes import list_attributes
 from foretell.terraform.plan.findings import list_findings

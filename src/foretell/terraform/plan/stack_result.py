@@ -13,10 +13,10 @@ from typing import Any, Final
 from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import PLAN_KIND, ChangeValues, KindResult
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change_summary import assess_change
+from foretell.model.results.result import PLAN_KIND, ChangeValues, KindResult
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.terraform.plan.approval import StackSetup, StateBackend, is_state_empty

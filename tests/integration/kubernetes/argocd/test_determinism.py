@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.model.change import Action
+from foretell.model.results.change import Action
 from tests.support.argocd.harness import (
     ArgoCdHarness,
     chart,

@@ -22,7 +22,7 @@ from foretell.kubernetes.sources.objects import (
 )
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoCluster, DeploySpec
-from foretell.model.inventory import CLUSTER_LABEL
+from foretell.model.inputs.inventory import CLUSTER_LABEL
 from foretell.text.yaml import dump
 from tests.support.argocd.steps import run_step
 from tests.support.canary import assert_absent

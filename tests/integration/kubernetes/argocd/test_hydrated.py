@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from foretell.model.change import Action
-from foretell.model.result import Unsupported
+from foretell.model.results.change import Action
+from foretell.model.results.result import Unsupported
 from foretell.testing.agents import make_context, make_side, plan_until_done
 from tests.support.argocd.harness import (
     URL,

@@ -3,7 +3,7 @@
 import pytest
 
 from foretell.frozen import replace
-from foretell.model.inventory import CompareSettings, IgnoreEntry
+from foretell.model.inputs.inventory import CompareSettings, IgnoreEntry
 from foretell.testing.agents import plan_until_done
 from tests.support.argocd.harness import (
     ArgoCdHarness,

@@ -7,7 +7,7 @@ import pytest
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.application import read_application
 from foretell.kubernetes.argocd.inventory import build_inventory
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.testing.agents import make_context, make_side, plan_until_done
 from foretell.text.yaml import load_documents
 from tests.support.argocd.harness import (

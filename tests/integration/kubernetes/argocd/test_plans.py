@@ -9,7 +9,7 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.model.change import Action
+from foretell.model.results.change import Action
 from foretell.testing.agents import FakeRateLimiter, make_context, make_side, plan_until_done
 from tests.support.argocd.harness import (
     TOKEN,

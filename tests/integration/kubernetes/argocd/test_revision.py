@@ -7,7 +7,7 @@ import pytest
 
 from foretell.frozen import replace
 from foretell.model.plan import CommitRef
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.testing.agents import plan_until_done
 from tests.support.argocd.harness import (
     URL,

@@ -13,7 +13,7 @@ from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.application import PLAN_LABEL
 from foretell.model.plan import InvocationId
-from foretell.model.result import Done, Pending
+from foretell.model.results.result import Done, Pending
 from foretell.testing.agents import plan_until_done
 from tests.support.argocd.harness import (
     ADDRESS,

@@ -24,7 +24,7 @@ from foretell.kubernetes.helm.pull.named_sources import list_named_sources
 from foretell.kubernetes.helm.pull.oci import OciRepository
 from foretell.kubernetes.helm.pull.puller import _choose_tag, pull_chart
 from foretell.kubernetes.sources.config import make_config_reader
-from foretell.model.context import Checkout
+from foretell.model.inputs.context import Checkout
 from foretell.model.plan import WorkspaceId
 from foretell.system import download
 from foretell.system.checkout_provider import CheckoutProvider

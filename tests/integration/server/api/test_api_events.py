@@ -13,9 +13,9 @@ from foretell.cli.client import ApiClient, DeploymentRef, ServerEvent, open_clie
 from foretell.cli.options import Server
 from foretell.cli.stored_plan import fetch_report
 from foretell.errors import InvalidRequest, NotFound
-from foretell.model.conclusion import choose_exit_code
 from foretell.model.plan import PlanId, PlanStatus
 from foretell.model.roles import Role
+from foretell.model.status.conclusion import choose_exit_code
 from foretell.report.document.schema import PlanEndDocument, ResultContentDocument, TargetDocument
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.system.http import HttpClient, HttpOptions, RetryPolicy

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from foretell.model.inventory import InventoryKind
+from foretell.model.inputs.inventory import InventoryKind
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
 from foretell.server.api.item_documents import make_item_document
 from foretell.server.api.items import MODELS

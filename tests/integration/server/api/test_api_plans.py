@@ -14,7 +14,7 @@ from pydantic import SecretStr
 
 from foretell.errors import Unavailable
 from foretell.frozen import replace
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.inventory import Deployment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import DeploymentId, WorkspaceId
 from foretell.model.roles import Role

@@ -8,8 +8,8 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory, parse_untrusted_inventory
 from foretell.inventory.selectors import Selectors
+from foretell.model.inputs.target import select_inventory_targets
 from foretell.model.plan import PlanRequest
-from foretell.model.target import select_inventory_targets
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from tests.support.engine.fakes import FakeAgents
 from tests.support.server.api_harness import ApiHarness

@@ -6,7 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
+from foretell.model.inputs.inventory import (
+    AgentSpec,
+    Deployment,
+    Environment,
+    InventoryItem,
+    Resource,
+)
 from foretell.model.plan import (
     AgentId,
     DeploymentId,

@@ -11,7 +11,7 @@ from foretell.forges.comment import ReportLocation
 from foretell.forges.github.forge import Reaction
 from foretell.frozen import replace
 from foretell.inventory.template import Templates
-from foretell.model.inventory import PlanSettings, Resource
+from foretell.model.inputs.inventory import PlanSettings, Resource
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import CommitRef, DeploymentId, PlanId, PlanRequest, ResourceId
 from foretell.model.pull_request import Forks, PullRequestFilters

@@ -11,8 +11,8 @@ from foretell.errors import Unavailable
 from foretell.forges.github.events import parse_event
 from foretell.forges.github.forge import GithubForge
 from foretell.frozen import replace
-from foretell.model.context import Deployed, DispatchContext, Version
-from foretell.model.inventory import Deployment, Environment
+from foretell.model.inputs.context import Deployed, DispatchContext, Version
+from foretell.model.inputs.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
     CommitRef,
@@ -23,7 +23,7 @@ from foretell.model.plan import (
     WebhookContext,
 )
 from foretell.model.pull_request import PullRequestFilters, get_pr_or_commit_key
-from foretell.model.result import Done, Outcome
+from foretell.model.results.result import Done, Outcome
 from foretell.server.reporting.plan_writer import ReporterOptions
 from foretell.server.reporting.reporter import GithubReporter
 from foretell.server.store.pull_requests import Delivery

@@ -14,7 +14,13 @@ from pydantic import SecretStr
 
 from foretell.cli.app import run
 from foretell.frozen import replace
-from foretell.model.inventory import AgentSpec, Deployment, Environment, InventoryItem, Resource
+from foretell.model.inputs.inventory import (
+    AgentSpec,
+    Deployment,
+    Environment,
+    InventoryItem,
+    Resource,
+)
 from foretell.model.plan import (
     AgentId,
     CommitRef,

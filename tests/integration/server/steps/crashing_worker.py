@@ -13,7 +13,7 @@ from datetime import timedelta
 
 import structlog
 
-from foretell.model.result import Pending
+from foretell.model.results.result import Pending
 from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue
 from foretell.server.worker.queue import Handler, Queue, QueueOptions

@@ -3,12 +3,12 @@
 import pytest
 
 from foretell.frozen import replace
+from foretell.model.inputs.target import PART_OF
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import Done
-from foretell.model.summary_text import describe_changes
-from foretell.model.target import PART_OF
+from foretell.model.results.result import Done
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.summary_text import describe_changes
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.server.steps.override import OverrideRequest, Person, override
 from foretell.server.store.queue import Step

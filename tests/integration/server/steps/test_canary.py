@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from foretell.inventory.secrets import SecretResolver
-from foretell.model.commit import CommitReport
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject
-from foretell.model.result import Outcome, Pending
+from foretell.model.results.result import Outcome, Pending
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.document.encoding import encode_report
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import format_comment

@@ -14,10 +14,10 @@ from foretell.inventory.load import parse_untrusted_inventory
 from foretell.inventory.repository import make_repository
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
-from foretell.model.inventory import Inventory, Variable, VariableValue
+from foretell.model.inputs.inventory import Inventory, Variable, VariableValue
+from foretell.model.inputs.target import explain_no_targets
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest, PlanStatus
-from foretell.model.target import explain_no_targets
 from foretell.model.verdict import VerdictStatus
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox

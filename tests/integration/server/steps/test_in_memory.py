@@ -8,9 +8,9 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.model.context import DispatchContext
 from foretell.model.digest import digest
-from foretell.model.inventory import (
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import (
     AgentSpec,
     Environment,
     Policy,
@@ -26,9 +26,16 @@ from foretell.model.plan import (
     PlanStatus,
     ResourceId,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.result import Done, KindChanges, KindResult, Outcome, Pending, Unsupported
-from foretell.model.state import InvocationState, ResultState
+from foretell.model.results.result import (
+    Done,
+    KindChanges,
+    KindResult,
+    Outcome,
+    Pending,
+    Unsupported,
+)
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.state import InvocationState, ResultState
 from foretell.model.verdict import Verdict
 from foretell.report.document.encoding import encode_report
 from foretell.server.store.queue import Step

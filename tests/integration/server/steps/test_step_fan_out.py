@@ -7,9 +7,8 @@ import pytest
 from foretell.engine.planned import PlanInputs
 from foretell.errors import ForetellError
 from foretell.frozen import replace
-from foretell.model.conclusion import Conclusion, choose_conclusion
-from foretell.model.context import Checkout, Deployed, DispatchContext, Version
-from foretell.model.inventory import (
+from foretell.model.inputs.context import Checkout, Deployed, DispatchContext, Version
+from foretell.model.inputs.inventory import (
     AgentSpec,
     CompareSettings,
     Environment,
@@ -28,8 +27,9 @@ from foretell.model.plan import (
     PlanRequest,
     PlanStatus,
 )
-from foretell.model.plan_report import PlanReport
-from foretell.model.summary_text import format_summary_line
+from foretell.model.status.conclusion import Conclusion, choose_conclusion
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.summary_text import format_summary_line
 from foretell.server.store.queue import Step
 from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent

@@ -7,10 +7,10 @@ from typing import Any, cast
 import pytest
 
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, JsonObject, Plan, PlanRequest, PlanStatus
-from foretell.model.result import Done, Outcome, Pending, Unsupported
+from foretell.model.results.result import Done, Outcome, Pending, Unsupported
 from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.server.store.queue import Step
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, ScriptEntry, make_result

@@ -3,10 +3,10 @@
 import pytest
 
 from foretell.frozen import replace
-from foretell.model.inventory import PlanSettings
+from foretell.model.inputs.inventory import PlanSettings
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanRequest, PlanStatus
-from foretell.model.result import Done, Pending
+from foretell.model.results.result import Done, Pending
 from foretell.testing.scripted import CHANGED, ScriptedAgent, make_result
 from tests.support.engine.fakes import FakeAgents
 from tests.support.engine.harness import SECOND, EngineHarness, make_policy

@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 
 from foretell.errors import RateLimited
 from foretell.model.plan import CommitRef, PlanRequest, PlanStatus
-from foretell.model.result import Pending
+from foretell.model.results.result import Pending
 from foretell.server.store.queue import Step
 from foretell.testing.scripted import CHANGED, ScriptedAgent
 from tests.support.engine.fakes import RecordingReporter

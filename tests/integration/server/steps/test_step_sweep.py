@@ -4,10 +4,10 @@ from foretell.engine.attempts import DEFAULT_PLAN_TTL
 from foretell.errors import AgentUnavailable
 from foretell.frozen import replace
 from foretell.inventory.secrets import SecretResolver
-from foretell.model.inventory import AgentSpec
+from foretell.model.inputs.inventory import AgentSpec
 from foretell.model.invocation import Leftovers, Status
 from foretell.model.plan import AgentId, PlanId, PlanReason, PlanStatus
-from foretell.model.result import Pending
+from foretell.model.results.result import Pending
 from foretell.server.steps.sweep import sweep
 from foretell.server.store.queue import Step
 from foretell.system.ids import new_id

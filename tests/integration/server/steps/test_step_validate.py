@@ -8,11 +8,11 @@ import pytest
 
 from foretell.errors import Unavailable
 from foretell.frozen import replace
-from foretell.model.change import Action, ResourceChange
-from foretell.model.conclusion import Conclusion, choose_conclusion, choose_exit_code
 from foretell.model.invocation import Status
 from foretell.model.plan import JsonObject, PlanStatus
-from foretell.model.result import Done, KindResult, PolicySides
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import Done, KindResult, PolicySides
+from foretell.model.status.conclusion import Conclusion, choose_conclusion, choose_exit_code
 from foretell.model.verdict import Denial, Rule, Verdict, VerdictStatus
 from foretell.server.store.queue import Step
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox

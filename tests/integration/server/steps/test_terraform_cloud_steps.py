@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.frozen import replace
-from foretell.model.inventory import PlanSettings
+from foretell.model.inputs.inventory import PlanSettings
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest, PlanStatus
 from foretell.model.verdict import Rule, Verdict

@@ -13,11 +13,11 @@ import structlog
 
 from foretell.errors import AgentUnavailable, Unavailable
 from foretell.frozen import replace
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.invocation import Status
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import JsonObject, Plan, PlanStatus
-from foretell.model.result import Done, Outcome, Pending
+from foretell.model.results.result import Done, Outcome, Pending
 from foretell.model.verdict import VerdictStatus
 from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue

@@ -17,7 +17,7 @@ from foretell.engine.planned import FinalStatus
 from foretell.errors import OutcomeUnknown, Unavailable
 from foretell.model.invocation import Status
 from foretell.model.plan import PlanRequest
-from foretell.model.result import Pending
+from foretell.model.results.result import Pending
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
 from foretell.server.store.postgres import Store, open_store

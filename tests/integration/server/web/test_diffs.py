@@ -12,7 +12,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.diff import compare, make_kind_result
 from foretell.model.digest import Key
 from foretell.model.finding import Finding, Severity
-from foretell.model.result import Done, Kind, KindResult
+from foretell.model.results.result import Done, Kind, KindResult
 from foretell.report.html import group_view
 from foretell.server.store.postgres import Tx
 from tests.support.server.api_harness import CANARY

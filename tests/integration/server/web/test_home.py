@@ -11,7 +11,7 @@ import pytest
 
 from foretell.frozen import replace
 from foretell.model.pull_request import PullRequest
-from foretell.model.result import Unsupported
+from foretell.model.results.result import Unsupported
 from foretell.model.roles import Role
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.store.pull_requests import PullRequestState

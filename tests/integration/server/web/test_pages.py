@@ -10,7 +10,7 @@ import pytest
 from foretell.errors import OutcomeUnknown
 from foretell.frozen import replace
 from foretell.inventory.identity import make_workspace_id
-from foretell.model.result import Done, Kind, KindResult, Outcome, Unsupported
+from foretell.model.results.result import Done, Kind, KindResult, Outcome, Unsupported
 from foretell.report.html.paging import TablePage
 from foretell.report.markdown.comment import format_comment
 from foretell.server.steps.submit import cancel

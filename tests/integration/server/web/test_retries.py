@@ -8,7 +8,7 @@ from foretell.forges.comment import ReportLocation
 from foretell.frozen import replace
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
-from foretell.model.result import Done, Unsupported
+from foretell.model.results.result import Done, Unsupported
 from foretell.server.steps.report import report
 from foretell.server.steps.submit import cancel
 from tests.support.engine.fakes import RecordingReporter

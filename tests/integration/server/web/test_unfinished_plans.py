@@ -8,8 +8,8 @@ import pytest
 from foretell.cli.options import Output
 from foretell.cli.output import write_stored_plan
 from foretell.frozen import replace
-from foretell.model.commit import CommitReport
-from foretell.model.evidence import Evidence
+from foretell.model.results.evidence import Evidence
+from foretell.model.status.commit_report import CommitReport
 from foretell.report.document.schema import DiffMode
 from foretell.report.html.plan_view import PlanView
 from foretell.report.html.query import Query

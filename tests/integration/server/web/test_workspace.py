@@ -5,7 +5,7 @@ from html import unescape
 
 import pytest
 
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.inventory import Deployment
 from foretell.model.plan import DeploymentId
 from foretell.server.web import workspace
 from foretell.system.ids import new_id

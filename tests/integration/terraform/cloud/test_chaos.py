@@ -10,7 +10,7 @@ import pytest
 
 from foretell.errors import AgentUnavailable
 from foretell.frozen import replace
-from foretell.model.result import Done, Pending
+from foretell.model.results.result import Done, Pending
 from tests.support.services.terraform_cloud.faults import Failure, Fault
 from tests.support.terraform.cloud_harness import TerraformCloudHarness, open_terraform_cloud
 

@@ -9,7 +9,7 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.model.result import Outcome, Pending
+from foretell.model.results.result import Outcome, Pending
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.terraform.cloud.run_queue import (
     CAPACITY_TTL,

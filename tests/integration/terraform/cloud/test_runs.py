@@ -13,13 +13,13 @@ import pytest
 
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.frozen import replace
-from foretell.model.change import Action
-from foretell.model.context import DispatchContext
 from foretell.model.digest import Key
-from foretell.model.inventory import CompareSettings
+from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import CompareSettings
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import CommitRef, PlanId
-from foretell.model.result import Done, Pending, Unsupported
+from foretell.model.results.change import Action
+from foretell.model.results.result import Done, Pending, Unsupported
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
 from foretell.terraform.cloud.agent import TerraformCloudAgent
 from foretell.terraform.cloud.archive import pack

@@ -16,10 +16,10 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, MachineFailure
 from foretell.frozen import replace
-from foretell.model.context import Checkout
-from foretell.model.inventory import CompareSettings
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.inventory import CompareSettings
 from foretell.model.plan import CommitRef, InvocationId
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.scratch import OWNER_ENV_VAR
 from foretell.system.settings import make_settings

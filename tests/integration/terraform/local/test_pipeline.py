@@ -9,9 +9,9 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.model.context import Checkout
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import Done, Outcome
+from foretell.model.inputs.context import Checkout
+from foretell.model.results.result import Done, Outcome
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings
 from foretell.terraform.local import environment as plan_environment

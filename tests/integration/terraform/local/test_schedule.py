@@ -13,7 +13,7 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.frozen import replace
-from foretell.model.context import Checkout, DispatchContext, Revisions
+from foretell.model.inputs.context import Checkout, DispatchContext, Revisions
 from foretell.model.plan import InvocationId
 from foretell.system.settings import make_settings
 from foretell.terraform.graph.outputs import UpstreamEffect

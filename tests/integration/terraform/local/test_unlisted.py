@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from foretell.frozen import replace
-from foretell.model.context import Checkout, Revisions
+from foretell.model.inputs.context import Checkout, Revisions
 from foretell.model.plan import InvocationId
 from foretell.system.settings import make_settings
 from foretell.terraform.local.stacks import RepositoryStacks, read_stacks

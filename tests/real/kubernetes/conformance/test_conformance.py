@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from foretell.model.change import Effect, ResourceChange
-from foretell.model.commit import CommitReport
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
-from foretell.model.result import UNRENDERED
+from foretell.model.results.change import Effect, ResourceChange
+from foretell.model.results.result import UNRENDERED
+from foretell.model.status.commit_report import CommitReport
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.settings import Settings, make_settings

@@ -8,7 +8,7 @@ import pytest
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.kubernetes.argocd.server.agent import BackgroundPlans
 from foretell.model.plan import InvocationId
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from tests.support.waiting import TIMEOUT
 
 INVOCATION = InvocationId("i-1")

@@ -12,10 +12,10 @@ from foretell.kubernetes.diff import (
     compare,
     make_kind_result,
 )
-from foretell.model.change import Action
 from foretell.model.digest import Key
-from foretell.model.result import Kind, KindResult
-from foretell.model.summary import count_changes
+from foretell.model.results.change import Action
+from foretell.model.results.result import Kind, KindResult
+from foretell.model.status.summary import count_changes
 from tests.support.kubernetes.manifests import (
     config_map,
     deployment,

@@ -15,10 +15,10 @@ from foretell.kubernetes.diff.deployment.prediction import Deployers
 from foretell.kubernetes.flux import deployer as flux_rules
 from foretell.kubernetes.objects.identity import format_title
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.model.change import Impact
-from foretell.model.impact import is_destructive
-from foretell.model.summary import count_changes
-from foretell.model.summary_text import describe_counts
+from foretell.model.results.change import Impact
+from foretell.model.results.impact import is_destructive
+from foretell.model.status.summary import count_changes
+from foretell.model.status.summary_text import describe_counts
 from foretell.prose import ObjectKey
 from tests.support.canary import assert_absent
 

@@ -15,8 +15,8 @@ from foretell.kubernetes.diff import (
     compare,
 )
 from foretell.kubernetes.diff.report import make_target_report
-from foretell.model.change import Action
-from foretell.model.summary import count_changes
+from foretell.model.results.change import Action
+from foretell.model.status.summary import count_changes
 from foretell.policy.input import parse_manifests
 from foretell.report.markdown.comparison import format_comparison_comment
 from foretell.text.diff.hunks import Patch

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.kubernetes.diff import Comparison, compare
-from foretell.model.summary import count_changes
+from foretell.model.status.summary import count_changes
 from foretell.text.yaml import dump
 from tests.support.apply_diff import apply_diff
 from tests.support.kubernetes.manifests import stream

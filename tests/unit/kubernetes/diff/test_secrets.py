@@ -12,7 +12,7 @@ from foretell.kubernetes.diff import (
     CompareOptions,
     compare,
 )
-from foretell.model.change import Action
+from foretell.model.results.change import Action
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.text.yaml import load_documents

@@ -9,7 +9,7 @@ from foretell.kubernetes.findings.cluster import ClusterInput
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.finding import Finding, Severity
-from foretell.model.inventory import CompareSettings
+from foretell.model.inputs.inventory import CompareSettings
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.findings import (
     compare_application,

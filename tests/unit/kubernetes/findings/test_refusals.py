@@ -11,9 +11,9 @@ from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplicati
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.findings.validation.dry_run import DryRunResult, StepErrors, Validation
 from foretell.kubernetes.objects.identity import KubeObject
-from foretell.model.change import Action, ResourceChange
 from foretell.model.finding import Finding, Severity
-from foretell.model.result import ChangeValues, Unmasked
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import ChangeValues, Unmasked
 from tests.support.kubernetes.findings import compare_application, find, make, service, summarize
 
 

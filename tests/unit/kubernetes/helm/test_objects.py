@@ -9,8 +9,8 @@ from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.deployers.releases import HELM, ReleaseObjects
-from foretell.model.change import Impact
-from foretell.model.result import Done, KindResult
+from foretell.model.results.change import Impact
+from foretell.model.results.result import Done, KindResult
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.support.notes import list_notes
 

@@ -13,12 +13,12 @@ from hypothesis import strategies as st
 from msgspec import Struct
 
 from foretell.errors import InvalidRequest
-from foretell.model.change import ResourceChange
-from foretell.model.context import Deployed, DispatchContext, Side
-from foretell.model.evidence import Phase
-from foretell.model.inventory import AgentSpec, Deployment, Environment, Policy, Resource
+from foretell.model.inputs.context import Deployed, DispatchContext, Side
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Policy, Resource
 from foretell.model.plan import JsonObject, PlanRequest
-from foretell.model.result import PolicySides
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.evidence import Phase
+from foretell.model.results.result import PolicySides
 from foretell.model.verdict import Verdict
 from foretell.server.store.codec import (
     decode,

@@ -5,16 +5,16 @@ from pathlib import Path
 
 from msgspec import inspect
 
-from foretell.model.change import ResourceChange
-from foretell.model.commit import RepositoryRecord
-from foretell.model.context import Deployed, DispatchContext
 from foretell.model.delivery import ReportDelivery
-from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
-from foretell.model.inventory import Inventory
+from foretell.model.inputs.context import Deployed, DispatchContext
+from foretell.model.inputs.inventory import Inventory
 from foretell.model.plan import PlanRequest, UnreadFile
-from foretell.model.push import PlannedCommit, PushChanges
-from foretell.model.result import PolicySides
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.evidence import Evidence
+from foretell.model.results.result import PolicySides
+from foretell.model.status.commit_report import RepositoryRecord
+from foretell.model.status.since_last_push import PlannedCommit, PushChanges
 from foretell.model.verdict import Verdict
 from foretell.server.store.inventory import ObservedTarget
 from foretell.server.store.pull_requests import PullRequestState, _StoredEvent

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from foretell.model.change import Action
 from foretell.model.digest import Key
+from foretell.model.results.change import Action
 from foretell.secrets.names import SecretNames
 from foretell.terraform.cloud.invocation import InvocationSecrets
 from foretell.terraform.cloud.plan_log import make_log_result, parse_plan_log

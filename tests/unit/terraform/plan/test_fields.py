@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from foretell.model.change import Impact, ResourceChange
+from foretell.model.results.change import Impact, ResourceChange
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
 from foretell.text.diff.hunks import Patch

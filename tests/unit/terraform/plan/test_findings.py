@@ -7,8 +7,8 @@ import pytest
 
 from foretell.cli.app import run
 from foretell.model.finding import Severity
-from foretell.model.impact import is_destructive
-from foretell.model.inventory import CompareSettings
+from foretell.model.inputs.inventory import CompareSettings
+from foretell.model.results.impact import is_destructive
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.result import make_plan_result
 from tests.support.terraform.plan_samples import SECRET, change, plan

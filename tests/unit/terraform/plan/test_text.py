@@ -10,9 +10,9 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.diff import compare
 from foretell.kubernetes.diff.report import make_target_report
-from foretell.model.change import Action, Impact
-from foretell.model.change_summary import describe_change
 from foretell.model.digest import Key
+from foretell.model.results.change import Action, Impact
+from foretell.model.results.change_summary import describe_change
 from foretell.report.sections.object_table import describe_action
 from foretell.report.sections.target_tables import list_notable_changes
 from foretell.terraform.html import render_terraform_file

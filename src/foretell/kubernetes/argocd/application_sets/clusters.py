@@ -20,7 +20,7 @@ from foretell.kubernetes.argocd.application_sets.parameters import (
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoCluster, DeploySpec
-from foretell.model.inventory import CLUSTER_LABEL
+from foretell.model.inputs.inventory import CLUSTER_LABEL
 from foretell.text.nested import find_maps, get_map
 
 LOCAL_CLUSTER = ArgoCluster("in-cluster", "https://kubernetes.default.svc")

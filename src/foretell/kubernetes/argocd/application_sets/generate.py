@@ -27,8 +27,8 @@ from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ApplicationSet
 from foretell.kubernetes.sources.steps import StepContext, map_together
-from foretell.model.config_merge import merge_config
 from foretell.model.digest import digest
+from foretell.model.inputs.config_merge import merge_config
 from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.text.wording import join_names

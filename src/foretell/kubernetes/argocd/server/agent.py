@@ -29,10 +29,10 @@ from foretell.kubernetes.argocd.server.temporary_application import (
     make_temporary_name,
     sweep_server,
 )
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
-from foretell.model.result import Done, Outcome, Pending
+from foretell.model.results.result import Done, Outcome, Pending
 from foretell.system.clock import PhaseTimer
 from foretell.system.git.versions import GitSource
 

@@ -15,7 +15,7 @@ from foretell.kubernetes.argocd.server.template import API_VERSION, DesiredAppli
 from foretell.kubernetes.argocd.spec import ApplicationSpec
 from foretell.kubernetes.diff import SCHEME
 from foretell.model.digest import derive_key_with_id, digest_with_key
-from foretell.model.result import Kind
+from foretell.model.results.result import Kind
 from foretell.secrets.masking import Secrets
 
 CR = Kind("cr")

@@ -62,14 +62,14 @@ from foretell.kubernetes.argocd.server.temporary_application import (
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.deployers.releases import ReleaseObjects
-from foretell.model.baseline import Baseline, ComparedRevisions
-from foretell.model.change import Action
-from foretell.model.change_summary import assess_change
-from foretell.model.context import DispatchContext, Version
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.inputs.context import DispatchContext, Version
+from foretell.model.inputs.revision import COMMIT_KEYS, is_commit_id, is_same_commit
 from foretell.model.plan import CommitRef
-from foretell.model.result import Done, KindResult, Unsupported
-from foretell.model.revision import COMMIT_KEYS, is_commit_id, is_same_commit
+from foretell.model.results.baseline import Baseline, ComparedRevisions
+from foretell.model.results.change import Action
+from foretell.model.results.change_summary import assess_change
+from foretell.model.results.result import Done, KindResult, Unsupported
 from foretell.model.sides import Sides
 from foretell.prose import ObjectKey
 from foretell.reasons import Reason

@@ -14,8 +14,8 @@ import re
 from collections.abc import Sequence
 
 from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH
-from foretell.model.change import Action, ResourceChange
-from foretell.model.result import KindResult
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.result import KindResult
 
 _ADDED_VALUE = re.compile(
     r"""

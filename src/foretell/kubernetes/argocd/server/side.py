@@ -21,9 +21,9 @@ from foretell.kubernetes.argocd.server.untrusted import (
     parse_untrusted_template,
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource
-from foretell.model.context import DispatchContext, Side, Version
+from foretell.model.inputs.context import DispatchContext, Side, Version
+from foretell.model.inputs.revision import choose_revision
 from foretell.model.plan import CommitRef, WorkspaceId
-from foretell.model.revision import choose_revision
 from foretell.system.git.versions import GitSource
 from foretell.text.nested import map_strings
 from foretell.text.urls import parse_url_or_path

@@ -21,9 +21,9 @@ from foretell.kubernetes.argocd.spec import (
     SourceType,
     widen_glob,
 )
+from foretell.model.inputs.revision import is_commit_id, is_same_commit
 from foretell.model.plan import CommitRef
-from foretell.model.result import KindResult
-from foretell.model.revision import is_commit_id, is_same_commit
+from foretell.model.results.result import KindResult
 
 
 def attach_source_file(

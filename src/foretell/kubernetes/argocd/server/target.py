@@ -17,7 +17,7 @@ from foretell.kubernetes.argocd.server.rest.pool import ArgoCdServer
 from foretell.kubernetes.argocd.server.side import ApplicationSide, read_unchecked_application
 from foretell.kubernetes.argocd.server.template import DesiredApplication
 from foretell.kubernetes.argocd.spec import ApplicationSource, ApplicationSpec
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 
 _WRITE_BACK_ANNOTATION = "argocd-image-updater.argoproj.io/write-back-method"
 

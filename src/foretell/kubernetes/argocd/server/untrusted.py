@@ -21,7 +21,7 @@ from foretell.engine.agent.protected_fields import check_protected_fields
 from foretell.frozen import asdict, replace
 from foretell.kubernetes.argocd.server.config import CONFIG
 from foretell.kubernetes.argocd.server.template import JsonMap, make_template_error, parse_template
-from foretell.model.context import Side, Version
+from foretell.model.inputs.context import Side, Version
 from foretell.model.plan import JsonObject, WorkspaceId
 from foretell.text.nested import map_strings
 

@@ -20,7 +20,7 @@ from foretell.kubernetes.deployers.object_rules import ObjectRules, read_object_
 from foretell.kubernetes.deployers.releases import DeployerRules, DeployTool, ReleaseObjects
 from foretell.kubernetes.diff.deployment.ignored_fields import respects_ignored_fields
 from foretell.kubernetes.objects.identity import KubeObject, format_title
-from foretell.model.change import Effect
+from foretell.model.results.change import Effect
 from foretell.prose import ObjectKey
 
 _HOOK_REASON = "it becomes a hook"

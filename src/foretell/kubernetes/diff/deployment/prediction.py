@@ -34,9 +34,9 @@ from foretell.kubernetes.diff.deployment.warnings import (
 from foretell.kubernetes.diff.pairing import Pair
 from foretell.kubernetes.diff.sides import PreparedObjects
 from foretell.kubernetes.objects.identity import CRD, NAMESPACE, read_hook_phases
-from foretell.model.change import Action, Effect, ResourceChange
-from foretell.model.change_summary import assess_change
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.results.change import Action, Effect, ResourceChange
+from foretell.model.results.change_summary import assess_change
 from foretell.prose import Mask, ObjectKey, Text, compose
 from foretell.reasons import Reason
 from foretell.text.nested import FieldPath, find_differences, format_path, get_dotted

@@ -26,8 +26,8 @@ from foretell.kubernetes.objects.identity import (
     read_hook_phases,
     summarize_titles,
 )
-from foretell.model.change import DEPLOYER_KINDS, Impact
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.results.change import DEPLOYER_KINDS, Impact
 from foretell.prose import ObjectKey, Text, compose, join_facts
 
 

@@ -24,8 +24,8 @@ from foretell.kubernetes.findings.pods import is_unresolved
 from foretell.kubernetes.findings.renames import find_renamed, is_typo
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.objects.identity import NAMESPACE
-from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Check, Severity
+from foretell.model.results.change import IF_PRUNED
 from foretell.prose import Text, compose, join_facts
 from foretell.text.nested import get_field
 

@@ -23,8 +23,8 @@ from foretell.kubernetes.findings.cluster import (
 )
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.objects.identity import CRD, Identity
-from foretell.model.change import IF_PRUNED, Effect, Impact
 from foretell.model.finding import Check, Severity
+from foretell.model.results.change import IF_PRUNED, Effect, Impact
 from foretell.prose import ObjectKey, compose, join_facts
 
 

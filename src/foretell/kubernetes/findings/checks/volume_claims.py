@@ -9,8 +9,8 @@ from foretell.kubernetes.findings.links import Link, list_links
 from foretell.kubernetes.findings.pods import DEPLOYMENT, STATEFUL_SET
 from foretell.kubernetes.findings.renames import find_successor
 from foretell.kubernetes.findings.transition import Transition
-from foretell.model.change import IF_PRUNED
 from foretell.model.finding import Check, Severity
+from foretell.model.results.change import IF_PRUNED
 from foretell.prose import compose
 from foretell.text.nested import get_field, get_map, get_maps
 

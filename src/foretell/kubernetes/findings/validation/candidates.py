@@ -19,7 +19,7 @@ from foretell.kubernetes.findings.pods import POD_PATHS
 from foretell.kubernetes.findings.transition import Transition
 from foretell.kubernetes.findings.validation.dry_run import LIMIT_KINDS, POLICY_AND_BINDING
 from foretell.kubernetes.objects.identity import NAMESPACE, read_crd_scopes, read_hook_phases
-from foretell.model.change import Action, ResourceChange
+from foretell.model.results.change import Action, ResourceChange
 from foretell.text.nested import get_field, get_map, get_maps, is_equal
 
 

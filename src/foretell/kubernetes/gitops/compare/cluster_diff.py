@@ -33,9 +33,9 @@ from foretell.kubernetes.gitops.incomparable import LeftOut
 from foretell.kubernetes.gitops.managed_namespaces import changes_managed_namespace
 from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
-from foretell.model.change import Action
 from foretell.model.diagnostic import Diagnostic
-from foretell.model.result import UNUSED_VALUES, KindResult
+from foretell.model.results.change import Action
+from foretell.model.results.result import UNUSED_VALUES, KindResult
 from foretell.prose import ObjectKey
 
 

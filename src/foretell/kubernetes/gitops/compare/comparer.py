@@ -61,10 +61,10 @@ from foretell.kubernetes.objects.identity import Identity
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.model.diagnostic import Diagnostic, is_unknown
 from foretell.model.digest import digest
-from foretell.model.evidence import RemoteChange, list_remote_changes
 from foretell.model.finding import Finding
-from foretell.model.result import Done, KindResult, Unmasked
-from foretell.model.rollup import aggregate_has_changes
+from foretell.model.results.evidence import RemoteChange, list_remote_changes
+from foretell.model.results.result import Done, KindResult, Unmasked
+from foretell.model.status.rollup import aggregate_has_changes
 from foretell.prose import Mask
 from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns

@@ -18,7 +18,7 @@ from foretell.kubernetes.sources.config import ClusterConfig
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
 from foretell.kubernetes.sources.specs import ArgoCluster
 from foretell.model.diagnostic import is_unknown
-from foretell.model.evidence import TARGET_ENVIRONMENT
+from foretell.model.results.evidence import TARGET_ENVIRONMENT
 from foretell.text.nested import get_map
 
 

@@ -22,7 +22,7 @@ from foretell.kubernetes.objects.identity import format_title
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
 from foretell.model.diagnostic import is_unknown
-from foretell.model.result import UNRENDERED, KindResult
+from foretell.model.results.result import UNRENDERED, KindResult
 from foretell.prose import ObjectKey
 from foretell.secrets.names import get_name_patterns
 from foretell.system.isolation.sandbox import Isolation

@@ -16,7 +16,7 @@ from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.gitops.readers import is_deployer
 from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.model.inventory import CompareSettings
+from foretell.model.inputs.inventory import CompareSettings
 from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns

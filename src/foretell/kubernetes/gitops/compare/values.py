@@ -15,7 +15,7 @@ from foretell.kubernetes.gitops.pairs import SourcePairs
 from foretell.kubernetes.helm.values_diff import ComparedValues, compare_masked_values
 from foretell.kubernetes.sources.objects import join_documents
 from foretell.model.digest import derive_key_with_id, digest
-from foretell.model.result import Done
+from foretell.model.results.result import Done
 from foretell.secrets.inputs import find_transformed_secrets
 from foretell.secrets.names import get_name_patterns
 

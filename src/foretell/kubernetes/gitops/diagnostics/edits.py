@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping, Set
 from foretell.kubernetes.deployers.chart_versions import ClusterRead
 from foretell.kubernetes.gitops.pairs import Render, SourcePair
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
-from foretell.model.context import DispatchContext
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.inputs.context import DispatchContext
 from foretell.prose import Text, compose
 from foretell.reasons import Reason
 from foretell.text.wording import join_names, join_with_and

@@ -39,7 +39,7 @@ from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import DeployerChain
 from foretell.kubernetes.sources.problems import ProblemScope
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
-from foretell.model.context import DispatchContext
+from foretell.model.inputs.context import DispatchContext
 from foretell.model.sides import Sides
 from foretell.system.tool_log import explain_tools, report_activity
 

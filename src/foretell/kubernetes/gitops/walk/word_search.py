@@ -20,7 +20,7 @@ from foretell.kubernetes.inputs import TokenIndex
 from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
-from foretell.model.inventory import CLUSTER_LABEL
+from foretell.model.inputs.inventory import CLUSTER_LABEL
 
 _DIRECTORY_DEPLOYER_API = re.compile(
     rb"""

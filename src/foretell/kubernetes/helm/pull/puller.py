@@ -44,8 +44,8 @@ from foretell.kubernetes.helm.pull.oci import (
     verify_digest,
 )
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION, find_newest, is_range
-from foretell.model.context import Checkout
 from foretell.model.digest import digest
+from foretell.model.inputs.context import Checkout
 from foretell.prose import compose
 from foretell.system.cache import CacheLimit
 from foretell.system.checkout_provider import CheckoutProvider

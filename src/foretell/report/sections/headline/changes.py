@@ -16,20 +16,20 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import filterfalse
 
-from foretell.model.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
-from foretell.model.change_summary import shorten_value
-from foretell.model.impact import (
+from foretell.model.results.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
+from foretell.model.results.change_summary import shorten_value
+from foretell.model.results.impact import (
     classify_kind,
     get_impact,
     is_destructive,
     rank_by_risk,
     scales_to_zero,
 )
-from foretell.model.result import PLAN_KIND
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary import TargetCategory
-from foretell.model.update import Update
-from foretell.model.versions import is_checksum
+from foretell.model.results.result import PLAN_KIND
+from foretell.model.results.update import Update
+from foretell.model.results.version_fields import is_checksum
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import TargetCategory
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations, Scopes
 from foretell.report.changes.quoting import format_code, quote_change, quote_name

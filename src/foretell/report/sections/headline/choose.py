@@ -14,11 +14,11 @@ list.
 
 from collections.abc import Sequence
 
-from foretell.model.change import IF_PRUNED
-from foretell.model.commit import CommitReport
 from foretell.model.plan import PlanStatus
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary import TargetCategory, classify_target
+from foretell.model.results.change import IF_PRUNED
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import TargetCategory, classify_target
 from foretell.reasons import Reason
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations

@@ -4,7 +4,7 @@ This is for unfinished and failed plans, and for lists of plans, which don't loa
 """
 
 from foretell.model.plan import PlanReason, PlanStatus
-from foretell.model.summary import Summary
+from foretell.model.status.summary import Summary
 from foretell.report.sections.headline_model import DisplayStatus, Headline
 from foretell.text.wording import format_count
 

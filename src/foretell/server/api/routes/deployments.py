@@ -12,10 +12,16 @@ import msgspec
 from fastapi import APIRouter, HTTPException, Path, Request, Response
 
 from foretell.errors import InvalidRequest
-from foretell.model.inventory import Deployment, Environment, Inventory, InventoryKind, Resource
+from foretell.model.inputs.inventory import (
+    Deployment,
+    Environment,
+    Inventory,
+    InventoryKind,
+    Resource,
+)
+from foretell.model.inputs.secret_reference import reject_secret_references
+from foretell.model.inputs.target import Target, select_inventory_targets
 from foretell.model.plan import PlanRequest
-from foretell.model.secret_reference import reject_secret_references
-from foretell.model.target import Target, select_inventory_targets
 from foretell.report.document.encoding import encode
 from foretell.report.document.schema import DeploymentRefDocument
 from foretell.server.api.bodies import DeployedVersionBody, DeployedVersionsBody

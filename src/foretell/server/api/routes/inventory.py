@@ -13,7 +13,7 @@ from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 
 from foretell.inventory.changes import index_items
 from foretell.inventory.load.schema import InventoryModel
-from foretell.model.inventory import InventoryKind
+from foretell.model.inputs.inventory import InventoryKind
 from foretell.report.document.encoding import encode
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
 from foretell.server.api.item_documents import make_item_document

@@ -28,9 +28,9 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.inventory.identity import parse_uuid
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.inventory import Deployment
 from foretell.model.plan import Plan, PlanId, PlanStatus, ResultId, make_page_path
-from foretell.model.plan_report import make_report
+from foretell.model.status.plan_report import make_report
 from foretell.policy.input import make_policy_input
 from foretell.report.document.encoding import (
     encode,

@@ -16,7 +16,7 @@ from pathlib import PurePosixPath
 
 from foretell.forges.github.forge import Forge
 from foretell.inventory.repository import PATHS_LABEL, READS_LABEL
-from foretell.model.inventory import Deployment
+from foretell.model.inputs.inventory import Deployment
 from foretell.model.pull_request import PullRequest, PullRequestFilters
 from foretell.server.plans.repository_deployments import Deployments
 from foretell.server.steps.pull_request.services import PullRequestServices, none_if_forbidden

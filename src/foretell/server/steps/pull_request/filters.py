@@ -8,8 +8,8 @@ passing.
 from collections.abc import Sequence
 
 from foretell.frozen import replace
-from foretell.model.conclusion import Conclusion
 from foretell.model.pull_request import Forks, PullRequestFilters
+from foretell.model.status.conclusion import Conclusion
 from foretell.server.steps.pull_request.notices import COMMENT_HINT
 from foretell.server.store.pull_requests import PullRequestState
 from foretell.server.store.reports import CheckNotice

@@ -7,8 +7,8 @@ affected". It's saved in the pull request's state, from which the `report` step 
 from collections.abc import Sequence
 
 from foretell.frozen import replace
-from foretell.model.conclusion import Conclusion
 from foretell.model.plan import Plan
+from foretell.model.status.conclusion import Conclusion
 from foretell.server.plans.repository_deployments import Deployments
 from foretell.server.steps.pull_request.services import PullRequestServices
 from foretell.server.store.postgres import Tx

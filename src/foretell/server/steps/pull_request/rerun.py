@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 
 from foretell.frozen import replace
+from foretell.model.inputs.revision import COMMIT_KEYS
 from foretell.model.plan import Plan, PlanRequest
 from foretell.model.pull_request import CheckRerequested, make_pr_key
-from foretell.model.revision import COMMIT_KEYS
 from foretell.server.steps.pull_request.services import PullRequestServices, find_deployments
 from foretell.server.steps.pull_request.submission import PlanToSubmit, submit_plans
 from foretell.server.store.postgres import Tx

@@ -14,7 +14,7 @@ from foretell.errors import Forbidden, ForetellError
 from foretell.forges.github.forge import Forge, Reaction
 from foretell.frozen import Frozen
 from foretell.inventory.repository import make_repository
-from foretell.model.context import TargetBranch
+from foretell.model.inputs.context import TargetBranch
 from foretell.model.plan import DeploymentId, Plan, PlanRequest, WorkspaceId
 from foretell.model.pull_request import (
     CheckRerequested,

@@ -4,13 +4,13 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from foretell.frozen import replace
-from foretell.model.conclusion import Conclusion, choose_conclusion
 from foretell.model.delivery import ReportDelivery
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanReason, PlanStatus
-from foretell.model.push import PushChanges
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary import Summary, summarize
-from foretell.model.wait import Wait
+from foretell.model.status.conclusion import Conclusion, choose_conclusion
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.since_last_push import PushChanges
+from foretell.model.status.summary import Summary, summarize
+from foretell.model.status.wait import Wait
 
 OUTDATED_NOTE = (
     "This plan is outdated: a deployed version, the inventory or a policy has changed since."

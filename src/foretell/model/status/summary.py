@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from foretell.model.change import Action, ResourceChange
 from foretell.model.invocation import Status
-from foretell.model.rollup import TargetRollup
-from foretell.model.selector import suggest_selector
+from foretell.model.results.change import Action, ResourceChange
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.target_selector import suggest_selector
 from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.text.diff.fields import FieldChange
 

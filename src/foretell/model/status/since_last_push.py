@@ -9,9 +9,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from foretell.model.digest import digest
-from foretell.model.revision import is_same_commit
-from foretell.model.rollup import TargetRollup
-from foretell.model.summary_text import (
+from foretell.model.inputs.revision import is_same_commit
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary_text import (
     describe_changes,
     explain_missing_result,
     format_target_names,

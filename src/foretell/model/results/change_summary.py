@@ -7,9 +7,9 @@ import json
 from collections.abc import Mapping, Sequence, Set
 
 from foretell.frozen import replace
-from foretell.model.change import Action, Effect, Impact, ResourceChange
-from foretell.model.images import describe_image_change
-from foretell.model.impact import (
+from foretell.model.results.change import Action, Effect, Impact, ResourceChange
+from foretell.model.results.images import describe_image_change
+from foretell.model.results.impact import (
     RANKS,
     changes_image,
     classify_field,
@@ -17,7 +17,7 @@ from foretell.model.impact import (
     determine_impact,
     sets_zero_replicas,
 )
-from foretell.model.result import PLAN_KIND
+from foretell.model.results.result import PLAN_KIND
 from foretell.text.diff.fields import (
     FieldAction,
     FieldChange,

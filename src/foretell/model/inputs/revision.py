@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from foretell.errors import InvalidRequest, Problem
 from foretell.frozen import replace
-from foretell.model.context import Side, TargetBranch, Version, make_version
+from foretell.model.inputs.context import Side, TargetBranch, Version, make_version
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest
 from foretell.text.nested import map_strings
 

@@ -14,9 +14,9 @@ allowlist below. Here, a deployer's *source* is the chart or repository that it 
 import re
 from collections.abc import Iterable, Iterator, Set
 
-from foretell.model.change import ResourceChange
-from foretell.model.impact import changes_image
-from foretell.model.update import Update
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.impact import changes_image
+from foretell.model.results.update import Update
 from foretell.text.diff.fields import FieldChange
 from foretell.text.versions import IMAGE, VERSION
 

@@ -22,7 +22,7 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import asdict, replace
 from foretell.model.diagnostic import Assumption, AssumptionKind, Diagnostic
 from foretell.model.finding import Amendment
-from foretell.model.inventory import (
+from foretell.model.inputs.inventory import (
     COMPARE_ALL,
     NO_GUESSES,
     AgentSpec,

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.model.invocation import Status
 from foretell.model.override import list_overriders
-from foretell.model.rollup import ASSUMED, TargetRollup
-from foretell.model.summary import (
+from foretell.model.status.rollup import ASSUMED, TargetRollup
+from foretell.model.status.summary import (
     ResourceCounts,
     Summary,
     TargetCategory,

@@ -3,8 +3,8 @@
 import re
 from collections.abc import Iterable, Iterator
 
-from foretell.model.change import Action, Effect, ResourceChange
-from foretell.model.impact import changes_image
+from foretell.model.results.change import Action, Effect, ResourceChange
+from foretell.model.results.impact import changes_image
 from foretell.text.wording import shorten
 
 _FINAL_INDEX = re.compile(r"\[\d{1,9}\]$")

@@ -16,7 +16,6 @@ from datetime import timedelta
 from typing import Any, NewType
 
 from foretell.frozen import replace
-from foretell.model.change import Effect, ResourceChange
 from foretell.model.diagnostic import (
     Diagnostic,
     assess_completeness,
@@ -24,9 +23,10 @@ from foretell.model.diagnostic import (
     diagnose_no_changes,
     is_unknown,
 )
-from foretell.model.evidence import Evidence
 from foretell.model.finding import Finding
 from foretell.model.plan import JsonObject
+from foretell.model.results.change import Effect, ResourceChange
+from foretell.model.results.evidence import Evidence
 from foretell.reasons import Consequence, Reason
 from foretell.text.diff.fields import FieldChange
 

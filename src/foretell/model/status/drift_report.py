@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from foretell.frozen import replace
-from foretell.model.commit import CommitReport
 from foretell.model.digest import digest
 from foretell.model.plan import PlanStatus
-from foretell.model.rollup import aggregate_target
-from foretell.model.state import remove_approvals
-from foretell.model.summary import TargetCategory, classify_target, summarize
-from foretell.model.summary_text import format_target_names
+from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.rollup import aggregate_target
+from foretell.model.status.state import remove_approvals
+from foretell.model.status.summary import TargetCategory, classify_target, summarize
+from foretell.model.status.summary_text import format_target_names
 from foretell.text.wording import join_names, pluralize
 
 _MAX_NAMES = 5

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from foretell.frozen import replace
-from foretell.model.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Inventory, Resource
 from foretell.model.plan import EnvironmentId, PlanRequest, ResourceId
 
 SelectorMatcher = Callable[[str, Mapping[str, Any]], bool]

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from foretell.frozen import replace
-from foretell.model.inventory import AgentSpec
+from foretell.model.inputs.inventory import AgentSpec
 from foretell.model.plan import JsonObject
 
 

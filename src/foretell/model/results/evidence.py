@@ -8,9 +8,9 @@ find the changed files that still need a render, and to assess the risk.
 from collections.abc import Set
 from dataclasses import dataclass, field
 
-from foretell.model.baseline import NOT_COMPARED, ComparedRevisions
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.names import TargetNames
+from foretell.model.results.baseline import NOT_COMPARED, ComparedRevisions
 from foretell.prose import ObjectKey
 from foretell.reasons import Reason
 

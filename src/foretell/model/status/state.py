@@ -13,9 +13,7 @@ from dataclasses import dataclass, field
 
 from foretell.errors import AgentUnavailable, MachineFailure
 from foretell.frozen import replace
-from foretell.model.change import ResourceChange
-from foretell.model.context import AgentRef
-from foretell.model.evidence import NO_EVIDENCE, Evidence
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.override import PlanOverride
 from foretell.model.plan import (
@@ -26,7 +24,9 @@ from foretell.model.plan import (
     ResultId,
     TargetId,
 )
-from foretell.model.result import VALUES, Kind, KindChanges, KindResult
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.evidence import NO_EVIDENCE, Evidence
+from foretell.model.results.result import VALUES, Kind, KindChanges, KindResult
 from foretell.model.verdict import Verdict
 
 CRASH_REASONS = (PlanReason.INTERNAL, MachineFailure.reason, "timeout")

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from foretell.errors import InvalidRequest
-from foretell.model.config_merge import merge_config
-from foretell.model.context import Checkout, Side, Version
-from foretell.model.inventory import (
+from foretell.model.inputs.config_merge import merge_config
+from foretell.model.inputs.context import Checkout, Side, Version
+from foretell.model.inputs.inventory import (
     CLUSTER_LABEL,
     AgentSpec,
     Deployment,
@@ -25,8 +25,8 @@ from foretell.model.inventory import (
     Variable,
     VariableValue,
 )
+from foretell.model.inputs.target import SelectorMatcher, Target
 from foretell.model.plan import JsonObject
-from foretell.model.target import SelectorMatcher, Target
 
 _CLUSTER_KEYS = ("server", "project", "annotations")
 

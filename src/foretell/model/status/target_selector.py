@@ -9,8 +9,8 @@ import json
 from collections.abc import Callable, Sequence
 from itertools import groupby
 
-from foretell.model.rollup import TargetRollup
-from foretell.model.target import is_target_list
+from foretell.model.inputs.target import is_target_list
+from foretell.model.status.rollup import TargetRollup
 from foretell.reasons import Consequence
 
 SELECTOR_LIMIT = 4096

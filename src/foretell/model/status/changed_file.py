@@ -18,7 +18,7 @@ from enum import StrEnum
 
 from foretell.model.file_formats import is_renderer_code
 from foretell.model.plan import TargetId
-from foretell.model.update import Update
+from foretell.model.results.update import Update
 
 _HIDDEN = re.compile(r"(?:^|/)\.(?!helmignore\Z)")
 """Hidden files and directories configure CI systems and other tools."""

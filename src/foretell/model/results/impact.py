@@ -16,7 +16,7 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from foretell.frozen import replace
-from foretell.model.change import Action, Effect, Impact, ResourceChange
+from foretell.model.results.change import Action, Effect, Impact, ResourceChange
 from foretell.text.diff.fields import FieldChange
 
 

@@ -14,9 +14,13 @@ from enum import StrEnum
 from functools import cached_property
 
 from foretell.frozen import replace
-from foretell.model.approvers import ApproverRule
-from foretell.model.changed_file import ChangedFile, Coverage
-from foretell.model.conclusion import (
+from foretell.model.finding import Check
+from foretell.model.inputs.approvers import ApproverRule
+from foretell.model.inputs.context import Revisions
+from foretell.model.inputs.inventory import RepositorySettings
+from foretell.model.plan import CommitRef, InvocationId, PlanStatus, ResultId
+from foretell.model.status.changed_file import ChangedFile, Coverage
+from foretell.model.status.conclusion import (
     EXIT_BLOCKED,
     EXIT_CHANGES,
     EXIT_ERROR,
@@ -25,14 +29,10 @@ from foretell.model.conclusion import (
     choose_exit_code,
     needs_comment,
 )
-from foretell.model.context import Revisions
-from foretell.model.finding import Check
-from foretell.model.inventory import RepositorySettings
-from foretell.model.plan import CommitRef, InvocationId, PlanStatus, ResultId
-from foretell.model.plan_report import PlanReport
-from foretell.model.rollup import TargetRollup, list_blocking_verdicts
-from foretell.model.summary import Summary, summarize
-from foretell.model.summary_text import format_summary_line
+from foretell.model.status.plan_report import PlanReport
+from foretell.model.status.rollup import TargetRollup, list_blocking_verdicts
+from foretell.model.status.summary import Summary, summarize
+from foretell.model.status.summary_text import format_summary_line
 from foretell.reasons import Consequence
 from foretell.text.wording import pluralize
 

@@ -17,20 +17,20 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from foretell.frozen import replace
-from foretell.model.change import ResourceChange
-from foretell.model.context import AgentRef
 from foretell.model.diagnostic import (
     Diagnostic,
     assess_completeness,
     describe_diagnostics,
     is_unknown,
 )
-from foretell.model.evidence import SourceUse
 from foretell.model.finding import Check, Finding, Severity, sort_findings
+from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.names import TargetNames
 from foretell.model.plan import AgentId, EnvironmentId, InvocationId, ResourceId, TargetId
-from foretell.model.state import (
+from foretell.model.results.change import ResourceChange
+from foretell.model.results.evidence import SourceUse
+from foretell.model.status.state import (
     InvocationState,
     ResultState,
     TargetState,

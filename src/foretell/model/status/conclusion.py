@@ -7,7 +7,7 @@ far as selecting its targets.
 from enum import StrEnum
 
 from foretell.model.plan import PlanReason, PlanStatus
-from foretell.model.summary import Summary
+from foretell.model.status.summary import Summary
 
 EXIT_OK = 0
 EXIT_ERROR = 1
