@@ -13,7 +13,7 @@ from foretell.report.terminal import make_console
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.plan_text import format_plan_text
 from foretell.terraform.plan.report import format_markdown, make_summary
-from foretell.terraform.plan.values import Line
+from foretell.terraform.plan.value_diff.hcl import Line
 from foretell.terraform.plan.verdict import PlanVerdict
 
 _COLORS: Final = {

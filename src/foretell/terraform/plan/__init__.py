@@ -33,8 +33,7 @@ Format it:
     result           The result that reports, rules and approvals read. `sides` has the old and
                      new text of each change, and `stack_result` adds notes about the stack.
     report           JSON, Markdown and HTML rows for `foretell tfplan show`.
-    plan_text        Text in the style of `terraform plan`. It uses `attributes`,
-                     `value_changes`, `elements` and `values`.
+    plan_text        Text in the style of `terraform plan`. It uses `value_diff/`.
     ordering         Sorts and groups the changes, for all of these formats.
     labels           The address and the notes of one change, for all of these formats.
 """

@@ -8,15 +8,15 @@ from collections.abc import Iterator
 from typing import Final
 
 from foretell.model.results.change import READ_DURING_APPLY
-from foretell.terraform.plan.attributes import (
+from foretell.terraform.plan.plan import Change
+from foretell.terraform.plan.value_diff.attributes import (
     SENSITIVITY_NOTE,
     Attribute,
     find_tag_only_changes,
     list_attributes,
 )
-from foretell.terraform.plan.plan import Change
-from foretell.terraform.plan.value_changes import FORMATTING_NOTE
-from foretell.terraform.plan.values import escape_text, format_scalar
+from foretell.terraform.plan.value_diff.hcl import escape_text, format_scalar
+from foretell.terraform.plan.value_diff.value_changes import FORMATTING_NOTE
 
 _REASON_DESCRIPTIONS: Final = {
     "replace_because_cannot_update": "cannot be updated in place",

@@ -12,15 +12,15 @@ from typing import Final
 
 from foretell.model.results.change import Action, Impact, ResourceChange
 from foretell.model.results.impact import RANKS, determine_impact
-from foretell.terraform.plan.attributes import (
+from foretell.terraform.plan.plan import Change, ParsedPlan
+from foretell.terraform.plan.value_diff.attributes import (
     find_tag_only_changes,
     format_block_body,
     is_metadata_only,
     list_attributes,
     list_changed_paths,
 )
-from foretell.terraform.plan.plan import Change, ParsedPlan
-from foretell.terraform.plan.values import Line
+from foretell.terraform.plan.value_diff.hcl import Line
 
 _DIGITS: Final = re.compile(r"(\d+)")
 _ADDRESS_SEGMENT: Final = re.compile(r'(?:[^.\[]|\["(?:[^"\\]|\\.)*"\]|\[\d+\])+')

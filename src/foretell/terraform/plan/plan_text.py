@@ -18,14 +18,6 @@ from typing import Final
 
 from foretell.errors import InvalidRequest
 from foretell.model.results.change_summary import describe_outliers
-from foretell.terraform.plan.attributes import (
-    NO_DIFFERENCE_NOTE,
-    find_tag_only_changes,
-    format_block_body,
-    is_update_without_difference,
-    list_attributes,
-    list_changed_paths,
-)
 from foretell.terraform.plan.labels import (
     describe_import,
     describe_reason,
@@ -42,8 +34,16 @@ from foretell.terraform.plan.ordering import (
     make_impact_sort_key,
 )
 from foretell.terraform.plan.plan import Change, ParsedPlan
-from foretell.terraform.plan.value_changes import make_comment_line
-from foretell.terraform.plan.values import Line, escape_text
+from foretell.terraform.plan.value_diff.attributes import (
+    NO_DIFFERENCE_NOTE,
+    find_tag_only_changes,
+    format_block_body,
+    is_update_without_difference,
+    list_attributes,
+    list_changed_paths,
+)
+from foretell.terraform.plan.value_diff.hcl import Line, escape_text
+from foretell.terraform.plan.value_diff.value_changes import make_comment_line
 from foretell.terraform.plan.verdict import PlanCategory, PlanVerdict
 from foretell.text.wording import join_names, pluralize
 

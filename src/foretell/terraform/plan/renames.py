@@ -13,7 +13,7 @@ from foretell.frozen import replace
 from foretell.terraform.plan.ordering import group_moves
 from foretell.terraform.plan.plan import Change
 from foretell.terraform.plan.resource_types import NAME_SCOPES, UNIQUE_NAMES
-from foretell.terraform.plan.value_changes import is_reformatted
+from foretell.terraform.plan.value_diff.value_changes import is_reformatted
 
 _MAX_COMPARISONS: Final = 10_000
 """Skip a resource type if its deletions times its creations exceed this number."""

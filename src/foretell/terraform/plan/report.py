@@ -17,7 +17,6 @@ from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import format_change_table
 from foretell.report.sections.findings import describe_findings
 from foretell.report.sections.object_table import ChangeRow
-from foretell.terraform.plan.attributes import list_changed_paths
 from foretell.terraform.plan.labels import format_actions, format_address, list_change_notes
 from foretell.terraform.plan.ordering import (
     determine_resource_impact,
@@ -33,7 +32,8 @@ from foretell.terraform.plan.plan_text import (
     list_replacements,
 )
 from foretell.terraform.plan.result import make_resource_change
-from foretell.terraform.plan.values import Line
+from foretell.terraform.plan.value_diff.attributes import list_changed_paths
+from foretell.terraform.plan.value_diff.hcl import Line
 from foretell.terraform.plan.verdict import PlanVerdict
 from foretell.text.wording import join_names, pluralize
 

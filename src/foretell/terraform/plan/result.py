@@ -26,7 +26,6 @@ from foretell.model.results.change_summary import assess_change
 from foretell.model.results.impact import raise_impact
 from foretell.model.results.result import PLAN_KIND, ChangeValues, KindResult, PolicySides, Unmasked
 from foretell.reasons import Reason
-from foretell.terraform.plan.attributes import list_attributes
 from foretell.terraform.plan.findings import list_findings
 from foretell.terraform.plan.hash import hash_plan
 from foretell.terraform.plan.labels import describe_reason, format_address, list_change_notes
@@ -40,7 +39,8 @@ from foretell.terraform.plan.redaction import (
     redact_references,
 )
 from foretell.terraform.plan.sides import format_sides, list_field_changes
-from foretell.terraform.plan.values import ABSENT, escape_text
+from foretell.terraform.plan.value_diff.attributes import list_attributes
+from foretell.terraform.plan.value_diff.hcl import ABSENT, escape_text
 from foretell.terraform.plan.verdict import (
     PlanCategory,
     PlanVerdict,

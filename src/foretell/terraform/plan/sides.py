@@ -19,7 +19,9 @@ from decimal import Decimal
 from typing import Any, Final
 
 from foretell.frozen import replace
-from foretell.terraform.plan.attributes import (
+from foretell.terraform.plan.labels import describe_import, format_address, format_block_header
+from foretell.terraform.plan.plan import FORGET_AND_CREATE_ACTIONS, Change
+from foretell.terraform.plan.value_diff.attributes import (
     NO_DIFFERENCE_NOTE,
     Attribute,
     is_update_without_difference,
@@ -27,10 +29,14 @@ from foretell.terraform.plan.attributes import (
     list_collapsible_names,
     summarize_unknowns,
 )
-from foretell.terraform.plan.labels import describe_import, format_address, format_block_header
-from foretell.terraform.plan.plan import FORGET_AND_CREATE_ACTIONS, Change
-from foretell.terraform.plan.value_changes import is_unset
-from foretell.terraform.plan.values import ABSENT, decode, escape_text, format_lines, is_multiline
+from foretell.terraform.plan.value_diff.hcl import (
+    ABSENT,
+    decode,
+    escape_text,
+    format_lines,
+    is_multiline,
+)
+from foretell.terraform.plan.value_diff.value_changes import is_unset
 from foretell.text.diff.fields import (
     FieldAction,
     FieldChange,

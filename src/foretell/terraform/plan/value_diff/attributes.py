@@ -20,7 +20,16 @@ from typing import Any, Final
 from foretell.model.results.impact import TAG_ATTRIBUTES, is_metadata
 from foretell.secrets.sensitivity import SensitiveFlags, get_child_flags, normalize_flags
 from foretell.terraform.plan.plan import Change
-from foretell.terraform.plan.value_changes import (
+from foretell.terraform.plan.value_diff.hcl import (
+    ABSENT,
+    UNKNOWN,
+    Line,
+    add_notes,
+    escape_text,
+    format_key,
+    format_scalar_or_size,
+)
+from foretell.terraform.plan.value_diff.value_changes import (
     FORMATTING_NOTE,
     REPLACEMENT_NOTE,
     are_equal,
@@ -30,15 +39,6 @@ from foretell.terraform.plan.value_changes import (
     is_reformatted,
     is_unset,
     make_comment_line,
-)
-from foretell.terraform.plan.values import (
-    ABSENT,
-    UNKNOWN,
-    Line,
-    add_notes,
-    escape_text,
-    format_key,
-    format_scalar_or_size,
 )
 from foretell.text.diff.align import align
 from foretell.text.wording import join_names

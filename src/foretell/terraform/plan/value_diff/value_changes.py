@@ -20,8 +20,8 @@ from typing import Any, Final
 
 from foretell.report.diffs.lines import find_changed_ranges
 from foretell.secrets.masking import MASKED_VALUE_PATTERN
-from foretell.terraform.plan.elements import Element, Siblings, format_field
-from foretell.terraform.plan.values import (
+from foretell.terraform.plan.value_diff.elements import Element, Siblings, format_field
+from foretell.terraform.plan.value_diff.hcl import (
     ABSENT,
     UNKNOWN,
     Line,

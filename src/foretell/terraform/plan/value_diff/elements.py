@@ -14,7 +14,7 @@ from itertools import combinations
 from typing import Any, Final, NamedTuple
 
 from foretell.secrets.masking import MASKED_VALUE_PATTERN
-from foretell.terraform.plan.values import UNKNOWN, format_key, format_scalar_or_size
+from foretell.terraform.plan.value_diff.hcl import UNKNOWN, format_key, format_scalar_or_size
 from foretell.text.diff.align import IDENTITY_FIELDS
 from foretell.text.exact_json import dump_canonical
 from foretell.text.wording import shorten
