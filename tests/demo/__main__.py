@@ -20,8 +20,8 @@ from foretell.server.auth.sessions import create_login_code
 from foretell.server.auth.tokens import Grant, create_token
 from foretell.server.setup import Backend
 from foretell.server.store.embedded import EmbeddedPostgres
-from foretell.system.http_server import serve_app
 from foretell.system.log import configure_logging
+from foretell.system.net.http_server import serve_app
 from foretell.system.settings import read_settings
 from tests.demo import pull_request_page
 from tests.demo.examples import OWNER, Example, ExampleServer, commit_payment_chart, serve_examples

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from foretell.system.clock import SystemClock
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from tests.support.forges.ci_jobs import Branches
 from tests.support.forges.git_server import serve_git
 from tests.support.paths import ROOT

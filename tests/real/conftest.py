@@ -20,9 +20,9 @@ from foretell.kubernetes.helm.client import HelmBinary
 from foretell.kubernetes.helm.render import HelmOutput, HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.system import api_server
-from foretell.system.http import HttpClient, HttpOptions
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions
 from foretell.system.settings import make_settings
 from foretell.terraform import cli as terraform_cli
 from foretell.testing.agents import agent_tools

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from tests.support.canary import assert_absent
 from tests.support.forges.act import DebianRunner, Runner
 from tests.support.forges.cached_chart import MAIN, publish_chart

@@ -7,7 +7,7 @@ import pytest
 from axe_playwright_python.async_playwright import Axe  # type: ignore[import-untyped]
 from playwright.async_api import Page, async_playwright
 
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from tests.demo.pull_request_page import create_app
 from tests.support.services.github import FakeGithub
 from tests.support.services.github.models import Check

@@ -18,7 +18,7 @@ UV = shutil.which("uv") or str(ROOT / ".uv" / "bin" / "uv")
 NAME = f"foretell-{version('foretell')}"
 WHEEL, SOURCE_ARCHIVE = f"{NAME}-py3-none-any.whl", f"{NAME}.tar.gz"
 NEED_EXTRA = tuple(
-    f"foretell.{name}" for name in ("server", "operator.setup", "system.http_server", "testing")
+    f"foretell.{name}" for name in ("server", "operator.setup", "system.net.http_server", "testing")
 )
 
 

@@ -13,8 +13,8 @@ from foretell.planning.commit import plan_commit
 from foretell.planning.planner import Planner
 from foretell.planning.risk import assess_risk
 from foretell.system.git.checkouts import Checkouts
-from foretell.system.http import HttpOptions
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
+from foretell.system.net.http import HttpOptions
 from foretell.terraform.execution.operations import RunRequest
 
 

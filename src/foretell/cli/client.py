@@ -28,8 +28,8 @@ from foretell.model.results.change import ResourceChange
 from foretell.model.status.commit_report import CommitReport
 from foretell.report.document.decoding import read_changes, read_commit_report
 from foretell.report.document.schema import DiffMode
-from foretell.system.http import HttpClient, HttpOptions, Response
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions, Response
 
 STREAM_IDLE_TIMEOUT = timedelta(seconds=45)
 """An event stream that is silent for this long has missed three heartbeats, and counts as dead."""

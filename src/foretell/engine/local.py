@@ -25,7 +25,7 @@ from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
 from foretell.system.isolation.scratch import remove_leftovers
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.rate_limit import InMemoryRateLimiter, RateLimiter
+from foretell.system.net.rate_limit import InMemoryRateLimiter, RateLimiter
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.settings.agents import find_entry_points
 from foretell.system.toolchain import Toolchain

@@ -8,7 +8,7 @@ from foretell.errors import (
     NotFound,
     Unavailable,
 )
-from foretell.system.http import Response
+from foretell.system.net.http import Response
 
 
 class CredentialsRejected(Forbidden):

@@ -25,7 +25,7 @@ from foretell.model.status.commit_report import CommitReport
 from foretell.report.markdown.check import CheckContent, make_commit_check
 from foretell.report.markdown.comment import MARKER_LENGTH
 from foretell.report.markdown.commit import CommitComment, fit_commit_comment
-from foretell.system.retry import Attempt, call_with_retries
+from foretell.system.net.retry import Attempt, call_with_retries
 from foretell.system.settings import Settings
 
 _ID_DIGITS = 32

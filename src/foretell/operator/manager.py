@@ -23,7 +23,7 @@ from foretell.operator.pods import RESULT_FINALIZER, TARGET_ANNOTATION, list_pod
 from foretell.operator.reconcile import reconcile
 from foretell.operator.scope import CLUSTER_LABEL, MANAGED_LABEL, Scope, find_controller
 from foretell.system.clock import Clock
-from foretell.system.http import RetryPolicy
+from foretell.system.net.http import RetryPolicy
 from foretell.text.nested import get_field
 
 _TARGET_KINDS: Final = (CLUSTER, POOL)

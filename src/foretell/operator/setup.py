@@ -18,8 +18,8 @@ from foretell.operator.decisions.admission import validate_admission
 from foretell.operator.election import Election
 from foretell.operator.manager import Manager
 from foretell.system.clock import SystemClock
-from foretell.system.http_server import serve_app
 from foretell.system.ids import new_id
+from foretell.system.net.http_server import serve_app
 from foretell.text.nested import get_field
 
 _log = structlog.get_logger()

@@ -154,7 +154,7 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
     from foretell.server.api.approvals import open_approval_reader
     from foretell.server.auth.oidc import Oidc
     from foretell.server.web.app import add_pages
-    from foretell.system.http_server import serve_app
+    from foretell.system.net.http_server import serve_app
 
     store = await open_store(backend.dsn, size=API_CONNECTIONS)
     services = _make_services(backend, store)
@@ -226,7 +226,7 @@ async def serve_metrics(backend: Backend) -> AsyncIterator[str]:
         yield ""
         return
     from foretell.server.api.metrics_app import create_metrics_app
-    from foretell.system.http_server import serve_app
+    from foretell.system.net.http_server import serve_app
 
     app = create_metrics_app(backend.store)
     async with serve_app(app, settings.host, settings.metrics_port) as url:

@@ -12,7 +12,7 @@ from foretell.frozen import Frozen
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.cache import CacheLimit
 from foretell.system.git import Checkouts
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
 from foretell.system.tree import is_inside_any
 from foretell.text.urls import Url, UrlOrPath
 

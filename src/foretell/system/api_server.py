@@ -25,14 +25,14 @@ from foretell.frozen import replace
 from foretell.system.isolation.process import CompletedProcess, Limits, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.network import UNRESTRICTED, can_restrict_ports
+from foretell.system.net.allowed_servers import UNRESTRICTED, can_restrict_ports
 from foretell.system.output import tail
 from foretell.system.schema_catalog import SchemaCatalog
 from foretell.system.toolchain import ETCD, KUBE_APISERVER, Toolchain
 from foretell.text.versions import KUBE_VERSION, read_minor_version
 
 if TYPE_CHECKING:
-    from foretell.system.http import HttpClient
+    from foretell.system.net.http import HttpClient
 
 CERTIFICATE_FILE: Final = "certificates/apiserver.crt"
 _KEY_FILE: Final = "certificates/apiserver.key"
@@ -291,7 +291,7 @@ async def _serve(tool: Path, etcd: Path, options: Sequence[str]) -> AsyncIterato
 
 async def _connect(directory: Path, port: int, token: str, stack: AsyncExitStack) -> ApiServer:
     """Wait until the server is ready. The caller limits the time, and closes `stack`."""
-    from foretell.system.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
+    from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
 
     # The server generates its certificate and key when it starts.
     while not (directory / _KEY_FILE).exists():

@@ -9,7 +9,7 @@ that applies:
 
 On a server, each local path from a config must pass `_require_allowed`, which allows only the
 directories in `FORETELL_CHART_ROOTS`. The exception is the repository being planned, which is read
-through `PlannedCheckouts`. URLs are checked when git connects, see `network.py`.
+through `PlannedCheckouts`. URLs are checked when git connects, see `net/allowed_servers.py`.
 
 The `path` inside a repository isn't checked until `CheckoutTree.resolve` is called.
 """

@@ -30,8 +30,8 @@ from packageurl.contrib.purl2url import get_download_url
 
 from foretell.errors import AgentError, InvalidRequest, Unavailable
 from foretell.frozen import Frozen, NoRepr
-from foretell.system.download import Downloader
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
+from foretell.system.net.download import Downloader
 from foretell.text.urls import Url, parse_url
 
 if sys.version_info >= (3, 14):

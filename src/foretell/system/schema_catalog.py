@@ -9,7 +9,7 @@ from pathlib import Path
 
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
 
 _FILE = re.compile(r"[a-z0-9][a-z0-9.-]*+/[a-z0-9]++_[a-z0-9]++\.json")
 """Matches `cert-manager.io/issuer_v1.json`, but no name with `../` or further directories."""
@@ -35,7 +35,7 @@ class SchemaCatalog:
         if "://" not in self._location:
             return await asyncio.to_thread(_read_file, Path(self._location), name)
 
-        from foretell.system.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
+        from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy  # slow to import
 
         options = HttpOptions(
             retry_policy=RetryPolicy(attempts=2), max_bytes=_MAX_BYTES, network=UNRESTRICTED

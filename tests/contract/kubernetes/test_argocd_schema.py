@@ -10,7 +10,7 @@ from foretell.errors import AgentError
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.kubernetes.argocd.server.rest.client import connect
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from tests.support.openapi_schema import OpenApiSchema, load_published_schema
 from tests.support.services.argocd import ADMIN, Chart, FakeArgoCD, make_application

@@ -8,7 +8,7 @@ import pytest
 
 from foretell.server.store.postgres import open_store
 from foretell.server.store.rate_limiter import PostgresRateLimiter
-from foretell.system.rate_limit import InMemoryRateLimiter, RateLimiter
+from foretell.system.net.rate_limit import InMemoryRateLimiter, RateLimiter
 
 INTERVAL = 1_000
 """Seconds between two calls. No test waits for them, so a slow machine makes no difference."""

@@ -19,7 +19,7 @@ from foretell.frozen import replace
 from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from foretell.system.settings import read_settings
 from foretell.testing.agents import agent_tools
 from tests.support.forges.ci_jobs import (

@@ -10,8 +10,8 @@ import pytest
 from foretell.cli.app import run
 from foretell.model.finding import NOT_VALIDATED
 from foretell.system.api_server import ApiServer, ApiServers
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
 from tests.support.kubernetes.gitops import manifest
 
 

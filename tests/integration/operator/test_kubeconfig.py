@@ -14,8 +14,8 @@ from fastapi import FastAPI
 from foretell.errors import InvalidRequest
 from foretell.operator.client.client import connect
 from foretell.operator.client.config import load_context
-from foretell.system.http_server import serve_app
-from foretell.system.socks_proxy import _copy, _read_request, _send_reply
+from foretell.system.net.http_server import serve_app
+from foretell.system.net.socks_proxy import _copy, _read_request, _send_reply
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from foretell.model.status.conclusion import Conclusion, choose_conclusion, choo
 from foretell.model.status.plan_report import PlanReport
 from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.comment import format_comment
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from tests.support.policy.harness import (
     PolicyApi,
     PolicyHarness,

@@ -12,8 +12,8 @@ from foretell.frozen import replace
 from foretell.model.inputs.inventory import PolicyRule
 from foretell.model.roles import Role
 from foretell.model.status.plan_report import PlanReport
-from foretell.system.http_server import serve_app
 from foretell.system.isolation.sandbox import FUNCTION_LIMITS, FunctionSandbox
+from foretell.system.net.http_server import serve_app
 from foretell.text.yaml import load_documents
 from tests.support.policy.harness import PolicyApi, PolicyHarness, make_policy
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from foretell.system.http import HttpClient
+from foretell.system.net.http import HttpClient
 from tests.demo.examples import ExampleServer, serve_examples
 from tests.demo.rfc_rows import assert_argo_cd_example, list_rows
 from tests.support.forges.github_events import Pull, send_event

@@ -11,7 +11,7 @@ from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git import Checkouts
 from foretell.system.git.command import list_candidate_refs, parse_refs
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
 from foretell.system.settings.agents import make_agent_settings, make_settings
 from foretell.system.tree import safe_join, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath, parse_url_or_path

@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from foretell.errors import AgentRejected, InvalidRequest, Unavailable
-from foretell.system.download import Downloader
 from foretell.system.git import Checkouts
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.isolation.landlock_child import get_landlock_version
 from foretell.system.isolation.process import Limits, describe_network_isolation
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.net.allowed_servers import UNRESTRICTED, Network
+from foretell.system.net.download import Downloader
+from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.text.urls import parse_url, parse_url_or_path
 
 PUBLIC_ONLY = Network(())
@@ -201,7 +201,7 @@ async def test_a_tool_cannot_ignore_the_proxy(server: FakeServer) -> None:
 RUN_TWO_TOOLS = """
 import asyncio, datetime, sys
 from foretell.system.isolation.process import Limits
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
 
 limits = Limits(datetime.timedelta(seconds=30), 1024**3, 65_536, network=True)
 for _ in range(2):

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from tests.support.discovery import GUESSES_WITH_ROLE
 from tests.support.forges.ci_jobs import (
     GITHUB_TOKEN,

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from tests.support.forges.ci_jobs import Branches, make_gitlab_variables
 from tests.support.paths import ROOT
 from tests.support.server.installation import FORETELL

@@ -13,7 +13,7 @@ from foretell.operator.certificate import NAME, Certificate
 from foretell.operator.election import LEASE, LEASE_DURATION, Election
 from foretell.operator.setup import make_webhook_app
 from foretell.system.clock import SystemClock
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from foretell.testing.clock import ManualClock
 from tests.support.operator.admission_cases import plan
 from tests.support.operator.cluster import SYSTEM

@@ -16,7 +16,7 @@ import pytest
 import structlog
 
 from foretell.cli.app import run
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from foretell.terraform.execution import approved
 from foretell.terraform.local import environment as plan_environment
 from tests.support.forges.ci_jobs import (

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from foretell.system.clock import SystemClock
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from tests.support.paths import ROOT
 from tests.support.services.terraform_cloud.server import FakeTerraformCloud
 from tests.support.services.terraform_cloud.state import Access, ConfigurationVersion, Script

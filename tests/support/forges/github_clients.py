@@ -9,8 +9,8 @@ import httpx
 from foretell.forges.github.auth import AppAuth, Auth, GithubRepository, TokenAuth
 from foretell.forges.github.client import Github
 from foretell.system.clock import Clock
-from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter
 from tests.support.services.github import FakeGithub, app_key
 

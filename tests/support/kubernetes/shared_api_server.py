@@ -14,7 +14,7 @@ from anyio.from_thread import BlockingPortal, start_blocking_portal
 
 from foretell.frozen import replace
 from foretell.system.api_server import ApiServer, _serve
-from foretell.system.http import HttpClient
+from foretell.system.net.http import HttpClient
 
 
 @dataclass

@@ -9,8 +9,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from foretell.server.auth.dependencies import Authentication
 from foretell.server.auth.oidc import Oidc
-from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.net.allowed_servers import UNRESTRICTED, Network
+from foretell.system.net.http import HttpClient, HttpOptions
 from foretell.system.settings import GITHUB_ISSUER, OidcGrant
 from tests.support.server.api_harness import ApiHarness
 

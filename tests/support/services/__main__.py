@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from foretell.errors import ForetellError
 from foretell.system.clock import SystemClock
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from tests.support.services.argocd import ADMIN, Chart, FakeArgoCD, RenderInputs, make_application
 from tests.support.services.github import FakeGithub
 from tests.support.services.terraform_cloud.server import FakeTerraformCloud

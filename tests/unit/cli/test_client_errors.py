@@ -2,7 +2,7 @@
 
 from foretell.cli.client import make_error
 from foretell.errors import Forbidden
-from foretell.system.http import Response
+from foretell.system.net.http import Response
 
 
 def test_an_error_of_another_server_is_recognized() -> None:

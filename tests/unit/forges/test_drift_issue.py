@@ -17,8 +17,8 @@ from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.drift_report import DriftReport, DriftStatus
 from foretell.model.status.state import InvocationState
 from foretell.report.markdown.comment import COMMENT_LIMIT
-from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions
 from tests.support.forges.github_clients import REPO, make_fake_github, open_client
 from tests.support.report.commits import APPROVAL, invoke, make_approved_report, make_plan, update
 from tests.support.report.golden_plans import make_invocation

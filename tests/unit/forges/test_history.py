@@ -16,8 +16,8 @@ from foretell.forges.gitlab.client import Gitlab
 from foretell.forges.gitlab.history import GitlabHistory
 from foretell.forges.pipeline import JobTrigger
 from foretell.model.pull_request_history import Vote
-from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions
 from foretell.testing.agents import FakeRateLimiter
 from foretell.testing.clock import ManualClock
 from tests.support.forges.github_clients import API, REPO, SHA, make_fake_github, open_client

@@ -15,9 +15,9 @@ from foretell.operator.client.client import KubernetesClient, connect
 from foretell.operator.client.config import Context, load_context
 from foretell.operator.manager import Manager
 from foretell.operator.setup import make_monitoring_app
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.http_server import serve_app
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.system.net.http_server import serve_app
 from foretell.testing.clock import ManualClock
 from tests.support.waiting import TIMEOUT
 

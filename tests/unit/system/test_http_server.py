@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 import pytest
 from fastapi import FastAPI, Request
 
-from foretell.system import http_server as server
+from foretell.system.net import http_server as server
 from tests.support.waiting import TIMEOUT
 
 HEADER = b"GET / HTTP/1.1\r\nHost: x\r\n"

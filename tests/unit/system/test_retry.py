@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from foretell.errors import Unavailable
-from foretell.system.retry import call_with_retries
+from foretell.system.net.retry import call_with_retries
 
 
 async def replay(outcomes: list[int | BaseException], delays: list[float]) -> int:

@@ -12,7 +12,7 @@ from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git import Checkouts
 from foretell.system.git.versions import VersionFiles
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.testing.agents import make_context, make_side
 from foretell.text.urls import UrlOrPath, parse_url_or_path

@@ -28,7 +28,7 @@ from foretell.system.clock import Clock
 from foretell.system.git.versions import GitSource
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.rate_limit import RateLimiter
+from foretell.system.net.rate_limit import RateLimiter
 from foretell.system.toolchain import Toolchain
 
 EQUAL_INPUTS = Done((), is_affected=False, changed_files=())

@@ -23,9 +23,9 @@ from foretell.forges.github.client import Github
 from foretell.forges.pipeline import CiSystem, require_env
 from foretell.frozen import replace
 from foretell.system.clock import SystemClock
-from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import UNRESTRICTED
-from foretell.system.rate_limit import InMemoryRateLimiter
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions
+from foretell.system.net.rate_limit import InMemoryRateLimiter
 from foretell.system.settings import Settings
 
 

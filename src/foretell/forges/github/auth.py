@@ -29,7 +29,7 @@ from foretell.forges.errors import CredentialsRejected
 from foretell.forges.github.app_keys import sign_jwt, split_pem_keys
 from foretell.frozen import Frozen
 from foretell.system.clock import Clock
-from foretell.system.http import HttpClient, Response
+from foretell.system.net.http import HttpClient, Response
 
 DEFAULT_HEADERS = {"Accept": "application/vnd.github+json", "X-GitHub-Api-Version": "2022-11-28"}
 INSTALLATION_PERMISSIONS = {"checks": "write", "metadata": "read", "pull_requests": "write"}

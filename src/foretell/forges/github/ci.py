@@ -30,7 +30,7 @@ from foretell.frozen import Frozen, replace
 from foretell.model.plan import CommitRef
 from foretell.report.markdown.check import CheckContent
 from foretell.system.clock import SystemClock
-from foretell.system.rate_limit import InMemoryRateLimiter
+from foretell.system.net.rate_limit import InMemoryRateLimiter
 from foretell.system.settings import Settings
 
 

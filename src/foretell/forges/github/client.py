@@ -31,8 +31,8 @@ from foretell.forges.github.auth import (
     read_response_time,
 )
 from foretell.system.clock import Clock
-from foretell.system.http import HttpClient, Response
-from foretell.system.rate_limit import RateLimiter
+from foretell.system.net.http import HttpClient, Response
+from foretell.system.net.rate_limit import RateLimiter
 
 READS_PER_SECOND = 10.0
 """GitHub allows 900 reads per minute per account, shared with other clients."""

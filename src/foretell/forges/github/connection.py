@@ -10,9 +10,9 @@ from foretell.forges.github.app_keys import validate_private_keys
 from foretell.forges.github.auth import AppAuth, Auth, TokenAuth
 from foretell.forges.github.client import Github
 from foretell.system.clock import Clock
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.network import UNRESTRICTED
-from foretell.system.rate_limit import RateLimiter
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
+from foretell.system.net.rate_limit import RateLimiter
 from foretell.system.settings import Settings
 from foretell.text.urls import parse_url
 

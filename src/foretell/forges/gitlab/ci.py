@@ -17,8 +17,8 @@ from foretell.frozen import Frozen
 from foretell.model.plan import CommitRef
 from foretell.model.status.conclusion import Conclusion
 from foretell.report.markdown.check import CheckContent
-from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions
 from foretell.system.settings import Settings
 
 _PASSING_CONCLUSIONS = (Conclusion.SUCCESS, Conclusion.NEUTRAL, Conclusion.SKIPPED)

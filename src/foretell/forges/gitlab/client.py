@@ -10,7 +10,7 @@ from foretell.forges.errors import make_status_error
 from foretell.forges.issue import Issue
 from foretell.frozen import Frozen
 from foretell.report.markdown.escape import escape_quick_actions
-from foretell.system.http import HttpClient, Response
+from foretell.system.net.http import HttpClient, Response
 
 TOKEN_HINT = "an access token with the role Developer and the scope api"
 _DEFAULT_WAIT_SECONDS = 60

@@ -50,7 +50,7 @@ from foretell.reasons import Reason
 from foretell.secrets.masking import MASK
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.isolation.scratch import get_scratch_directory
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
 from foretell.system.tree import list_submodules, safe_join
 
 _CREDENTIAL_KEYS = {"repoURL", "kubeconfig"}

@@ -23,7 +23,7 @@ from foretell.system.isolation.process import (
     ProcessError,
     run,
 )
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
 from foretell.system.output import tail
 from foretell.system.toolchain import HELM
 

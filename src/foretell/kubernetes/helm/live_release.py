@@ -12,7 +12,7 @@ from foretell.kubernetes.helm.client import MAKE_RELATIVE, HelmBinary, HelmClien
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.values import parse_single_map
 from foretell.system.isolation.scratch import get_scratch_directory
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
 from foretell.text.nested import get_map, get_maps
 
 _KUBECONFIG = "kubeconfig"

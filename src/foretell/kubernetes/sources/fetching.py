@@ -42,7 +42,7 @@ from foretell.model.inputs.context import Checkout
 from foretell.model.results.evidence import RemoteVersion
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
 from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import parse_url_or_path
 
@@ -182,7 +182,7 @@ class SourceFetcher:
         )
 
     async def _download(self, file: RemoteFile) -> bytes:
-        from foretell.system.download import Downloader  # slow to import
+        from foretell.system.net.download import Downloader  # slow to import
 
         url = authorize_file(
             file, self.config, allows_unlisted=self.tools.settings.allows_unlisted_sources

@@ -15,9 +15,9 @@ import msgspec
 
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Unavailable
 from foretell.operator.client.config import Context
-from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
-from foretell.system.network import UNRESTRICTED
-from foretell.system.retry import Attempt, call_with_retries
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions, Response, RetryPolicy
+from foretell.system.net.retry import Attempt, call_with_retries
 
 Object = dict[str, Any]
 

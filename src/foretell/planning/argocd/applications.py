@@ -12,7 +12,7 @@ from foretell.kubernetes.argocd.application_files import may_have_references
 from foretell.kubernetes.argocd.inventory import TOKEN_VARIABLE
 from foretell.kubernetes.argocd.repository import FileTree
 from foretell.system.git.changes import read_commit_files
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
 
 if TYPE_CHECKING:
     from foretell.kubernetes.argocd.server.rest.client import ArgoCD

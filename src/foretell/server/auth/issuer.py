@@ -27,8 +27,8 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import Frozen, replace
 from foretell.system.clock import Clock
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.net.allowed_servers import UNRESTRICTED, Network
+from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.text.urls import is_secure_url, parse_url
 from foretell.text.wording import shorten
 

@@ -42,7 +42,7 @@ from foretell.system.git.merge import merge_commits
 from foretell.system.git.mirrors import Mirrors, make_directory_name
 from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.isolation.scratch import make_staging_dir
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.net.allowed_servers import UNRESTRICTED, Network
 from foretell.system.output import tail
 from foretell.system.tree import is_inside_any, publish_read_only, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath

@@ -27,7 +27,7 @@ from foretell.system.isolation.process import (
     TimedOut,
     run,
 )
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
 from foretell.system.output import tail
 from foretell.system.tool_log import explain_tools
 from foretell.text.urls import HTTP_SCHEMES, Url

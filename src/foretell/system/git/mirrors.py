@@ -34,7 +34,7 @@ from foretell.system.git.command import (
 from foretell.system.git.local import LocalRepository
 from foretell.system.isolation.process import CompletedProcess
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
 from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import Url, UrlOrPath
 

@@ -29,7 +29,7 @@ from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.results.result import Done, Outcome, Unsupported
 from foretell.system.git.versions import GitSource
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
 from foretell.system.quiet import get_log
 from foretell.terraform.cloud.archive import ArchiveCache, digest_run_files
 from foretell.terraform.cloud.client import CloudClient, make_http_client

@@ -15,8 +15,8 @@ from urllib.parse import quote
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.frozen import Frozen
-from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
+from foretell.system.net.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.terraform.cloud.json_api import (
     CANNOT_QUEUE_HINT,
     NOT_FOUND_HINT,

@@ -18,7 +18,7 @@ import msgspec
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.frozen import Frozen
 from foretell.secrets.masking import mask_credentials
-from foretell.system.http import Response
+from foretell.system.net.http import Response
 
 Identifier = tuple[str, str]
 """A resource identifier: type and id."""

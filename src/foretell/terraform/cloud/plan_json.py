@@ -10,7 +10,7 @@ from typing import Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.system.http import Response
+from foretell.system.net.http import Response
 from foretell.terraform.cloud.client import CloudClient, TooManyRequests
 from foretell.terraform.cloud.invocation import CloudInvocation
 from foretell.terraform.cloud.json_api import make_api_error

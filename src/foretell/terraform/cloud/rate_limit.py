@@ -12,8 +12,8 @@ to `RateLimit.apply_headers`, which reads these headers:
 from datetime import timedelta
 from typing import Final
 
-from foretell.system.http import Response
-from foretell.system.rate_limit import RateLimiter
+from foretell.system.net.http import Response
+from foretell.system.net.rate_limit import RateLimiter
 
 DEFAULT_RATE: Final = 30.0
 """HCP Terraform's documented limit, in requests per second. Response headers override it."""

@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.frozen import replace
-from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
+from foretell.system.net.http import HttpClient, HttpOptions, Response, RetryPolicy
 from foretell.text.urls import parse_url
 
 REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})

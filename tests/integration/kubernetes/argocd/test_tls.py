@@ -13,7 +13,7 @@ import pytest
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.argocd.server.rest.client import connect
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.net.allowed_servers import UNRESTRICTED, Network
 from tests.support.services.argocd import ADMIN, FakeArgoCD
 
 

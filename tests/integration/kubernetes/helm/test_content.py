@@ -26,7 +26,7 @@ from foretell.kubernetes.helm.value_uses import read_switches
 from foretell.kubernetes.helm.version_ranges import is_in_range
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.checkout_provider import CheckoutProvider
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_context, make_side
 from tests.support.helm.chart_server import Server

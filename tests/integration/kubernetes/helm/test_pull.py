@@ -26,10 +26,10 @@ from foretell.kubernetes.helm.pull.puller import _choose_tag, pull_chart
 from foretell.kubernetes.sources.config import make_config_reader
 from foretell.model.inputs.context import Checkout
 from foretell.model.plan import WorkspaceId
-from foretell.system import download
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.memory_cache import MemoryCache
-from foretell.system.network import UNRESTRICTED, TlsFiles
+from foretell.system.net import download
+from foretell.system.net.allowed_servers import UNRESTRICTED, TlsFiles
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, make_side
 from tests.support.git import write_files

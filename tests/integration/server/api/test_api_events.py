@@ -18,8 +18,8 @@ from foretell.model.roles import Role
 from foretell.model.status.conclusion import choose_exit_code
 from foretell.report.document.schema import PlanEndDocument, ResultContentDocument, TargetDocument
 from foretell.server.auth.tokens import Grant, create_token
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
 from tests.support.server.api_harness import (
     NO_WAIT,
     PLAN_PATH,

@@ -12,7 +12,7 @@ import pytest
 from fastapi import FastAPI
 
 from foretell.model.delivery import DeliveryStatus, ReportDelivery
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from foretell.text.yaml import load_documents
 from tests.support.paths import ROOT
 from tests.support.server.api_harness import ApiHarness

@@ -17,8 +17,8 @@ from structlog.testing import capture_logs
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.server.auth.sign_in import IdentityProvider
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.settings import make_settings, read_settings
 from tests.support.server.fleet import SAME_ORIGIN, Fleet
 from tests.support.server.pages import find_target

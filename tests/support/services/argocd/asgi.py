@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import parse_qs
 
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from tests.support.services.argocd.faults import ApiError
 
 

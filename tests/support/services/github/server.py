@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl
 
 from foretell.frozen import replace
 from foretell.system.clock import Clock
-from foretell.system.http_server import serve_app
+from foretell.system.net.http_server import serve_app
 from foretell.testing.clock import ManualClock
 from tests.support.services.github.authentication import authenticate, check_permission
 from tests.support.services.github.models import ApiError, Call

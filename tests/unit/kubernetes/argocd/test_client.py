@@ -14,8 +14,8 @@ from foretell.kubernetes.argocd.server.rest.client import ArgoCD, connect
 from foretell.kubernetes.argocd.server.rest.concurrency import ConcurrencyLimit
 from foretell.kubernetes.argocd.server.rest.connection import Connection
 from foretell.kubernetes.argocd.spec import ApplicationSource
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
 from tests.support.waiting import TIMEOUT
 
 TOKEN = "canary-token-71c4"

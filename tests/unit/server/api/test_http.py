@@ -7,8 +7,8 @@ import httpx
 import pytest
 
 from foretell.errors import InvalidRequest, Unavailable
-from foretell.system.http import HttpClient, HttpOptions, Response, RetryPolicy
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
+from foretell.system.net.http import HttpClient, HttpOptions, Response, RetryPolicy
 
 CANARY = "c4n4ry-s3cr3t"
 

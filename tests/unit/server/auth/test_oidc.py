@@ -31,8 +31,8 @@ from foretell.server.auth.issuer import (
 )
 from foretell.server.auth.oidc import Oidc, is_jwt, matches_pattern
 from foretell.server.store.inventory import Workspace
-from foretell.system.http import HttpClient, HttpOptions, RetryPolicy
-from foretell.system.network import UNRESTRICTED, Network
+from foretell.system.net.allowed_servers import UNRESTRICTED, Network
+from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.settings import GITHUB_ISSUER, OidcGrant
 from foretell.testing.clock import ManualClock
 from tests.support.server.signing_keys import KEY, OTHER_KEY, make_jwk

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from foretell.errors import AgentRejected, AgentUnavailable
-from foretell.system.http import Response
+from foretell.system.net.http import Response
 from foretell.terraform.cloud.json_api import (
     ApiResource,
     make_api_error,

@@ -4,7 +4,7 @@ import httpx
 import pytest
 
 from foretell.errors import AgentRejected
-from foretell.system.network import UNRESTRICTED
+from foretell.system.net.allowed_servers import UNRESTRICTED
 from foretell.terraform.cloud.signed_urls import SignedUrlClient
 
 

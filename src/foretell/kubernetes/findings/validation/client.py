@@ -23,7 +23,7 @@ from foretell.kubernetes.findings.validation.dry_run import (
 )
 from foretell.kubernetes.objects.identity import CRD, NAMESPACE, KubeObject, read_group_kind
 from foretell.system.api_server import ApiServer
-from foretell.system.http import UNAVAILABLE_STATUSES, Response
+from foretell.system.net.http import UNAVAILABLE_STATUSES, Response
 from foretell.text.exact_json import dumps
 from foretell.text.nested import get_field, get_map, get_maps
 

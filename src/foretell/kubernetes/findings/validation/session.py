@@ -49,7 +49,7 @@ from foretell.kubernetes.objects.identity import (
 )
 from foretell.model.digest import digest
 from foretell.system.api_server import ApiServer, ApiServers, CannotStart
-from foretell.system.http import Response
+from foretell.system.net.http import Response
 from foretell.text.exact_json import dumps
 
 _TIMEOUT_SECONDS = 240

@@ -16,8 +16,8 @@ from urllib.parse import urlencode
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.helm.pull.credentials import DOCKER_HUB, DOCKER_HUB_API, Credentials
-from foretell.system.download import Downloader
-from foretell.system.http import PlainTextServer, Response
+from foretell.system.net.download import Downloader
+from foretell.system.net.http import PlainTextServer, Response
 from foretell.text.nested import find_strings, get_field, get_maps
 from foretell.text.urls import Url, is_secure_url, parse_url
 

@@ -49,8 +49,8 @@ from foretell.model.inputs.context import Checkout
 from foretell.prose import compose
 from foretell.system.cache import CacheLimit
 from foretell.system.checkout_provider import CheckoutProvider
-from foretell.system.download import Downloader
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
+from foretell.system.net.download import Downloader
 from foretell.text.patterns import make_matcher
 from foretell.text.urls import parse_url
 

@@ -28,8 +28,8 @@ from foretell.kubernetes.argocd.server.rest.models import (
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.model.plan import JsonObject
-from foretell.system.http import HttpClient, HttpOptions
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
+from foretell.system.net.http import HttpClient, HttpOptions
 
 _NUMBERS = re.compile(r"\d+")
 _Model = TypeVar("_Model", bound=ArgoCdModel)

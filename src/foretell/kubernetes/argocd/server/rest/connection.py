@@ -14,8 +14,8 @@ from foretell.errors import Unavailable
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.argocd.server.rest.concurrency import ConcurrencyLimit
 from foretell.kubernetes.argocd.server.rest.errors import indicates_overload
-from foretell.system.http import HttpClient, Response, RetryPolicy
-from foretell.system.retry import Attempt, call_with_retries
+from foretell.system.net.http import HttpClient, Response, RetryPolicy
+from foretell.system.net.retry import Attempt, call_with_retries
 
 MAX_ATTEMPTS = 8
 """The maximum number of attempts if the server is down or overloaded."""

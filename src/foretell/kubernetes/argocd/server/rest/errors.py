@@ -21,7 +21,7 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.kubernetes.argocd.server.rest.helm_command import mask_helm_parameters
-from foretell.system.http import Response
+from foretell.system.net.http import Response
 from foretell.system.output import tail
 
 CACHED_ERROR_MARKER = "(cached)"

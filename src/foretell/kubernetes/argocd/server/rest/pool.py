@@ -20,8 +20,8 @@ from foretell.kubernetes.argocd.server.rest.client import ArgoCD, connect
 from foretell.kubernetes.argocd.server.rest.concurrency import ConcurrencyLimit
 from foretell.kubernetes.argocd.server.rest.connection import RenderRateLimiter
 from foretell.kubernetes.argocd.server.settings import ArgoCdSettings
-from foretell.system.network import Network
-from foretell.system.rate_limit import RateLimiter
+from foretell.system.net.allowed_servers import Network
+from foretell.system.net.rate_limit import RateLimiter
 from foretell.text.urls import parse_url
 
 

@@ -16,7 +16,8 @@ from msgspec import field
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.system.http import (
+from foretell.system.net.allowed_servers import UNRESTRICTED, Network, TlsFiles
+from foretell.system.net.http import (
     UNAVAILABLE_STATUSES,
     HttpClient,
     HttpOptions,
@@ -24,7 +25,6 @@ from foretell.system.http import (
     RetryPolicy,
     make_default_tls_context,
 )
-from foretell.system.network import UNRESTRICTED, Network, TlsFiles
 from foretell.text.urls import Url, parse_url
 
 _MAX_REDIRECTS = 5

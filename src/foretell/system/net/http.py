@@ -29,9 +29,9 @@ import msgspec
 from foretell.errors import InvalidRequest, Unavailable
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.secrets.masking import MASK, mask_credentials
-from foretell.system.network import Network
+from foretell.system.net.allowed_servers import Network
+from foretell.system.net.retry import Attempt, call_with_retries
 from foretell.system.output import tail
-from foretell.system.retry import Attempt, call_with_retries
 from foretell.text.urls import parse_base_url
 
 IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "PUT", "DELETE", "OPTIONS"})

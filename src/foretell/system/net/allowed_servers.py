@@ -29,8 +29,8 @@ from foretell.frozen import Frozen, replace
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.isolation import limits_child
 from foretell.system.isolation.process import CompletedProcess, Limits, run
+from foretell.system.net.socks_proxy import open_socks_proxy
 from foretell.system.quiet import get_log
-from foretell.system.socks_proxy import open_socks_proxy
 from foretell.text.urls import Url, parse_url
 
 _IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
