@@ -12,7 +12,7 @@ from foretell.cli.demo.server import (
     create_example,
     prepare_demo_settings,
 )
-from foretell.cli.signals import make_stop_event
+from foretell.cli.shared.signals import make_stop_event
 from foretell.errors import ForetellError
 from foretell.model.plan import make_page_path
 from foretell.model.roles import Role

@@ -10,7 +10,7 @@ import jsonschema_rs
 import pytest
 import yaml
 
-from foretell.cli.editor_schema import format_schema
+from foretell.cli.shared.editor_schema import format_schema
 from foretell.inventory.load.schema import DiscoveryModel
 from tests.support.paths import ROOT
 

@@ -2,7 +2,7 @@
 
 import typer
 
-from foretell.cli.options import EXIT_ERROR, CommandExit
+from foretell.cli.shared.options import EXIT_ERROR, CommandExit
 from foretell.system.settings import read_settings
 
 

@@ -14,7 +14,7 @@ import typer
 
 from foretell.bugs import BUG_NOTICE, format_stack, name_type, unwrap
 from foretell.cli.commands import Commands
-from foretell.cli.options import EXIT_ERROR, CommandExit
+from foretell.cli.shared.options import EXIT_ERROR, CommandExit
 from foretell.errors import ForetellError
 from foretell.text.invisible import escape_invisible
 

@@ -15,7 +15,7 @@ import typer
 from rich.table import Table
 from rich.text import Text
 
-from foretell.cli.output import write
+from foretell.cli.shared.output import write
 from foretell.operator.client.client import KubernetesClient, connect
 from foretell.operator.client.config import load_context
 from foretell.operator.client.plans import approve_plan, fetch_plan, list_plans

@@ -12,8 +12,8 @@ import typer
 from rich.console import Console
 from rich.text import Text
 
-from foretell.cli.options import CommandExit, ValidateOption
-from foretell.cli.output import write, write_json
+from foretell.cli.shared.options import CommandExit, ValidateOption
+from foretell.cli.shared.output import write, write_json
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.kubernetes.diff import CompareOptions

@@ -7,10 +7,16 @@ from typing import Annotated, Final
 
 import typer
 
-from foretell.cli.local_plan import run_locally
-from foretell.cli.log import show_warnings
-from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit, InventoryOption, Output
-from foretell.cli.output import write, write_report
+from foretell.cli.shared.local_plan import run_locally
+from foretell.cli.shared.log import show_warnings
+from foretell.cli.shared.options import (
+    EXIT_CHANGES,
+    EXIT_ERROR,
+    CommandExit,
+    InventoryOption,
+    Output,
+)
+from foretell.cli.shared.output import write, write_report
 from foretell.forges.issue import sync_drift_issue
 from foretell.forges.pipeline import retry_request
 from foretell.forges.registry import open_repository

@@ -7,8 +7,8 @@ from typing import Annotated, Any
 
 import typer
 
-from foretell.cli.client import DeploymentRef, open_client
-from foretell.cli.options import (
+from foretell.cli.shared.client import DeploymentRef, open_client
+from foretell.cli.shared.options import (
     DEFAULT_SERVER,
     DeploymentOption,
     EnvironmentSelectorOption,

@@ -8,10 +8,10 @@ from urllib.parse import quote
 
 import typer
 
-from foretell.cli.local_plan import run_locally
-from foretell.cli.log import print_note
-from foretell.cli.options import EXIT_ERROR, CommandExit, InventoryOption
-from foretell.cli.output import write
+from foretell.cli.shared.local_plan import run_locally
+from foretell.cli.shared.log import print_note
+from foretell.cli.shared.options import EXIT_ERROR, CommandExit, InventoryOption
+from foretell.cli.shared.output import write
 from foretell.errors import InvalidRequest
 from foretell.planning.options import LocalPlanOptions
 from foretell.planning.render import RenderedTarget, render_head

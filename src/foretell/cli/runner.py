@@ -15,8 +15,8 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperCommand
 
-from foretell.cli.options import EXIT_ERROR, CommandExit
-from foretell.cli.signals import make_stop_event
+from foretell.cli.shared.options import EXIT_ERROR, CommandExit
+from foretell.cli.shared.signals import make_stop_event
 from foretell.cli.terraform.runs import BackendConfig, LockTimeout, StopTimeout, describe_error, log
 from foretell.terraform.execution.job import Pod, run_job
 from foretell.terraform.execution.operations import (

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.signals import make_stop_event
+from foretell.cli.shared.signals import make_stop_event
 from foretell.errors import InvalidRequest
 from foretell.system.log import configure_logging
 from foretell.system.settings import Settings, read_settings

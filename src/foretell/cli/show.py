@@ -5,8 +5,8 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.client import DeploymentRef
-from foretell.cli.options import (
+from foretell.cli.shared.client import DeploymentRef
+from foretell.cli.shared.options import (
     DEFAULT_SERVER,
     CommandExit,
     ContextLinesOption,
@@ -18,8 +18,8 @@ from foretell.cli.options import (
     WorkspaceOption,
     require_options,
 )
-from foretell.cli.output import write_stored_plan
-from foretell.cli.stored_plan import fetch_report
+from foretell.cli.shared.output import write_stored_plan
+from foretell.cli.shared.stored_plan import fetch_report
 from foretell.model.status.plan_report import OUTDATED_NOTE
 
 

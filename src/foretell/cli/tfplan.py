@@ -10,7 +10,7 @@ from typing import Annotated, Final
 import msgspec
 import typer
 
-from foretell.cli.options import EXIT_CHANGES, EXIT_ERROR, CommandExit
+from foretell.cli.shared.options import EXIT_CHANGES, EXIT_ERROR, CommandExit
 from foretell.cli.terraform.plan_output import ShowOutput, format_plan
 from foretell.cli.terraform.secret_options import (
     KeyEnv,

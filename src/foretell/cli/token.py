@@ -17,7 +17,7 @@ import typer
 from rich.table import Table
 from rich.text import Text
 
-from foretell.cli.options import parse_duration_option
+from foretell.cli.shared.options import parse_duration_option
 from foretell.errors import InvalidRequest, NotFound
 from foretell.inventory.identity import parse_uuid
 from foretell.model.roles import Role

@@ -7,7 +7,7 @@ from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
 
-from foretell.cli.signals import make_stop_event
+from foretell.cli.shared.signals import make_stop_event
 from foretell.errors import Unavailable
 from foretell.server.setup import run_service
 from tests.support.waiting import TIMEOUT

@@ -10,7 +10,7 @@ from types import ModuleType
 import pytest
 
 from foretell.cli.app import run
-from foretell.cli.options import Output
+from foretell.cli.shared.options import Output
 from foretell.engine.agent.diffs import add_missing_diffs
 from foretell.engine.agent.registry import GROUP
 from foretell.model.results.result import Done, Kind, KindResult

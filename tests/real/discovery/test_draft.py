@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from foretell.cli.app import run
-from foretell.cli.repository import discover_work_tree
+from foretell.cli.shared.repository import discover_work_tree
 from foretell.discovery.repository import DiscoveredRepository
 from foretell.inventory.load import load_inventory
 from tests.support.canary import assert_absent

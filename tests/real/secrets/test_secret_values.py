@@ -9,8 +9,8 @@ from itertools import product
 import pytest
 
 from foretell.cli.app import run
-from foretell.cli.options import Output
-from foretell.cli.output import write_report
+from foretell.cli.shared.options import Output
+from foretell.cli.shared.output import write_report
 from foretell.model.status.commit_report import CommitReport
 from tests.support.canary import assert_absent
 from tests.support.everyday.plans import Shop
@@ -73,7 +73,7 @@ async def print_all_formats(shop: Shop) -> str:
 
     arguments = ["plan", "--base=main", "--head=HEAD", "--no-validate"]
     with shop.monkeypatch.context() as patch:
-        patch.setattr("foretell.cli.output.write_report", write_all_formats)
+        patch.setattr("foretell.cli.shared.output.write_report", write_all_formats)
         assert await asyncio.to_thread(run, arguments) == 0
     assert written == list(Output)
     return "".join(shop.capsys.readouterr())

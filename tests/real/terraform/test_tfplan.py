@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from foretell.cli import tfplan
-from foretell.cli.options import CommandExit
+from foretell.cli.shared.options import CommandExit
 from foretell.cli.tfplan import read_plan
 from foretell.errors import InvalidRequest
 from foretell.terraform.plan.compare import compare

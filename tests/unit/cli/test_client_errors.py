@@ -1,6 +1,6 @@
 """How the command line reports a server's errors."""
 
-from foretell.cli.client import make_error
+from foretell.cli.shared.client import make_error
 from foretell.errors import Forbidden
 from foretell.system.net.http import Response
 

@@ -4,8 +4,8 @@ from unicodedata import category
 
 import pytest
 
-from foretell.cli.options import Output
-from foretell.cli.output import write_report, write_stored_plan
+from foretell.cli.shared.options import Output
+from foretell.cli.shared.output import write_report, write_stored_plan
 from foretell.frozen import replace
 from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from foretell.cli.options import get_command_name
+from foretell.cli.shared.options import get_command_name
 
 
 @pytest.fixture

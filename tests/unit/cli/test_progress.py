@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from foretell.cli.progress import run_with_progress, show_progress
+from foretell.cli.shared.progress import run_with_progress, show_progress
 from foretell.planning.planner import sum_progress
 from foretell.system.tool_log import describe_activity, report_activity
 
@@ -27,8 +27,8 @@ def show_a_slow_plan(monkeypatch: pytest.MonkeyPatch) -> str:
     terminal, now = Terminal(), 0
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setattr("sys.stderr", terminal)
-    monkeypatch.setattr("foretell.cli.progress.monotonic", lambda: now)
-    monkeypatch.setattr("foretell.cli.progress._PAUSES_SECONDS", (0.01,))
+    monkeypatch.setattr("foretell.cli.shared.progress.monotonic", lambda: now)
+    monkeypatch.setattr("foretell.cli.shared.progress._PAUSES_SECONDS", (0.01,))
     with show_progress() as shown, report_activity("##dns/prod"), report_activity("tofu plan"):
         progress = sum_progress(shown, 2)
         progress("web", 3, 4, "")

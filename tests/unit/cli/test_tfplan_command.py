@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from foretell.cli import tfplan
-from foretell.cli.options import CommandExit
+from foretell.cli.shared.options import CommandExit
 from foretell.cli.terraform.secret_options import read_key
 from foretell.errors import InvalidRequest
 

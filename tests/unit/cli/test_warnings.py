@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 import structlog
 
-from foretell.cli.log import show_warnings
+from foretell.cli.shared.log import show_warnings
 from foretell.system.settings import Settings
 
 

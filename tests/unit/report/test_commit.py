@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from foretell.cli.options import Output
-from foretell.cli.output import write_report
+from foretell.cli.shared.options import Output
+from foretell.cli.shared.output import write_report
 from foretell.frozen import replace
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.invocation import Status

@@ -4,8 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from foretell.cli.options import Output
-from foretell.cli.output import write_stored_plan
+from foretell.cli.shared.options import Output
+from foretell.cli.shared.output import write_stored_plan
 from foretell.frozen import replace
 from foretell.model.results.change import Action, ResourceChange
 from foretell.model.results.change_summary import assess_change, describe_change

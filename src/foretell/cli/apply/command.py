@@ -17,8 +17,8 @@ from typing import Annotated, Final
 import typer
 
 from foretell.approvals.by_hash.apply import HashApplyRequest, make_masker, prepare_apply
-from foretell.cli.options import EXIT_ERROR, CommandExit, is_on_command_line
-from foretell.cli.signals import make_stop_event
+from foretell.cli.shared.options import EXIT_ERROR, CommandExit, is_on_command_line
+from foretell.cli.shared.signals import make_stop_event
 from foretell.cli.terraform.plan_output import ShowOutput, format_plan
 from foretell.cli.terraform.runs import BackendConfig, LockTimeout, StopTimeout, describe_error, log
 from foretell.cli.terraform.secret_options import (

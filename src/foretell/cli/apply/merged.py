@@ -7,8 +7,8 @@ import typer
 
 from foretell.approvals.comments import summarize_outcomes
 from foretell.approvals.merged import AppliedMerges, open_apply_pipeline
-from foretell.cli.log import show_warnings
-from foretell.cli.signals import make_stop_event
+from foretell.cli.shared.log import show_warnings
+from foretell.cli.shared.signals import make_stop_event
 from foretell.cli.terraform.runs import log
 from foretell.frozen import Frozen
 from foretell.system.settings import read_settings

@@ -11,10 +11,10 @@ import typer
 
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.tools import ensure_opentofu, find_demo_helm
-from foretell.cli.log import print_note, show_warnings
-from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
-from foretell.cli.output import write_report
-from foretell.cli.progress import show_progress
+from foretell.cli.shared.log import print_note, show_warnings
+from foretell.cli.shared.options import EXIT_ERROR, CommandExit, Output, get_command_name
+from foretell.cli.shared.output import write_report
+from foretell.cli.shared.progress import show_progress
 from foretell.errors import AgentError
 from foretell.model.status.commit_report import CommitReport
 from foretell.planning.local import plan_locally

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.tools import find_demo_helm
-from foretell.cli.options import get_command_name
+from foretell.cli.shared.options import get_command_name
 from foretell.frozen import Frozen, NoRepr
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id

@@ -9,12 +9,12 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.editor_schema import SCHEMA_FILE, format_schema
-from foretell.cli.local_plan import run_locally
-from foretell.cli.options import EXIT_ERROR, CommandExit, Output, get_command_name
-from foretell.cli.output import write_report
-from foretell.cli.repository import discover_work_tree
-from foretell.cli.target_tables import print_deployments
+from foretell.cli.shared.editor_schema import SCHEMA_FILE, format_schema
+from foretell.cli.shared.local_plan import run_locally
+from foretell.cli.shared.options import EXIT_ERROR, CommandExit, Output, get_command_name
+from foretell.cli.shared.output import write_report
+from foretell.cli.shared.repository import discover_work_tree
+from foretell.cli.shared.target_tables import print_deployments
 from foretell.discovery.init.starter import format_starter_inventory
 from foretell.discovery.overrides import is_enabled
 from foretell.discovery.repository import DiscoveredRepository

@@ -8,11 +8,15 @@ from typing import Annotated, Any
 
 import typer
 
-from foretell.cli.client import open_client
-from foretell.cli.editor_schema import format_schema
 from foretell.cli.inventory import discover, import_argocd
-from foretell.cli.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
-from foretell.cli.repository import add_discovered_items, discover_work_tree, find_default_files
+from foretell.cli.shared.client import open_client
+from foretell.cli.shared.editor_schema import format_schema
+from foretell.cli.shared.options import DEFAULT_SERVER, Server, ServerOption, TokenOption
+from foretell.cli.shared.repository import (
+    add_discovered_items,
+    discover_work_tree,
+    find_default_files,
+)
 from foretell.errors import InvalidRequest, NotFound, Problem
 from foretell.inventory.bundle import merge_files
 from foretell.inventory.load import DeploymentTargets, LoadedInventory, load_inventory

@@ -11,8 +11,8 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.repository import discover_work_tree, warn_about_old_name
-from foretell.cli.target_tables import print_targets
+from foretell.cli.shared.repository import discover_work_tree, warn_about_old_name
+from foretell.cli.shared.target_tables import print_targets
 from foretell.discovery.commands import format_render_command
 from foretell.discovery.overrides import is_enabled
 from foretell.discovery.repository import DiscoveredRepository

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.options import CaFileOption, RepoOption
+from foretell.cli.shared.options import CaFileOption, RepoOption
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.kubernetes.argocd.application import ApplicationSummary
 from foretell.kubernetes.argocd.inventory import build_inventory, build_manifest

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from foretell.cli.options import (
+from foretell.cli.plan.modes import PlanMode, select_mode
+from foretell.cli.shared.options import (
     DEFAULT_SERVER,
     CaFileOption,
     CommandExit,
@@ -26,7 +27,6 @@ from foretell.cli.options import (
     WorkspaceOption,
     require_options,
 )
-from foretell.cli.plan.modes import PlanMode, select_mode
 from foretell.frozen import Frozen
 from foretell.model.delivery import DeliveryStatus, ReportDelivery
 from foretell.model.status.conclusion import EXIT_BLOCKED, EXIT_ERROR
@@ -212,7 +212,7 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
             exit_code = _plan_revisions(local_options, on_results, printer, comments=comment)
 
         case PlanMode.ARGO_CD:
-            from foretell.cli.local_plan import run_locally
+            from foretell.cli.shared.local_plan import run_locally
             from foretell.planning.argocd.plan import ArgoPlanOptions, plan_argo_cd
             from foretell.planning.options import LocalPlanOptions
 
@@ -259,7 +259,7 @@ class _ReportPrinter(Frozen):
 
     def show(self, report: "CommitReport") -> int:
         """Print the report, and return the exit code."""
-        from foretell.cli.output import write_report
+        from foretell.cli.shared.output import write_report
 
         self.show_notes(report)
         write_report(report, self.output)
@@ -284,12 +284,12 @@ def _prepare_directories(
     """Return the functions that save the results. Raises InvalidRequest for a bad directory."""
     writers = []
     if policy_input:
-        from foretell.cli.policy_input import make_policy_input_writer
+        from foretell.cli.shared.policy_input import make_policy_input_writer
 
         writers.append(make_policy_input_writer(policy_input))
 
     if terraform_json:
-        from foretell.cli.terraform_json import make_terraform_json_writer
+        from foretell.cli.shared.terraform_json import make_terraform_json_writer
 
         writers.append(make_terraform_json_writer(terraform_json, inventory))
     return writers
@@ -308,7 +308,7 @@ def _plan_revisions(
 
         return plan_in_pipeline(options, on_results, show=printer.show)
 
-    from foretell.cli.local_plan import run_locally
+    from foretell.cli.shared.local_plan import run_locally
     from foretell.planning.local import plan_locally
 
     return printer.show(run_locally(partial(plan_locally, options), on_results))
@@ -316,9 +316,9 @@ def _plan_revisions(
 
 def _plan_on_server(server: Server, options: "RemotePlanOptions", printer: _ReportPrinter) -> int:
     """Request a plan, print it and the command that shows it again, and return the exit code."""
-    from foretell.cli.output import write_stored_plan
     from foretell.cli.plan.remote import plan_remotely
-    from foretell.cli.progress import run_with_progress
+    from foretell.cli.shared.output import write_stored_plan
+    from foretell.cli.shared.progress import run_with_progress
 
     report = run_with_progress(partial(plan_remotely, server, options))
     printer.show_notes(report)
@@ -337,7 +337,7 @@ def _plan_on_server(server: Server, options: "RemotePlanOptions", printer: _Repo
 
 def _show_delivery(delivery: ReportDelivery, *, has_waited: bool) -> bool:
     """Print what became of the comment and the checks. Return False if they're missing."""
-    from foretell.cli.log import print_note
+    from foretell.cli.shared.log import print_note
 
     match delivery.status:
         case DeliveryStatus.POSTED if delivery.url:

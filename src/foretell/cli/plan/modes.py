@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 import typer
 from typer.core import TyperCommand
 
-from foretell.cli.options import is_on_command_line
+from foretell.cli.shared.options import is_on_command_line
 from foretell.errors import InvalidRequest
 
 

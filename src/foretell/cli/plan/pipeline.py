@@ -12,7 +12,7 @@ from pathlib import Path
 
 import typer
 
-from foretell.cli.local_plan import run_locally
+from foretell.cli.shared.local_plan import run_locally
 from foretell.errors import InvalidRequest
 from foretell.model.status.commit_report import CommitReport
 from foretell.planning.options import LocalPlanOptions, PlanObserver, ResultsCallback

@@ -4,9 +4,9 @@ import asyncio
 import time
 from typing import Any
 
-from foretell.cli.client import ApiClient, DeploymentRef, open_client
-from foretell.cli.options import Server
-from foretell.cli.stored_plan import apply_context_lines
+from foretell.cli.shared.client import ApiClient, DeploymentRef, open_client
+from foretell.cli.shared.options import Server
+from foretell.cli.shared.stored_plan import apply_context_lines
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.delivery import DeliveryStatus

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.repository import add_discovered_items, find_default_files
+from foretell.cli.shared.repository import add_discovered_items, find_default_files
 from foretell.engine.agent.registry import has_plugin_agents
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DEFAULT_FILE

@@ -6,8 +6,10 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.client import DeploymentRef
-from foretell.cli.options import (
+from foretell.cli.policy.arguments import Files, TargetOption, make_opa, read_inventory
+from foretell.cli.policy.inputs import PlanRef, fetch_policy_inputs
+from foretell.cli.shared.client import DeploymentRef
+from foretell.cli.shared.options import (
     DEFAULT_SERVER,
     EXIT_DENIED,
     EXIT_ERROR,
@@ -19,8 +21,6 @@ from foretell.cli.options import (
     WorkspaceOption,
     require_options,
 )
-from foretell.cli.policy.arguments import Files, TargetOption, make_opa, read_inventory
-from foretell.cli.policy.inputs import PlanRef, fetch_policy_inputs
 from foretell.engine.outcomes.rules import evaluate_rules
 from foretell.inventory.selectors import make_matcher
 from foretell.model.inputs.inventory import Policy

@@ -3,8 +3,8 @@
 from collections.abc import AsyncIterator
 from functools import partial
 
-from foretell.cli.client import DeploymentRef, open_client
-from foretell.cli.options import Server
+from foretell.cli.shared.client import DeploymentRef, open_client
+from foretell.cli.shared.options import Server
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.model.plan import PlanId

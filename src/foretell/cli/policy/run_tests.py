@@ -7,8 +7,10 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.client import DeploymentRef
-from foretell.cli.options import (
+from foretell.cli.policy.arguments import TargetOption, make_opa
+from foretell.cli.policy.inputs import PlanRef, fetch_policy_inputs
+from foretell.cli.shared.client import DeploymentRef
+from foretell.cli.shared.options import (
     DEFAULT_SERVER,
     EXIT_ERROR,
     CommandExit,
@@ -19,8 +21,6 @@ from foretell.cli.options import (
     WorkspaceOption,
     require_options,
 )
-from foretell.cli.policy.arguments import TargetOption, make_opa
-from foretell.cli.policy.inputs import PlanRef, fetch_policy_inputs
 from foretell.errors import InvalidRequest
 from foretell.model.plan import PlanId
 from foretell.policy.examples import record_examples

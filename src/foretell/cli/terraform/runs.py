@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from foretell.cli.options import parse_duration_option
+from foretell.cli.shared.options import parse_duration_option
 from foretell.terraform.execution.result import ErrorKind, RunError
 from foretell.text.invisible import escape_invisible
 

@@ -9,9 +9,15 @@ import httpx
 import msgspec
 import pytest
 
-from foretell.cli.client import ApiClient, DeploymentRef, ServerEvent, open_client, parse_events
-from foretell.cli.options import Server
-from foretell.cli.stored_plan import fetch_report
+from foretell.cli.shared.client import (
+    ApiClient,
+    DeploymentRef,
+    ServerEvent,
+    open_client,
+    parse_events,
+)
+from foretell.cli.shared.options import Server
+from foretell.cli.shared.stored_plan import fetch_report
 from foretell.errors import InvalidRequest, NotFound
 from foretell.model.plan import PlanId, PlanStatus
 from foretell.model.roles import Role

@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from foretell.cli.options import Output
-from foretell.cli.output import write_stored_plan
+from foretell.cli.shared.options import Output
+from foretell.cli.shared.output import write_stored_plan
 from foretell.frozen import replace
 from foretell.model.results.evidence import Evidence
 from foretell.model.status.commit_report import CommitReport

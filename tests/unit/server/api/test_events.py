@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from foretell.cli.client import ServerEvent, parse_events
+from foretell.cli.shared.client import ServerEvent, parse_events
 from foretell.server.api.events import parse_sent_bitmap
 
 

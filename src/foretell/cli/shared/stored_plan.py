@@ -1,7 +1,7 @@
 """Read a plan that is stored on a server, for `foretell plan` and `foretell show`."""
 
-from foretell.cli.client import ApiClient, DeploymentRef, open_client
-from foretell.cli.options import Server
+from foretell.cli.shared.client import ApiClient, DeploymentRef, open_client
+from foretell.cli.shared.options import Server
 from foretell.frozen import replace
 from foretell.model.plan import PlanId
 from foretell.model.status.commit_report import CommitReport

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, TypeVar
 
-from foretell.cli.log import print_note, show_warnings
-from foretell.cli.progress import run_with_progress
+from foretell.cli.shared.log import print_note, show_warnings
+from foretell.cli.shared.progress import run_with_progress
 from foretell.planning.options import PlanObserver, ResultsCallback
 from foretell.system.settings import Settings, read_settings
 

@@ -17,7 +17,7 @@ from typing import Any, Final, TypeVar
 from rich.console import Console
 from rich.text import Text
 
-from foretell.cli.options import CommandExit
+from foretell.cli.shared.options import CommandExit
 from foretell.planning.options import ProgressCallback
 from foretell.report.terminal import make_console
 from foretell.system.tool_log import describe_activity

@@ -3,7 +3,7 @@
 import sys
 from typing import Any
 
-from foretell.cli.options import Output
+from foretell.cli.shared.options import Output
 from foretell.model.status.commit_report import CommitReport
 from foretell.report.terminal import make_console, print_report
 from foretell.text.invisible import escape_invisible
