@@ -8,7 +8,7 @@ Each `AllowList` describes one map. Its strings are field names, separated by sp
 - `unsupported` fields make the plan's result Unknown if they are set.
 - Any other keyword is a field that contains a map or a list of maps.
 
-tests/real/kubernetes/test_argo_allow_lists.py compares the lists with the CRDs of Argo CD 3.5.
+tests/real/kubernetes/argocd/test_allow_lists.py compares the lists with the CRDs of Argo CD 3.5.
 """
 
 from collections.abc import Iterable

@@ -3,7 +3,7 @@
 Silently ignoring a new field could hide a change, so an unlisted field is refused. In an
 `AllowList`, the first string has the implemented fields, `irrelevant` ones can't change the
 deployed objects, `unsupported` ones make the result Unknown, and other keywords are nested maps.
-tests/real/kubernetes/test_flux_crds.py compares these lists with the real CRDs.
+tests/real/kubernetes/flux/test_crds.py compares these lists with the real CRDs.
 """
 
 from foretell.errors import NotRenderable

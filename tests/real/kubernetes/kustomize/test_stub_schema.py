@@ -94,7 +94,7 @@ KUSTOMIZE_ONLY = pytest.mark.parametrize("builder", ["kustomize"], indirect=True
 
 
 def test_the_stub_has_the_kinds_of_the_real_schema(builder: Builder, tmp_path: Path) -> None:
-    script = Path(__file__).parents[3] / "tools/update_kustomize_kinds.py"
+    script = Path(__file__).parents[4] / "tools/update_kustomize_kinds.py"
     subprocess.run([sys.executable, script, builder.tool, tmp_path / "kinds"], check=True)
     assert (tmp_path / "kinds").read_text() == Path(schema_kinds.__file__).read_text()
 
