@@ -1,7 +1,8 @@
 """Convert validated inventory files to an `Inventory`, the form that the rest of Foretell uses.
 
 Each `_build_*` function copies one pydantic model of `schema.py` into a class of
-`model/inputs/inventory.py`, and fills in ids and defaults. `errors.py` has already checked the rule files.
+`model/inputs/inventory.py`, and fills in ids and defaults. `errors.py` has already checked the rule
+files.
 """
 
 from collections.abc import Iterable

@@ -65,7 +65,7 @@ _PATH_RULE = AllowList("path exclude")
 
 
 _EXTERNAL_GENERATORS = "clusterDecisionResource plugin pullRequest scmProvider"
-"""These query other systems. `application_sets/generators.py` reports each one, and still runs the other generators.
+"""These query other systems. `application_sets/` reports each, and runs the other generators.
 
 Listing them as `unsupported` would reject the whole ApplicationSet instead.
 """

@@ -1,9 +1,9 @@
 """Validate an Argo CD Application or ApplicationSet, and list its sources and its destination.
 
-This module reads only the object itself (the `deployer`). `source.py` and `application_sets/generate.py` read
-the repository later. AgentRejected means that Argo CD would refuse the object too, and
-NotRenderable that Foretell can't render it. The classes of `spec.py` accept a field of any type, so
-this module checks the types before it uses them.
+This module reads only the object itself (the `deployer`). `source.py` and
+`application_sets/generate.py` read the repository later. AgentRejected means that Argo CD would
+refuse the object too, and NotRenderable that Foretell can't render it. The classes of `spec.py`
+accept a field of any type, so this module checks the types before it uses them.
 
 The `read_*` functions ignore `objects`: they share their signature with the Flux readers in
 `gitops/readers.py`. Go functions that are named below are in util/argo/argo.go (Argo CD 3.5.13).

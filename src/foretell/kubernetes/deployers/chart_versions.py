@@ -1,7 +1,8 @@
 """Summaries of a rendered Helm chart and its values, for comparing two revisions.
 
-`describe_chart` in helm/chart_version.py creates them. chart_updates.py and findings/checks/helm_values.py use
-them to detect problems that no rendered object shows, such as a misspelled value.
+`describe_chart` in helm/chart_version.py creates them. chart_updates.py and
+findings/checks/helm_values.py use them to detect problems that no rendered object shows, such as a
+misspelled value.
 """
 
 from collections import Counter, defaultdict

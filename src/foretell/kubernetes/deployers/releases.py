@@ -4,8 +4,8 @@ A *deployer* is the Flux Kustomization, HelmRelease or Argo CD Application that 
 ResourceSets and ApplicationSets count too. So does a directory or chart that the user deploys
 directly, whose `deployer` is None.
 
-flux/deployer.py and argocd/deployer.py translate manifests to these types, and diff/deployment/effects.py evaluates
-them. For example, a Kustomization with `prune: false` becomes:
+flux/deployer.py and argocd/deployer.py translate manifests to these types, and
+diff/deployment/effects.py evaluates them. For example, a Kustomization with `prune: false` becomes:
 
     ReleaseObjects(
         DeployerRules(DeployTool.FLUX, no_prune="its Kustomization has prune: false", ...),

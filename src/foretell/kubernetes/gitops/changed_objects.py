@@ -1,9 +1,9 @@
 """Predict what happens to single objects of a target, for `cascade.py`.
 
 That depends on each object's deployer. For example, a removed Namespace is deleted only if its
-Kustomization prunes. This module gathers the facts, and `diff/deployment/effects.py` has the rules. A *claim*
-is one deployer's definition of an object, and a *scope* is a Namespace or a CRD, whose deletion
-takes its objects with it.
+Kustomization prunes. This module gathers the facts, and `diff/deployment/effects.py` has the rules.
+A *claim* is one deployer's definition of an object, and a *scope* is a Namespace or a CRD, whose
+deletion takes its objects with it.
 """
 
 from collections import defaultdict

@@ -1,8 +1,8 @@
 """Sort and group the changes of a plan, so that all reports list them in the same order.
 
 The riskiest changes come first. A change's *impact* is its class of risk, such as a deletion or a
-change of metadata (see `model/results/impact.py`). Resources that get the same update form a *group*, for
-which a report shows only one diff.
+change of metadata (see `model/results/impact.py`). Resources that get the same update form a
+*group*, for which a report shows only one diff.
 """
 
 import re

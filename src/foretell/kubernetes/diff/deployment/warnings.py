@@ -125,8 +125,9 @@ def list_ownership_warnings(objects: Sequence[PredictedObject]) -> Iterator[Diag
 def _find_deployers_that_lose_data(objects: Sequence[PredictedObject]) -> set[ObjectKey | None]:
     """Return the deployers that may delete data while it moves to another one.
 
-    If a PVC and a ConfigMap leave one Kustomization, `check_recreated_data` (findings/checks/releases.py)
-    reports the PVC, and advises to turn off pruning. A warning for either object would repeat that.
+    If a PVC and a ConfigMap leave one Kustomization, `check_recreated_data`
+    (findings/checks/releases.py) reports the PVC, and advises to turn off pruning. A warning for
+    either object would repeat that.
     """
     return {
         obj.prediction.move.old

@@ -104,7 +104,7 @@ def is_forced_by_unknown_tool(resource: ClusterObject) -> bool:
     """Return whether an object that an unknown tool deploys has Flux's or Argo CD's `force`."""
     release = resource.release
     if release and release.deployer_rules.tool not in (DeployTool.APPLY, DeployTool.UNKNOWN):
-        return False  # for a known tool, `diff/deployment/effects.py` has already evaluated the annotations
+        return False  # for a known tool, `diff/deployment/` has evaluated the annotations
 
     flux_force = str(resource.annotations.get("kustomize.toolkit.fluxcd.io/force"))
     argo_options = str(resource.annotations.get("argocd.argoproj.io/sync-options"))

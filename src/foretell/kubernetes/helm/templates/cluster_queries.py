@@ -1,8 +1,8 @@
 """Find the `{{ … }}` actions that query the cluster with `lookup` or `.Capabilities`.
 
 A plan renders without a cluster, so the diff may not show the effect of a new query.
-`has_new_queries` in deployers/chart_versions.py detects that by comparing two revisions. A condition
-on the time counts too, because it can be false in the plan and true in the deployment.
+`has_new_queries` in deployers/chart_versions.py detects that by comparing two revisions. A
+condition on the time counts too, because it can be false in the plan and true in the deployment.
 """
 
 import re
