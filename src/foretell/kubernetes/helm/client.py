@@ -52,11 +52,6 @@ class HelmBinary(Frozen):
     path: Path
     version: str
 
-    @property
-    def is_version_3(self) -> bool:
-        """Whether it is Helm 3 rather than Helm 4 or newer."""
-        return self.version.startswith("3.")
-
 
 async def get_helm(tools: AgentTools) -> HelmBinary:
     """Return helm. Raises ToolUnusable if it's missing or too old."""
