@@ -155,8 +155,6 @@ async def open_apply_pipeline(
         )
 
     root, locator = locate_inventory(inventory)
-    for warning in locator.list_warnings(root):
-        log(f"warning: {warning}")
     scope = describe_scope(inventory, deployment)
 
     async with (

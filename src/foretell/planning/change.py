@@ -60,7 +60,6 @@ class InventoryReview:
     changes: tuple[str, ...] = ()
     head_policies: Sequence[Policy] = ()
     approvers: tuple[ApproverRule, ...] = ()
-    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,7 +99,7 @@ class PlannedChange(DeploymentSet):
     head: Checkout
     changes: Changes  # both directories, and the files that differ between them
     origin: RepositoryOrigin
-    inventory_paths: Sequence[str]  # relative: the head's, then the base's if that differs
+    inventory_path: str  # relative to the repository
 
     is_discovered: bool  # False if the inventory lists the deployments
     guesses: TargetGuesses

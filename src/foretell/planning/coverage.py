@@ -87,7 +87,7 @@ def _classify_files(
 ) -> tuple[ChangedFile, ...]:
     changes = change.changes
     checkouts = ComparedCheckouts(changes.base, changes.head)
-    calculator = CoverageCalculator(reports, change.all_inputs, checkouts, change.inventory_paths)
+    calculator = CoverageCalculator(reports, change.all_inputs, checkouts, [change.inventory_path])
     files = calculator.compute(changes.files)
     files = locate_findings(files, list_targets(reports), changes.base, changes.head)
     files = _mark_files_of_helm_commands(files, change)

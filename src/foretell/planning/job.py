@@ -192,10 +192,8 @@ async def _read_job_change(
     )
     with reject_expensive_input("finding the deployments of the repository"):
         change = await sandbox.run(read_pull_request, pull_request)
-    for warning in change.inventory_review.warnings:
-        log(f"warning: {warning}")
 
-    path = change.inventory_paths[0]
+    path = change.inventory_path
     is_committed = os.path.exists(files.base / path) or os.path.exists(files.head / path)
     if not is_committed:
         if uncommitted := locator.find_relative(root):

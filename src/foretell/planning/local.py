@@ -13,7 +13,7 @@ variant for an untrusted head.
 
 import asyncio
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
 from foretell.discovery.inventory_pair import RevisionInventories
@@ -105,8 +105,6 @@ async def read_local_change(
     files = await _find_inventory_files(locator, root, base, head)
     if options.inventory and files.base is None and files.head is None:
         raise make_missing_inventory_error(options.inventory)
-    for warning in files.warnings:
-        log(f"warning: {warning}")
 
     inventories = read_inventories(
         RepositoryRevision(base.revision, base.directory, files.base),
@@ -124,7 +122,7 @@ async def read_local_change(
     all_inputs = inventories.make_plan_inputs(
         base.checkout, head.checkout, changes, authority="trusted"
     )
-    if inventories.original and is_comparison and changes.files != set(files.paths):
+    if inventories.original and is_comparison and changes.files != {files.path}:
         base_inputs = inventories.original.make_plan_inputs(
             base.checkout, head.checkout, changes, authority="trusted"
         )
@@ -136,7 +134,7 @@ async def read_local_change(
         base=base.checkout,
         head=head.checkout,
         changes=changes,
-        inventory_paths=files.paths,
+        inventory_path=files.path,
         workspace=inventories.head.workspace,
         all_inputs=requests.all_inputs,
         policies=inventories.merge_policies(),
@@ -162,8 +160,7 @@ class _InventoryFiles(Frozen):
 
     base: Path | None
     head: Path | None
-    paths: Sequence[str]
-    warnings: Sequence[str]
+    path: str
     has_uncommitted_edits: bool
 
 
@@ -176,14 +173,12 @@ async def _find_inventory_files(
     head_root = head.directory if base_file or locator.find(head.directory) else root
     head_file = locator.find(head_root)
 
-    paths = locator.list_paths(head_root, base.directory)
     may_be_edited = head.revision == WORKTREE and base_file is not None
     return _InventoryFiles(
         base=base_file,
         head=head_file,
-        paths=paths,
-        warnings=locator.list_warnings(head_root),
-        has_uncommitted_edits=may_be_edited and await is_uncommitted(root, Path(paths[0])),
+        path=locator.path,
+        has_uncommitted_edits=may_be_edited and await is_uncommitted(root, Path(locator.path)),
     )
 
 

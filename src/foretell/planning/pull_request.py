@@ -11,7 +11,6 @@ The base is the tip of the target branch, and the head is the result of the merg
 are untrusted, so call `read_pull_request` only in the sandbox.
 """
 
-import filecmp
 from collections.abc import Iterator, Mapping, Sequence, Set
 from itertools import chain
 
@@ -72,7 +71,6 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     base = load_revision(base_revision)
     head = load_revision(head_revision)
 
-    paths = locator.list_paths(changes.head, changes.base)
     inventory_changes = _describe_inventory_changes(base, head, changes, locator)
 
     has_rules = files.has_external_rules or bool(base.inventory.policies)
@@ -84,7 +82,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     )
     if uses_head_config:
         # Skip the base's targets if only the inventory changes, because they can't have a diff.
-        if changes.files != set(paths):
+        if changes.files != {locator.path}:
             base_inputs = _group_inputs([configs.original, configs.lost], files)
             all_inputs = add_base_targets(all_inputs, chain(*base_inputs.values()))
         trusted_inputs = _group_inputs([configs.original, configs.lost, configs.listed], files)
@@ -101,7 +99,6 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         changes=(*weakenings, *configs.list_review.dropped, *inventory_changes),
         head_policies=head.inventory.policies if changes_policies else (),
         approvers=tuple(sorted({*base.approvers, *head.approvers})),
-        warnings=tuple(locator.list_warnings(changes.head)),
     )
 
     return PlannedChange(
@@ -109,7 +106,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         head=files.head,
         changes=changes,
         origin=files.origin,
-        inventory_paths=paths,
+        inventory_path=locator.path,
         workspace=base.workspace,
         all_inputs=requests.all_inputs,
         packed_discovery=base.packed_discovery.without_overrides(),
@@ -198,11 +195,10 @@ def _describe_inventory_changes(
     The lines never show values.
     """
     lines = [*_describe_items(base, head), *_describe_settings(base, head)]
-    paths = locator.list_paths(changes.head, changes.base)
-    if changes.files.isdisjoint(paths):
+    name = locator.path
+    if name not in changes.files:
         return lines
 
-    name = paths[0]
     if not locator.find(changes.head):
         return [f"{name} deleted", *lines]
     if not locator.find(changes.base):
@@ -210,9 +206,7 @@ def _describe_inventory_changes(
     # `destroy` takes effect in the change that edits it, whose plans show that.
     if base.destroy != head.destroy and base == replace(head, destroy=base.destroy):
         return lines
-    if not lines and not _is_pure_rename(changes, paths):
-        return [f"{name} changed"]
-    return lines
+    return lines or [f"{name} changed"]
 
 
 def _describe_items(base: LoadedInventory, head: LoadedInventory) -> Iterator[str]:
@@ -240,14 +234,3 @@ def _list_settings(loaded: LoadedInventory) -> dict[str, object]:
         "showNames": loaded.compare.show_names,
         **{f"discovery.{key}": value for key, value in discovery.items()},
     }
-
-
-def _is_pure_rename(changes: Changes, paths: Sequence[str]) -> bool:
-    """Return whether the inventory file gets a new name, and keeps its content."""
-    if len(paths) == 1:
-        return False
-
-    head_file = changes.head / paths[0]
-    base_file = changes.base / paths[1]
-    # A link would move the rules to a path that CODEOWNERS may not protect.
-    return not head_file.is_symlink() and filecmp.cmp(base_file, head_file, shallow=False)

@@ -103,9 +103,6 @@ async def open_source(
     module = directory.relative_to(root)
 
     locator = locator.narrow(root)
-    for warning in locator.list_warnings(root):
-        log(f"warning: {warning}")
-
     async with open_stack_rules(settings, locator, root=root, tree=tree, module=module) as rules:
         ignored = _list_ignored(directory, copy=tree / module)
         is_planned_by_foretell = bool(rules.targets) or needs_clean_copy or is_unit

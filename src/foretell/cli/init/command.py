@@ -21,7 +21,6 @@ from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
-from foretell.inventory.locator import InventoryLocator
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.summary_text import format_target_name
 from foretell.planning.example_change import choose_example_change
@@ -63,7 +62,6 @@ def init(
     if os.path.lexists(file) and not force:
         raise InvalidRequest(f"{file} already exists: replace it with --force, or use --file")
     root = find_work_tree(file.parent.resolve())
-    _reject_second_inventory(file)
 
     repository = asyncio.run(discover_work_tree(root, DiscoveryModel()))
     if not repository.targets:
@@ -82,18 +80,6 @@ def init(
     exit_code = _show_first_plan(root, file, targets) if plan and targets else 0
     _print_next_steps(file)
     raise CommandExit(exit_code)
-
-
-def _reject_second_inventory(file: Path) -> None:
-    """Raise InvalidRequest if the directory has an inventory under the other default name.
-
-    The default names are `foretell.yaml` and its former name, `inventory.yaml`.
-    """
-    existing = InventoryLocator((Path(file.name),)).find_relative(file.parent.resolve())
-    if existing and existing.name != file.name:
-        raise InvalidRequest(
-            f"{file.parent / existing} already configures Foretell: rename it to {file}"
-        )
 
 
 def _replace_file(path: Path, text: str) -> None:

@@ -15,7 +15,7 @@ from foretell.cli.shared.options import DEFAULT_SERVER, Server, ServerOption, To
 from foretell.cli.shared.repository import (
     add_discovered_items,
     discover_work_tree,
-    find_default_files,
+    list_default_files,
 )
 from foretell.errors import InvalidRequest, NotFound, Problem
 from foretell.inventory.bundle import merge_files
@@ -36,7 +36,7 @@ app.command("discover")(discover.discover)
 Files = Annotated[
     list[Path],
     typer.Argument(
-        default_factory=find_default_files,
+        default_factory=list_default_files,
         show_default=DEFAULT_FILE,
         help="YAML files, or directories of them.",
     ),

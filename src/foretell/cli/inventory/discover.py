@@ -11,7 +11,7 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.shared.repository import discover_work_tree, warn_about_old_name
+from foretell.cli.shared.repository import discover_work_tree
 from foretell.cli.shared.target_tables import print_targets
 from foretell.discovery.commands import format_render_command
 from foretell.discovery.overrides import is_enabled
@@ -64,10 +64,9 @@ def discover(
       foretell inventory discover --output yaml > deployments.yaml
     """
     root, locator = locate_inventory(file)
-    warn_about_old_name(locator, root)
     if path := locator.find(root):  # `--file` if it was passed, and otherwise the default file
         settings = load_inventory([path]).discovery
-    elif file:  # it's missing or in another tool's format, which loading reports
+    elif file:  # it's missing, which loading reports
         settings = load_inventory([file]).discovery
     else:
         settings = DiscoveryModel()

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from foretell.cli.shared.repository import add_discovered_items, find_default_files
+from foretell.cli.shared.repository import add_discovered_items, list_default_files
 from foretell.engine.agent.registry import has_plugin_agents
 from foretell.inventory.load import load_inventory
 from foretell.inventory.load.schema import DEFAULT_FILE
@@ -26,7 +26,7 @@ TargetOption = Annotated[
 Files = Annotated[
     list[Path],
     typer.Argument(
-        default_factory=find_default_files,
+        default_factory=list_default_files,
         show_default=DEFAULT_FILE,
         help="Rules (.rego) or inventory files, or directories of either.",
     ),

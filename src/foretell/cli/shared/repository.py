@@ -3,32 +3,20 @@
 import asyncio
 from pathlib import Path
 
-import typer
-
 from foretell.discovery.repository import DiscoveredRepository, discover_repository
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import LoadedInventory, with_discovered_items
 from foretell.inventory.load.schema import DEFAULT_FILE, DiscoveryModel
-from foretell.inventory.locator import InventoryLocator
 from foretell.kubernetes.sources.files.both_revisions import BASE, RepositoryFiles
 from foretell.planning.local import read_origin
 from foretell.system.git import Checkouts
 from foretell.system.settings import read_settings
 from foretell.system.tree import find_work_tree
-from foretell.text.invisible import escape_invisible
 
 
-def warn_about_old_name(locator: InventoryLocator, checkout: Path) -> None:
-    """Print a warning if the checkout's inventory still has the former default name."""
-    for warning in locator.list_warnings(checkout):
-        typer.echo(escape_invisible(f"warning: {warning}"), err=True)
-
-
-def find_default_files() -> list[Path]:
+def list_default_files() -> list[Path]:
     """Return the inventory of the current directory, for a command that has no file argument."""
-    locator = InventoryLocator()
-    warn_about_old_name(locator, Path.cwd())
-    return [locator.find_relative(Path.cwd()) or Path(DEFAULT_FILE)]
+    return [Path(DEFAULT_FILE)]
 
 
 async def discover_work_tree(root: Path, settings: DiscoveryModel) -> DiscoveredRepository:

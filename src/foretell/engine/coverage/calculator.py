@@ -59,7 +59,7 @@ class CoverageCalculator:
 
     Args:
         all_inputs: All deployments of the repository, including those without a plan.
-        inventory_paths: The inventory's file (`foretell.yaml`) or directory in each revision.
+        inventory_paths: The files (`foretell.yaml`) or directories of inventories.
     """
 
     def __init__(

@@ -13,8 +13,6 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-import structlog
-
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import AgentTools
@@ -117,9 +115,6 @@ class RepositoryPlanner:
         )
 
         change = await self._read_change(plan, settings, revisions)
-        for warning in change.inventory_review.warnings:
-            structlog.get_logger().warning("inventory.deprecated", plan_id=plan.id, detail=warning)
-
         names = {inputs.deployment.slug: inputs.deployment.name for inputs in change.all_inputs}
         all_inputs = [replace(inputs, owner=workspace.deployment) for inputs in change.all_inputs]
         return all_inputs, RepositoryRecord(settings, revisions, names)
