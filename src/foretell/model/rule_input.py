@@ -56,8 +56,7 @@ def build_rule_input(
 def _finding_to_dict(finding: Finding) -> dict[str, Any]:
     names = "severity", "check", "object", "field", "message", "reason", "validator", "snippet"
     fields = {name: getattr(finding, name) for name in names}
-    # `judge` is the former name of `validator`, which existing rules may still read.
-    return fields | {"severity": finding.severity.value, "judge": finding.validator}
+    return fields | {"severity": finding.severity.value}
 
 
 def _document_to_dict(document: KindDocument) -> dict[str, Any]:

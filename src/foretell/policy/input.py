@@ -185,8 +185,6 @@ def _format_change(change: ResourceChange, values: ChangeValues) -> JsonObject:
         "effect": change.effect.value,
         "reason": change.reason,
         "deployer": change.deployer,
-        # The former key. Without it, a rule that reads it would silently stop denying.
-        "owner": change.deployer,
         "kept": change.is_kept,
         "forgotten": change.is_forgotten,
         "regenerated": change.is_regenerated,

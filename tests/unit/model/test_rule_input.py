@@ -5,10 +5,10 @@ from foretell.model.rule_input import build_rule_input
 from foretell.testing.agents import make_context, make_side
 
 
-def test_a_finding_keeps_the_former_key_of_its_validator() -> None:
+def test_a_finding_names_its_validator() -> None:
     context = make_context("helm", current=None, proposed=make_side({}))
     finding = Finding(Severity.FAILS, "refused", "Job/a", "", "no", validator="kube-apiserver")
 
     (document,) = build_rule_input(context, {}, [finding])["findings"]
 
-    assert document["validator"] == document["judge"] == "kube-apiserver"
+    assert document["validator"] == "kube-apiserver"

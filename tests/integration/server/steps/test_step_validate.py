@@ -166,7 +166,6 @@ async def test_rules_see_parsed_sides_and_changes(harness: EngineHarness) -> Non
                 "effect": "updated",
                 "reason": "",
                 "deployer": "",
-                "owner": "",
                 "kept": False,
                 "forgotten": False,
                 "regenerated": False,
