@@ -44,7 +44,7 @@ class ObjectKey(NamedTuple):
 
     @classmethod
     def parse(cls, title: str) -> "ObjectKey":
-        """Read a title from a plug-in or an old row. Foretell's own code passes keys."""
+        """Read a title from a plug-in. Foretell's own code passes keys."""
         match = _TITLE.fullmatch(title)
         return cls(*match.groups("")) if match else cls.at(title)
 

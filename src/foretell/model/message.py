@@ -20,7 +20,7 @@ class Message:
     def _match_strings(self, title: str, sentence: str) -> None:
         """Replace the values unless they print as these strings.
 
-        Plug-ins and old rows have only the strings. And if a plug-in masks a string, the secret
+        Plug-ins have only the strings. And if a plug-in masks a string, the secret
         must not survive in a value.
         """
         if title != (self.about.title if self.about else ""):

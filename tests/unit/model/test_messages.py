@@ -1,4 +1,4 @@
-"""Messages keep their facts: masked, readable from old rows, and as the basis of overrides."""
+"""Messages keep their facts: masked, readable from plain strings, and as the basis of overrides."""
 
 import pytest
 
@@ -7,8 +7,6 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.results.evidence import Evidence
 from foretell.model.results.result import Done, KindChanges
-from foretell.model.results.update import Update
-from foretell.model.status.changed_file import ChangedFile
 from foretell.model.verdict import (
     Denial,
     Rule,
@@ -83,7 +81,7 @@ def test_a_fact_is_never_read_as_wording() -> None:
     assert compose("{} and {}", "{}", "Charts/web").styled == "{} and Charts/web"
 
 
-def test_old_rows_stay_readable() -> None:
+def test_a_plug_in_can_pass_only_strings() -> None:
     row = {
         "severity": "fails",
         "check": "refused",
@@ -97,9 +95,6 @@ def test_old_rows_stay_readable() -> None:
 
     evidence = decode(Evidence, dump({"notes": ["it's slow"]}))
     assert evidence.diagnostics == (Diagnostic.note("it's slow"),)
-
-    file = {"path": "Chart.yaml", "coverage": "planned", "charts": ["db >= 1.0 → 2.0"]}
-    assert decode(ChangedFile, dump(file)).updates == (Update("db", ">= 1.0", "2.0"),)
 
 
 def test_an_agent_can_mask_its_notes() -> None:

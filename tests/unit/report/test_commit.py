@@ -13,6 +13,7 @@ from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs
 from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, PlanStatus, ResultId
 from foretell.model.results.evidence import Evidence
+from foretell.model.results.update import Update
 from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.model.status.commit_report import CommitReport, Risk
 from foretell.model.status.conclusion import Conclusion
@@ -200,7 +201,9 @@ def test_a_change_of_several_deployments_is_shown_once(output: Output, capsys) -
 def test_a_version_comes_from_an_object_and_not_from_a_file(kind, template, old, expected) -> None:
     plan = make_plan("web", invoke(update(f"{kind}/a/redis", template, old, "2.0.0")))
     targets = (plan.targets[0].target.id,)
-    file = ChangedFile("Chart.yaml", Coverage.PLANNED, targets, charts=("db 1.0 → 1.1",))
+    file = ChangedFile(
+        "Chart.yaml", Coverage.PLANNED, targets, updates=(Update("db", "1.0", "1.1"),)
+    )
     text = format_commit_comment(CommitReport("1", (plan,), (file,), lists_files=True))
     assert (f"{kind} `redis` {old} → 2.0.0" in text) is expected
     assert "1.0 → 1.1" not in text

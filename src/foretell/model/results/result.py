@@ -31,7 +31,7 @@ from foretell.reasons import Consequence, Reason
 from foretell.text.diff.fields import FieldChange
 
 Kind = NewType("Kind", str)
-"""The type of a diff, such as `manifest` or `values`. It's empty in old database rows."""
+"""The type of a diff, such as `manifest` or `values`. The specification allows an empty one."""
 
 
 PLAN_KIND = Kind("plan")

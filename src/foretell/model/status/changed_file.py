@@ -27,7 +27,6 @@ _DEPLOYMENT_INPUT = re.compile(
     r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|env|helmignore)|/NOTES\.txt)\Z"
 )
 """File types that are only rendered. A script in a chart's directory may also run elsewhere."""
-_OLD_UPDATE = re.compile(r"(\S++) ([^→]+) → (.+)")
 
 
 class Coverage(StrEnum):
@@ -58,7 +57,6 @@ class ChangedFile:
         advice: How to get an uncovered file planned.
         directory: The chart or overlay of an unread file, if it has one below the root.
         updates: The file's changed chart dependencies.
-        charts: Only in old rows: the `updates` as text, such as `redis 1.9.0 → 2.0.0`.
         is_unread: Whether it may be deployment input, but no target reads it, not even a disabled
             one. `planning/fallback/` tries to render such files on their own.
         input_type: The detected type of an unread file, such as `Helm`.
@@ -78,7 +76,6 @@ class ChangedFile:
     coverage: Coverage
     targets: tuple[TargetId, ...] = ()
     note: str = ""
-    charts: tuple[str, ...] = ()
     is_unread: bool = False
     input_type: str = ""
     is_only_input: bool = False
@@ -91,11 +88,6 @@ class ChangedFile:
     updates: tuple[Update, ...] = ()
     advice: str = ""
     directory: str = ""
-
-    def __post_init__(self) -> None:
-        if self.charts:
-            matches = filter(None, map(_OLD_UPDATE.fullmatch, self.charts))
-            object.__setattr__(self, "updates", tuple(Update(*match.groups()) for match in matches))
 
     @property
     def needs_review(self) -> bool:

@@ -300,7 +300,7 @@ class TerraformPlanDocument(Document, kw_only=True):
     url: str
 
 
-@derive(ChangedFile, omit="charts")
+@derive(ChangedFile)
 class ChangedFileDocument(Document, kw_only=True):
     """A changed file, and the ids of the plan's targets that read it.
 

@@ -133,10 +133,7 @@ async def check_selectors(selectors: Selectors, request: PlanRequest) -> None:
 
 def _digest_body(request: PlanRequest) -> str:
     """Return a digest of the caller's input, without `webhook`, which the server sets."""
-    fields = asdict(replace(request, webhook=WebhookContext()))
-    for name in ("refresh", "may_change_input", "is_detached", "outage_count"):
-        del fields["webhook"][name]  # stored digests are older than this field
-    return digest("body1", fields)
+    return digest("body1", asdict(replace(request, webhook=WebhookContext())))
 
 
 async def _find_by_idempotency_key(tx: Tx, submission: Submission, body_digest: str) -> Plan | None:
