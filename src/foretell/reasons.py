@@ -388,12 +388,12 @@ class Reason(StrEnum):
     Add the path to [your list of targets](../guides/discovery.md). The list replaces
     auto-detection, so if you have none, start with `foretell init`."""
     ASSUMED_INVENTORY = "assumed-inventory", _ASSUMED | Consequence.UNPROVEN_BASELINE
-    """A server rendered the deployed version with today's inventory, or a part of it, so the diff
-    can lack changes of variables and config. Either the record is older than snapshots, or a
-    setting that contains a credential has changed since. The target stays in the suggested
-    selector.
+    """A server rendered the deployed version with a part of today's inventory, because a setting
+    that contains a credential has changed since. The diff lacks the change of that setting. The
+    target stays in the suggested selector.
 
-    `the record of 1.8.2 has no snapshot, so it's rendered with today's variables and config`
+    `1.8.2 is rendered with today's repoURL, because credentials are only used with today's
+    settings`
 
     The next recorded deployment fixes this. If the target matches today's inventory, you can
     [replace the record](../guides/record.md#replace-or-delete-a-record) now."""

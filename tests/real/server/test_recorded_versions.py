@@ -5,7 +5,6 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-import psycopg
 import pytest
 
 from foretell.reasons import Reason
@@ -157,19 +156,6 @@ async def test_a_changed_config_is_shown(shop: HostedRepository) -> None:
     await apply_color(shop, "green", values={})
 
     assert "green → red" in (await plan_main(shop))["headline"]
-
-
-async def test_an_older_record_is_an_assumption_that_passes_rules(shop: HostedRepository) -> None:
-    await apply_color(shop, "green")
-    await record(shop, variables={"size": "large"})
-    with psycopg.connect(shop.database) as connection:
-        connection.execute("UPDATE deployed SET body = body::jsonb - 'snapshot' - 'recorded_by'")
-
-    plan = await plan_main(shop)
-
-    assert "today's variables" in plan["targets"][0]["assumptions"][0]
-    assert (plan["conclusion"], plan["risk"]) == ("success", "review")
-    assert plan["summary"]["suggestedTargetSelector"] == ALL_TARGETS
 
 
 async def test_a_wrong_record_is_unknown_and_can_be_deleted(shop: HostedRepository) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from foretell.errors import Conflict, NotFound
 from foretell.frozen import replace
-from foretell.model.inputs.context import Deployed, Version
+from foretell.model.inputs.context import Version
 from foretell.model.inputs.inventory import (
     CompareSettings,
     Deployment,
@@ -22,6 +22,7 @@ from foretell.model.inputs.inventory import (
 from foretell.model.plan import DeploymentId, EnvironmentId, ResourceId, WorkspaceId
 from foretell.server.store.inventory import Workspace
 from foretell.system.ids import new_id
+from tests.support.engine.records import make_record
 from tests.support.store_contract.harness import (
     MINUTE,
     NOW,
@@ -176,7 +177,7 @@ class InventoryTests(StoreTests):
     async def test_an_older_record_never_replaces_a_newer_one(self, harness: StoreHarness) -> None:
         plan = await harness.insert_plan()
         target_ids = (harness.environments[0].id, harness.resources[0].id)
-        new, old = Deployed(Version("v2")), Deployed(Version("v1", UNUSUAL_TEXT), {})
+        new, old = make_record(Version("v2")), make_record(Version("v1", UNUSUAL_TEXT), {})
         async with harness.store.begin() as tx:
             await tx.save_records(harness.deployment.id, {target_ids: old}, NOW - MINUTE)
             await tx.save_records(harness.deployment.id, {target_ids: new}, NOW)

@@ -8,11 +8,12 @@ import pytest
 from foretell.engine.planned import PlanInputs
 from foretell.errors import Conflict, IllegalTransition, NotFound
 from foretell.frozen import replace
-from foretell.model.inputs.context import Deployed, Version
+from foretell.model.inputs.context import Version
 from foretell.model.limits import PlanUsage
 from foretell.model.plan import DeploymentId, PlanId, PlanReason, PlanRequest, make_supersede_key
 from foretell.model.status.since_last_push import PlannedCommit, PushChanges
 from foretell.system.ids import new_id
+from tests.support.engine.records import make_record
 from tests.support.store_contract.harness import (
     MINUTE,
     NOW,
@@ -205,7 +206,7 @@ class PlanTests(StoreTests):
     ) -> None:
         plan = await harness.insert_plan()
         environment, resource = harness.environments[0], harness.resources[0]
-        deployed = Deployed(Version("v1", config=UNUSUAL_JSON), {"replicas": 2})
+        deployed = make_record(Version("v1", config=UNUSUAL_JSON), {"replicas": 2})
         async with harness.store.begin() as tx:
             await tx.save_records(
                 harness.deployment.id, {(environment.id, resource.id): deployed}, NOW

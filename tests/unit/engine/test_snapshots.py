@@ -35,7 +35,7 @@ def define(config: dict[str, Any], **resource_config: Any) -> RevisionTarget:
 
 
 def restore(old: RevisionTarget, today: RevisionTarget, keys: SnapshotKeys = KEYS) -> CurrentSide:
-    record = Deployed(Version("v1"), snapshot=take_snapshot(old, {"tool": keys}))
+    record = Deployed(Version("v1"), take_snapshot(old, {"tool": keys}), "pipeline")
     return build_recorded_side(record, today, today.all_agents[0], {"tool": keys})
 
 

@@ -17,7 +17,7 @@ from foretell.inventory.changes import index_items
 from foretell.inventory.identity import make_workspace_id
 from foretell.inventory.load import LoadedInventory, load_inventory
 from foretell.inventory.selectors import make_matcher
-from foretell.model.inputs.context import Deployed, Version
+from foretell.model.inputs.context import Version
 from foretell.model.inputs.inventory import InventoryKind
 from foretell.model.inputs.target import select_inventory_targets
 from foretell.model.plan import PlanRequest, WorkspaceId, make_page_path
@@ -133,13 +133,13 @@ async def _record_base_version_as_deployed(backend: "Backend", loaded: LoadedInv
         targets = select_inventory_targets(
             deployment, inventory, PlanRequest(BASE_TAG), make_matcher()
         )
-        reported = Deployed(Version(BASE_TAG), recorded_by="demo")
         recording = Recording(
             workspace_id=WorkspaceId(make_workspace_id(loaded.workspace)),
             deployment=deployment,
             inventory=inventory,
             targets=targets,
-            reported=reported,
+            version=Version(BASE_TAG),
+            recorded_by="demo",
         )
         await record(tasks.store, tasks.agents, tasks.selectors, tasks.clock, recording=recording)
 

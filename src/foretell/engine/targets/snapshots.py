@@ -145,13 +145,6 @@ def build_recorded_side(
 
     tag = abbreviate_hashes(record.version.tag)
     snapshot = record.snapshot
-    if snapshot is None:
-        detail = (
-            f"the record of {tag} has no snapshot, so it's rendered with today's variables and "
-            "config"
-        )
-        return CurrentSide(_add_reported_variables(todays_side, record), (_assume(detail),))
-
     pairs = pair_agents(_list_recorded_agents(today, keys_by_type), snapshot.agents)
     diagnostics = []
     if any(pair.unpaired or pair.proposed is None for pair in pairs):
@@ -204,12 +197,8 @@ def _diagnose_replacement(recorded: Side, today: Side, keys: Collection[str]) ->
         f"{join_names(sorted(keys))}, because credentials are only used with today's settings"
     )
     if all(map(is_rotation, keys)):
-        return _assume(detail)
+        return Diagnostic(Reason.ASSUMED_INVENTORY, f"{detail}. {REPLACE_RECORD_HINT}")
     return Diagnostic(Reason.UNUSABLE_RECORD, f"{detail}. {REPLACE_RECORD_HINT}")
-
-
-def _assume(detail: str) -> Diagnostic:
-    return Diagnostic(Reason.ASSUMED_INVENTORY, f"{detail}. {REPLACE_RECORD_HINT}")
 
 
 def _apply_todays_access(recorded: Side, today: Side, keys: SnapshotKeys) -> tuple[Side, set[str]]:

@@ -150,15 +150,14 @@ class Deployed:
 
     Attributes:
         variables: The values that the client has reported, which outrank the snapshot's.
-        snapshot: None in a record from before Foretell took snapshots.
-        recorded_by: The name of the client's token, or None in such an older record.
+        recorded_by: The name of the client's token.
         commit: What the version resolved to in git when it was recorded, or None if unknown.
     """
 
     version: Version
+    snapshot: InventorySnapshot
+    recorded_by: str = field(compare=False)
     variables: JsonObject | None = None
-    snapshot: InventorySnapshot | None = None
-    recorded_by: str | None = field(default=None, compare=False)
     commit: str | None = field(default=None, compare=False)
 
 

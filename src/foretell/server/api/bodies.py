@@ -18,7 +18,7 @@ from pydantic_core import PydanticCustomError
 from foretell.errors import Problem
 from foretell.inventory.load.schema import JsonMap, Name, Slug, StrictModel
 from foretell.inventory.validation import describe_field_errors
-from foretell.model.inputs.context import Deployed, Version
+from foretell.model.inputs.context import Version
 from foretell.model.inputs.revision import reject_contradictions
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest
 from foretell.server.api.requests import make_validation_error, validate
@@ -168,11 +168,10 @@ class DeployedVersionBody(StrictModel):
     )
     content_hash: str = Field(default="", max_length=200, description="Accepted, but ignored.")
 
-    def to_model(self, recorded_by: str) -> Deployed:
-        """Convert the body to its type in `foretell.model`."""
+    def to_version(self) -> Version:
+        """Return the deployed version. Raises InvalidRequest if its metadata contradicts itself."""
         reject_contradictions(self.metadata, None)
-        version = Version(self.tag, self.name, self.config, self.metadata)
-        return Deployed(version, self.variables, recorded_by=recorded_by)
+        return Version(self.tag, self.name, self.config, self.metadata)
 
 
 class DeployedVersionsBody(DeployedVersionBody):

@@ -38,7 +38,7 @@ class RecordedVersionDocument(Document, kw_only=True):
 
     tag: str
     recorded_at: Time
-    recorded_by: str | None = None
+    recorded_by: str
 
 
 class RecordedTargetsDocument(Document, kw_only=True):

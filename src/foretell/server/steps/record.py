@@ -23,7 +23,7 @@ from foretell.model.inputs.inventory import Deployment, Inventory
 from foretell.model.inputs.revision import choose_revision, is_commit_id, is_pinned, is_same_commit
 from foretell.model.inputs.target import Target, TargetIds
 from foretell.model.limits import PlanLimits
-from foretell.model.plan import PlanRequest, WorkspaceId
+from foretell.model.plan import JsonObject, PlanRequest, WorkspaceId
 from foretell.server.plans.git_sources import group_by_source
 from foretell.server.plans.outdated import mark_outdated
 from foretell.server.store.postgres import Store
@@ -39,7 +39,7 @@ class Recording:
     """A client's report of a deployment.
 
     Attributes:
-        reported: The record without its snapshot.
+        version, recorded_by, variables: As in `Deployed`.
         takes_new_snapshot: Take a snapshot even for a target that already has this version.
     """
 
@@ -47,7 +47,9 @@ class Recording:
     deployment: Deployment
     inventory: Inventory
     targets: Sequence[Target]
-    reported: Deployed
+    version: Version
+    recorded_by: str
+    variables: JsonObject | None = None
     takes_new_snapshot: bool = False
 
 
@@ -70,7 +72,13 @@ async def record(
         old_records = await tx.get_records(deployment_id, snapshots)
         records = {}
         for target, snapshot in snapshots.items():
-            new = replace(recording.reported, snapshot=snapshot, commit=commits.get(target))
+            new = Deployed(
+                recording.version,
+                snapshot,
+                recording.recorded_by,
+                recording.variables,
+                commits.get(target),
+            )
             old = None if recording.takes_new_snapshot else old_records.get(target)
             records[target] = (
                 _repeat_record(old, new) if old and _is_same_version(old, new) else new
@@ -93,7 +101,7 @@ async def _resolve_version(
     recording: Recording, agents: Agents, selectors: Selectors, now: datetime
 ) -> tuple[dict[TargetIds, str | None], list[str]]:
     """Return the version's commit for each target that reads it from git, and any warnings."""
-    version = recording.reported.version
+    version = recording.version
     targets = await _build_targets(recording, agents, selectors, now)
 
     commits: dict[TargetIds, str | None] = {}
@@ -129,7 +137,7 @@ async def _build_targets(
     recording: Recording, agents: Agents, selectors: Selectors, now: datetime
 ) -> Sequence[PlannedTarget]:
     """Return the recorded targets as a plan of the version would have them."""
-    version = recording.reported.version
+    version = recording.version
     request = PlanRequest(version.tag, version.name, version.config, metadata=version.metadata)
     plan = make_plan(
         recording.workspace_id, recording.deployment.id, request, now=now, limits=PlanLimits()
@@ -185,7 +193,7 @@ def _repeat_record(old: Deployed, new: Deployed) -> Deployed:
     return replace(
         new,
         variables=variables,
-        snapshot=old.snapshot or new.snapshot,
+        snapshot=old.snapshot,
         commit=new.commit or old.commit,
     )
 

@@ -50,7 +50,7 @@ class RecordedVersion(Frozen):
     resource_id: ResourceId
     tag: str
     recorded_at: datetime
-    recorded_by: str | None
+    recorded_by: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -232,9 +232,9 @@ def _decode_records(rows: Iterable[Row]) -> Mapping[TargetIds, Deployed]:
     shared_clusters: dict[str, tuple[JsonObject, ...]] = {}
     for row in rows:
         record = decode(Deployed, row["body"])
-        if snapshot := record.snapshot:
-            clusters = shared_clusters.setdefault(repr(snapshot.clusters), snapshot.clusters)
-            record = replace(record, snapshot=replace(snapshot, clusters=clusters))
+        snapshot = record.snapshot
+        clusters = shared_clusters.setdefault(repr(snapshot.clusters), snapshot.clusters)
+        record = replace(record, snapshot=replace(snapshot, clusters=clusters))
         records[row["environment_id"], row["resource_id"]] = record
     return records
 

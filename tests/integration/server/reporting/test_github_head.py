@@ -11,7 +11,7 @@ from foretell.errors import Unavailable
 from foretell.forges.github.events import parse_event
 from foretell.forges.github.forge import GithubForge
 from foretell.frozen import replace
-from foretell.model.inputs.context import Deployed, DispatchContext, Version
+from foretell.model.inputs.context import DispatchContext, Version
 from foretell.model.inputs.inventory import Deployment, Environment
 from foretell.model.limits import PlanLimits
 from foretell.model.plan import (
@@ -33,6 +33,7 @@ from foretell.system.ids import new_id
 from foretell.testing.scripted import CHANGED, UNCHANGED, ScriptedAgent, make_result
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator
 from tests.support.engine.harness import EngineHarness, make_policy, open_harness
+from tests.support.engine.records import make_record
 from tests.support.forges.github_clients import make_fake_github, open_client
 from tests.support.forges.github_events import MERGE_BASE, Pull
 from tests.support.forges.reporter_harness import DENIED
@@ -144,7 +145,7 @@ async def test_all_deployments_share_one_comment_and_one_check(head: HeadHarness
 async def test_without_a_recorded_version_the_merge_base_is_current(head: HeadHarness) -> None:
     async with head.store.begin() as tx:
         target = head.environments[0].id, head.resources[0].id
-        deployed = Deployed(Version("v1"))
+        deployed = make_record(Version("v1"), agents=head.specs)
         await tx.save_records(head.deployment.id, {target: deployed}, head.clock.now())
     await head.process(head.pull.event("opened"))
     sides = {slug: context.current for slug, context in head.contexts.items()}

@@ -7,7 +7,7 @@ import pytest
 from foretell.engine.planned import PlanInputs
 from foretell.errors import ForetellError
 from foretell.frozen import replace
-from foretell.model.inputs.context import Checkout, Deployed, DispatchContext, Version
+from foretell.model.inputs.context import Checkout, DispatchContext, Version
 from foretell.model.inputs.inventory import (
     AgentSpec,
     CompareSettings,
@@ -35,6 +35,7 @@ from foretell.system.ids import new_id
 from foretell.testing.scripted import ScriptedAgent
 from tests.support.engine.fakes import FakeAgents
 from tests.support.engine.harness import EngineHarness, make_resources
+from tests.support.engine.records import make_record
 
 
 async def count_rows(harness: EngineHarness) -> tuple[int, int]:
@@ -200,7 +201,7 @@ async def test_the_current_side_is_what_was_deployed(harness: EngineHarness) -> 
     await harness.save_inventory()
     async with harness.store.begin() as tx:
         target = harness.environments[0].id, harness.resources[0].id
-        records = {target: Deployed(Version("v1"), {"was": "so"})}
+        records = {target: make_record(Version("v1"), {"was": "so"}, agents=harness.specs)}
         await tx.save_records(harness.deployment.id, records, harness.clock.now())
     await harness.run_plan()
     deployed, undeployed = sorted(agent.contexts, key=lambda context: context.side.resource["name"])

@@ -280,7 +280,9 @@ async def _record(
         deployment=deployment,
         inventory=inventory,
         targets=targets,
-        reported=body.to_model(recorded_by=access.caller.name),
+        version=body.to_version(),
+        recorded_by=access.caller.name,
+        variables=body.variables,
         takes_new_snapshot=body.new_snapshot,
     )
     warnings = await record(
