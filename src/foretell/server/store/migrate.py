@@ -19,7 +19,6 @@ from foretell.errors import InvalidRequest, Unavailable
 
 ADVISORY_LOCK_KEY = 0x666F726574656C6C
 """Key of the advisory lock for migrations: "foretell" as a number."""
-_LAST_COMMIT_WITH_OLDER_MIGRATIONS = "82d9b2147"
 
 
 def migrate(dsn: str, revision: str = "head") -> str | None:
@@ -60,19 +59,12 @@ def _read_revision(connection: sqlalchemy.Connection) -> str | None:
 
 def _reject_unknown_schema(current: str | None, config: Config) -> None:
     known = [script.revision for script in ScriptDirectory.from_config(config).walk_revisions()]
-    if not current or current in known:
-        return
-
-    if current < min(known):  # revisions begin with their number
+    if current and current not in known:
         raise InvalidRequest(
-            f"the database has the schema {current}, which is too old for this version. Nothing "
-            f"was changed. Install Foretell's commit {_LAST_COMMIT_WITH_OLDER_MIGRATIONS}, run "
-            "`foretell migrate` with it, and then try this version again"
+            f"the database has the schema {current}, which this version of Foretell doesn't know. "
+            "Nothing was changed. Use the version that migrated it, or restore a backup. A "
+            "database from before release 0.1.0 can't be upgraded: start with an empty one"
         )
-    raise InvalidRequest(
-        f"the database has the schema {current}, which this version of Foretell doesn't know. "
-        "Use the version that migrated it, or restore a backup"
-    )
 
 
 async def migrate_async(dsn: str) -> None:

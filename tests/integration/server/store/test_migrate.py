@@ -65,14 +65,14 @@ async def test_simultaneous_migrations_are_applied_once(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("revision", ["0001", "0011_standard_terms"])
-def test_a_database_from_before_the_first_migration_is_left_untouched(
+@pytest.mark.parametrize("revision", ["0001", "0012_newer_heads", "0014_delivery"])
+def test_a_database_from_before_the_first_release_is_left_untouched(
     empty_database: str, revision: str
 ) -> None:
     execute(empty_database, f"CREATE TABLE alembic_version AS SELECT '{revision}' AS version_num")
     before = _list_columns(empty_database)
 
-    with pytest.raises(InvalidRequest, match="commit 82d9b2147"):
+    with pytest.raises(InvalidRequest, match=r"Nothing was changed.*start with an empty one"):
         migrate(empty_database)
 
     assert _list_columns(empty_database) == before

@@ -17,7 +17,7 @@ from tests.support.server.database import execute
 from tests.support.server.live_server import run_server
 
 MIGRATIONS = Path(migrations.__file__).parent
-CHECKSUMS = Path(__file__).with_name("migration_checksums.txt")
+CHECKSUMS = Path(__file__).with_name("checksums.txt")
 OLD_ROWS = Path(__file__).with_name("first_schema_rows.sql").read_text()
 IS_WRITING = bool(os.environ.get("FORETELL_WRITE_GOLDEN"))
 REVISIONS = sorted(script.revision for script in ScriptDirectory(MIGRATIONS).walk_revisions())
@@ -102,7 +102,7 @@ def test_the_readiness_check_knows_the_newest_schema(database: str) -> None:
 @pytest.mark.slow
 def test_a_migration_never_changes() -> None:
     texts = {file.name: file.read_text() for file in (MIGRATIONS / "versions").glob("0*")}
-    texts["0012_schema: the queue"] = make_install_sql()  # a new PgQueuer needs a migration too
+    texts["0001_schema: the queue"] = make_install_sql()  # a new PgQueuer needs a migration too
     actual = {f"{name} {hashlib.sha256(text.encode()).hexdigest()}" for name, text in texts.items()}
     recorded = set(CHECKSUMS.read_text().splitlines())
     changed = (recorded | list_checksums_on_main()) - actual

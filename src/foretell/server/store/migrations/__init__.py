@@ -1,7 +1,7 @@
 """Database migrations: a module and an SQL file per version. Never edit one that is on main.
 
 Alembic runs them through `env.py`, when `foretell.server.store.migrate` asks it to. To learn the
-schema, start reading at `versions/0012_schema.sql`.
+schema, start reading at `versions/0001_schema.sql`.
 """
 
 from pathlib import Path

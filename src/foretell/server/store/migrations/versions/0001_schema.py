@@ -5,7 +5,7 @@ from alembic import op
 from foretell.server.store.migrations import run_sql_file
 from foretell.server.store.queue import make_install_sql
 
-revision = "0012_newer_heads"  # databases from before the first release have this id (ADR 69)
+revision = "0001_schema"
 down_revision = None
 
 

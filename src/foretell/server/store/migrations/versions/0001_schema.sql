@@ -116,7 +116,13 @@ CREATE TABLE deployment_plan (
     -- For a refresh with an unchanged result, the earlier plan that GitHub still links to.
     shown_as UUID,
     -- The pull request's head, if the reporter found that the plan is for another commit.
-    newer_head TEXT COLLATE "C"
+    newer_head TEXT COLLATE "C",
+    -- The changed files that no target reads.
+    unread_files JSON,
+    -- The temporary failure that has kept the plan from a result.
+    outage TEXT,
+    -- What became of the comment and the checks.
+    delivery JSON
 );
 CREATE UNIQUE INDEX deployment_plan_idempotency_key
     ON deployment_plan (workspace_id, deployment_id, idempotency_key)
@@ -166,6 +172,15 @@ CREATE TABLE expired_plan (
 );
 CREATE INDEX expired_plan_deployment ON expired_plan (deployment_id, created_at, id);
 CREATE INDEX expired_plan_expiry ON expired_plan (expires_at);
+
+-- Only slow work has a row. `subject` is an invocation's id, or a stage of the plan itself.
+CREATE TABLE plan_wait (
+    plan_id UUID NOT NULL REFERENCES deployment_plan (id) ON DELETE CASCADE,
+    subject TEXT COLLATE "C" NOT NULL,
+    kind TEXT NOT NULL,
+    since TIMESTAMPTZ NOT NULL,
+    PRIMARY KEY (plan_id, subject)
+);
 
 -- The names are copied, because the inventory can change after the plan, and a plan can compare
 -- revisions of an inventory that isn't stored here. An application has the `parent_id` of the
