@@ -73,7 +73,7 @@ class Repositories(Frozen):
         """
         is_proposed = side is context.proposed
         role = (is_proposed, side.is_merge_base)
-        inputs = repr((side.checkout, side.version, _get_url_template(side), role, context.head))
+        inputs = repr((side.checkout, side.version, _get_url_template(side), role, context.github))
         key = digest("terraform-commit", context.plan_id, location.url, location.token, inputs)
         with wait_for_git():
             return await self.cache.get_or_create(
@@ -173,14 +173,16 @@ def _require_revision(repository: UrlOrPath, side: Side, context: DispatchContex
     Raises AgentRejected if the version names none, because a branch could have the wrong code.
     """
     version = side.version
-    head = context.head
+    github = context.github
     is_deployed = side is not context.proposed
 
     # The version's tag may be that of an image, so it counts as a revision only if it's a full
     # SHA. Even then, the proposed side prefers the head of a pull request in this repository.
-    proposes_pull_request = not is_deployed and _has_pull_request(repository, head)
+    proposes_pull_request = not is_deployed and _has_pull_request(repository, github)
     is_in_git = FULL_SHA.fullmatch(version.tag) is not None and not proposes_pull_request
-    if revision := choose_revision(version, head, is_deployed=is_deployed, is_tag_in_git=is_in_git):
+    if revision := choose_revision(
+        version, github, is_deployed=is_deployed, is_tag_in_git=is_in_git
+    ):
         return revision
     raise AgentRejected(
         f"cannot determine which commit of {repository} to plan for version {version.tag}: "
@@ -189,9 +191,9 @@ def _require_revision(repository: UrlOrPath, side: Side, context: DispatchContex
     )
 
 
-def _has_pull_request(repository: UrlOrPath, head: CommitRef | None) -> bool:
+def _has_pull_request(repository: UrlOrPath, github: CommitRef | None) -> bool:
     """Return whether the pull request belongs to this repository."""
-    if head is None:
+    if github is None:
         return False
     path = repository.repository if isinstance(repository, Url) else str(repository).lower()
-    return f"/{path}".removesuffix(".git").endswith(f"/{head.owner}/{head.repo}".lower())
+    return f"/{path}".removesuffix(".git").endswith(f"/{github.owner}/{github.repo}".lower())

@@ -140,7 +140,7 @@ class PullRequest:
         done, _ = await plan_until_done(agent, context)
 
         head = CommitRef("acme", "fleet", "f" * 40)
-        context = replace(context, head=head, target_branch=self.branch)
+        context = replace(context, github=head, target_branch=self.branch)
         compared = ComparedRevisions(current_commit=self.deployed_commit, proposed_commit=head.sha)
         return add_baseline(replace(done, compared=compared), context, agent).diagnostics
 

@@ -41,7 +41,7 @@ async def check_out(
     head: CommitRef | None,
 ) -> VersionFiles:
     context = make_context("terraform", current=None, proposed=side, plan=plan)
-    return await repositories.check_out(location, side, replace(context, head=head))
+    return await repositories.check_out(location, side, replace(context, github=head))
 
 
 async def expect_rejection(

@@ -89,10 +89,10 @@ def _explain_unrelated_changes(
     compared: ComparedRevisions, context: DispatchContext
 ) -> list[Diagnostic]:
     branch = context.target_branch
-    head = context.head
-    if branch is None or head is None:
+    github = context.github
+    if branch is None or github is None:
         return []
-    if not is_same_commit(compared.proposed_commit, head.sha):
+    if not is_same_commit(compared.proposed_commit, github.sha):
         return []  # the agent hasn't rendered the pull request's commit
 
     notes = []

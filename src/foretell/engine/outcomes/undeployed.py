@@ -128,8 +128,8 @@ async def compare_with_target_branch(agents: Agents, context: DispatchContext) -
 def make_branch_context(context: DispatchContext) -> DispatchContext:
     """Return the context with the target branch in place of the deployed version."""
     assert context.target_branch is not None
-    assert context.head is not None
-    side = make_merge_base_side(context.side, context.target_branch, context.head)
+    assert context.github is not None
+    side = make_merge_base_side(context.side, context.target_branch, context.github)
     return replace(context, current=side)
 
 

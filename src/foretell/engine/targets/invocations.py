@@ -139,7 +139,7 @@ class InvocationBuilder:
             agent=invocation.agent,
             proposed=proposed,
             current=current,
-            head=self._plan.request.github,
+            github=self._plan.request.github,
             compare=self._compare,
             revisions=revisions,
             plans_all=self._plan.request.plans_all,

@@ -145,9 +145,9 @@ class KubernetesAgent(Agent, Generic[C]):
         It's a baseline if the version is just the pull request's commit, or if the target renders
         that repository. Only the render shows the latter, because the URL may be a secret.
         """
-        head = context.head
-        assert head is not None, "only a pull request has a merge base"
-        is_commit = is_plain_commit(context.side, head)
+        github = context.github
+        assert github is not None, "only a pull request has a merge base"
+        is_commit = is_plain_commit(context.side, github)
 
         cause = None
         try:
@@ -159,7 +159,7 @@ class KubernetesAgent(Agent, Generic[C]):
 
         # This raises again if the proposed side has an error.
         done = await self._configure_and_diff(replace(context, current=None))
-        if cause and (is_commit or is_same_commit(done.compared.proposed_commit, head.sha)):
+        if cause and (is_commit or is_same_commit(done.compared.proposed_commit, github.sha)):
             detail = f"the target branch can't be rendered: {cause}"
             return _make_changes_unknown(done, Diagnostic(Reason.OLD_ERROR, detail))
         return done

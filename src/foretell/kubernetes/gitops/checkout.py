@@ -99,6 +99,6 @@ def _changes_version(context: DispatchContext) -> bool:
 def is_in_pull_request(config: DirectoryConfig, context: DispatchContext) -> bool:
     """Return whether `repoURL` is the repository of the pull request."""
     url = parse_url_or_path(config.repo_url or "")
-    head = context.head
-    name = f"{head.owner}/{head.repo}".lower() if head else None
+    github = context.github
+    name = f"{github.owner}/{github.repo}".lower() if github else None
     return isinstance(url, Url) and url.repository == name

@@ -300,8 +300,8 @@ class DispatchContext:
     """None if the target is being removed."""
     current: Side | None
     """None if the deployed state is unknown. At least one side is always set."""
-    head: CommitRef | None = None
-    """Where the plan is reported. The files of the head revision are in `revisions.head`."""
+    github: CommitRef | None = None
+    """The commit and the pull request on which the plan is reported, as in the request."""
     attempt: int = 0
     """The number of this call of the agent's `plan`, from 1, or 0 if unknown. It's saved before
     each call and set by the `invoke` step, so an agent can detect an interrupted call."""
@@ -391,7 +391,7 @@ class DispatchContext:
 
     @property
     def base(self) -> Checkout | None:
-        """The base revision. Its counterpart is `revisions.head`, and not `head`."""
+        """The base revision, if the plan compares two."""
         return self.revisions.base if self.revisions else None
 
     @property

@@ -33,11 +33,11 @@ _PINNED: Final = re.compile(
 
 
 def choose_revision(
-    version: Version, head: CommitRef | None, *, is_deployed: bool, is_tag_in_git: bool
+    version: Version, github: CommitRef | None, *, is_deployed: bool, is_tag_in_git: bool
 ) -> str:
     """Return the git revision for a version, or "" if no field names one.
 
-    The first of these wins: a commit in the metadata, the tag, `head`, a pull request's number.
+    The first of these wins: a commit in the metadata, the tag, `github`, a pull request's number.
 
     Args:
         head: The commit that the plan is reported on (`PlanRequest.github`).
@@ -47,7 +47,7 @@ def choose_revision(
     if commits := _read_metadata(version.metadata, COMMIT_KEYS, _COMMIT):
         return max(commits.values(), key=len)  # the least abbreviated id
 
-    # A rollback to `v1.4.0` must plan that tag, even though its report is posted on `head`.
+    # A rollback to `v1.4.0` must plan that tag, even though its report is posted on `github`.
     if is_tag_in_git:
         return version.tag
 
@@ -55,13 +55,13 @@ def choose_revision(
     if is_deployed:
         return ""
 
-    if head:
-        return head.sha.lower()
+    if github:
+        return github.sha.lower()
     numbers = list(_read_metadata(version.metadata, _PULL_REQUEST_KEYS, _PR_NUMBER).values())
     return f"refs/pull/{numbers[0]}/head" if numbers else ""
 
 
-def is_plain_commit(side: Side, head: CommitRef) -> bool:
+def is_plain_commit(side: Side, github: CommitRef) -> bool:
     """Return whether a side proposes the pull request's head and nothing else, as the webhook does.
 
     Only for such a version does `make_merge_base_side` find an exact counterpart.
@@ -70,7 +70,7 @@ def is_plain_commit(side: Side, head: CommitRef) -> bool:
     other_keys = version.metadata.keys() - {*COMMIT_KEYS, *_PULL_REQUEST_KEYS}
     has_only_git_metadata = all(key.startswith(("git/", "github/")) for key in other_keys)
     has_overrides = bool(version.config or side.request_config)
-    return version.tag == head.sha and has_only_git_metadata and not has_overrides
+    return version.tag == github.sha and has_only_git_metadata and not has_overrides
 
 
 def selects_revision(template: object, side: Side) -> bool:
@@ -82,12 +82,12 @@ def selects_revision(template: object, side: Side) -> bool:
     return "revision" in side.request_config or ("{" in text and "version" in text)
 
 
-def make_merge_base_side(proposed: Side, branch: TargetBranch, head: CommitRef) -> Side:
+def make_merge_base_side(proposed: Side, branch: TargetBranch, github: CommitRef) -> Side:
     """Return the side that renders a pull request's merge base in place of its head."""
     sha = branch.merge_base
 
     def replace_head(fields: JsonObject) -> dict[str, Any]:
-        return dict(map_strings(fields, lambda text: sha if text == head.sha else text))
+        return dict(map_strings(fields, lambda text: sha if text == github.sha else text))
 
     metadata = replace_head(proposed.version.metadata) | {"git/sha": sha, "git/branch": branch.name}
     metadata |= {key: sha for key in COMMIT_KEYS if key in metadata}
@@ -117,14 +117,14 @@ def require_commit(request: PlanRequest) -> str:
     return revision
 
 
-def reject_contradictions(metadata: JsonObject, head: CommitRef | None) -> None:
+def reject_contradictions(metadata: JsonObject, github: CommitRef | None) -> None:
     """Raise InvalidRequest if a request names two different commits or pull requests."""
     commits = _read_metadata(metadata, COMMIT_KEYS, _COMMIT)
     numbers = _read_metadata(metadata, _PULL_REQUEST_KEYS, _PR_NUMBER)
-    if head:
-        commits["github.sha"] = head.sha.lower()
-    if head and head.pr_number:
-        numbers["github.prNumber"] = str(head.pr_number)
+    if github:
+        commits["github.sha"] = github.sha.lower()
+    if github and github.pr_number:
+        numbers["github.prNumber"] = str(github.pr_number)
 
     # Commit ids may be abbreviated, so `abc1` agrees with `abc123`.
     longest = max(commits.values(), key=len, default="")

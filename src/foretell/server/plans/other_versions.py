@@ -42,12 +42,12 @@ async def list_other_revisions(targets: Sequence[PlannedTarget], agents: Agents)
 async def _find_other_revision(agent: Agent, contexts: Sequence[DispatchContext]) -> str | None:
     """Use the first target whose config works. A broken one fails its own check."""
     for context in contexts:
-        assert context.head is not None
+        assert context.github is not None
         with suppress(AgentRejected), mask_errors():
             source = await agent.find_git_source(context)
-            if source is None or source.revision in (None, context.head.sha):
+            if source is None or source.revision in (None, context.github.sha):
                 return None
-            if not await source.has_commit(context.head.sha):
+            if not await source.has_commit(context.github.sha):
                 return None  # another repository
 
             try:

@@ -212,10 +212,10 @@ async def _find_target_branch(forge: Forge | None, request: PlanRequest) -> Targ
     return replace(branch, plans_merge=request.is_from_webhook)
 
 
-async def _fetch_branch(forge: Forge, head: CommitRef, name: str) -> TargetBranch | None:
-    if not name and head.pr_number:
-        pull_request = await forge.get_pull_request(head.owner, head.repo, head.pr_number)
+async def _fetch_branch(forge: Forge, github: CommitRef, name: str) -> TargetBranch | None:
+    if not name and github.pr_number:
+        pull_request = await forge.get_pull_request(github.owner, github.repo, github.pr_number)
         name = pull_request.base if pull_request else ""
     if not name:
         return None
-    return await forge.compare_with_branch(head.owner, head.repo, name, head.sha)
+    return await forge.compare_with_branch(github.owner, github.repo, name, github.sha)

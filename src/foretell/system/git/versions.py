@@ -84,7 +84,7 @@ async def find_version_revision(
     is_in_git = is_commit or await checkouts.has_tag(repository, tag, context.plan_id)
     revision = choose_revision(
         side.version,
-        context.head,
+        context.github,
         is_deployed=side is not context.proposed,
         is_tag_in_git=is_in_git,
     )
@@ -119,13 +119,13 @@ async def check_out_version(
     If the merge has a conflict, neither side moves.
     """
     branch = context.target_branch
-    head = context.head
-    if branch and head and branch.plans_merge:
-        is_head = side is context.proposed and sha == head.sha
+    github = context.github
+    if branch and github and branch.plans_merge:
+        is_head = side is context.proposed and sha == github.sha
         is_merge_base = side.is_merge_base and sha == side.version.tag
         if is_head or is_merge_base:
             merge = await _check_out_merge(
-                checkouts, repository, branch=branch, head_sha=head.sha, plan_id=context.plan_id
+                checkouts, repository, branch=branch, head_sha=github.sha, plan_id=context.plan_id
             )
             if merge and is_head:
                 return merge
@@ -141,8 +141,8 @@ async def check_out_pull_request(
     """Return the files that a pull request changes on its target branch. Raises AgentError."""
     branch = context.target_branch
     assert branch is not None
-    assert context.head is not None
-    sha = context.head.sha
+    assert context.github is not None
+    sha = context.github.sha
 
     head = await check_out_version(checkouts, repository, sha, side=context.side, context=context)
     base = await checkouts.check_out(repository, head.merged_into or branch.merge_base)

@@ -75,7 +75,7 @@ async def plan_pull_request(
     proposed = replace(context.proposed, version=version)
     head = CommitRef("git.example.test", repo, sha, 12)
     outcome, _ = await plan_until_done(
-        harness.agent, replace(context, proposed=proposed, head=head)
+        harness.agent, replace(context, proposed=proposed, github=head)
     )
     return outcome
 

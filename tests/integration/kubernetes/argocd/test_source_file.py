@@ -72,7 +72,7 @@ async def test_the_file_comes_from_the_rendered_application(
     await harness.argocd.deploy(template)
     context = harness.make_context(template, useExistingApplication=uses_existing)
 
-    outcome, _ = await plan_until_done(harness.agent, replace(context, head=head))
+    outcome, _ = await plan_until_done(harness.agent, replace(context, github=head))
 
     (change,) = get_manifest(outcome).resources
     assert change.file == file

@@ -66,7 +66,7 @@ async def test_the_agent_gets_the_requested_head(harness: EngineHarness) -> None
     head = CommitRef("acme", "infra", "a" * 40, 7)
     await harness.save_inventory()
     await harness.run_plan(PlanRequest("v2", github=head))
-    assert [context.head for context in agent.contexts] == [head]
+    assert [context.github for context in agent.contexts] == [head]
 
 
 @pytest.mark.parametrize("kinds", [("plan",), ("plan", "values")])

@@ -209,7 +209,7 @@ async def test_the_commit_of_the_pull_request_is_planned(harness: TerraformCloud
     context = harness.make_context(repository={"url": str(harness.repository)})
     side = context.proposed
     assert side is not None
-    context = replace(context, head=head, proposed=replace(side, checkout=None))
+    context = replace(context, github=head, proposed=replace(side, checkout=None))
     assert harness.sha[:12] in (await plan_until_done(harness, context)).message
 
 

@@ -415,8 +415,8 @@ async def test_a_server_plans_no_commit_of_a_fork(tmp_path: Path) -> None:
         head = CommitRef("acme", "infra", fork)
         context = make_context("terraform", current=None, proposed=make_side(config))
         with pytest.raises(AgentRejected, match="not on a branch or tag"):
-            await agent.plan_masked(replace(context, head=head), None)
-        outcome = await agent.plan_masked(replace(context, head=replace(head, sha=tip)), None)
+            await agent.plan_masked(replace(context, github=head), None)
+        outcome = await agent.plan_masked(replace(context, github=replace(head, sha=tip)), None)
     assert isinstance(outcome, Done)
 
 

@@ -182,7 +182,7 @@ async def test_the_file_of_a_change_is_one_that_the_render_requires(
     async def plan_new_commit() -> Done:
         head = CommitRef(str(tmp_path).lstrip("/"), "repository", repository.commit())
         context = make_context("argo-cd", current=None, proposed=side)
-        outcome, _ = await plan_until_done(harness.agent, replace(context, head=head))
+        outcome, _ = await plan_until_done(harness.agent, replace(context, github=head))
         return outcome
 
     results = index_by_kind(await plan_new_commit())

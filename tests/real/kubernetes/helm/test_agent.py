@@ -814,7 +814,7 @@ async def test_a_change_names_its_template_in_the_pull_requests_repository(
         for repo, file in (("Shop", "charts/web/templates/deployment.yaml"), ("other", "")):
             side = make_side({**chart, "revision": checkout.revision}, tag="v2")
             head = CommitRef("acme", repo, checkout.revision, 7)
-            context = replace(make_context("helm", current=None, proposed=side), head=head)
+            context = replace(make_context("helm", current=None, proposed=side), github=head)
             outcome = await HelmAgent(tools).plan_masked(context, None)
             assert isinstance(outcome, Done)
             files = {

@@ -347,7 +347,9 @@ async def test_a_server_plans_two_versions_from_git(planner: Planner, repository
         current, proposed = (make_side(config, tag=tag) for tag in ("v1", "v2"))
         context = make_context("kustomize", current=current, proposed=proposed)
         head = CommitRef(owner="acme", repo=repository, sha="a" * 40)
-        done, _ = await plan_until_done(KustomizeAgent(planner.tools), replace(context, head=head))
+        done, _ = await plan_until_done(
+            KustomizeAgent(planner.tools), replace(context, github=head)
+        )
     assert [change.file for change in done.results[0].resources] == [file]
 
 

@@ -94,13 +94,13 @@ class ArgoCdAgent(Agent):
 
     async def compare_with_target_branch(self, context: DispatchContext) -> Done | None:
         """Compare with the merge base, because Argo CD can't render a merge that isn't pushed."""
-        if context.current is None or context.head is None:
+        if context.current is None or context.github is None:
             return None
 
         workspace_id = context.workspace_id
         async with self._config_semaphore:
-            base = await configure_side(context.current, self._tools, workspace_id, context.head)
-            head = await configure_side(context.side, self._tools, workspace_id, context.head)
+            base = await configure_side(context.current, self._tools, workspace_id, context.github)
+            head = await configure_side(context.side, self._tools, workspace_id, context.github)
 
         server = self._servers.get_or_create(head.config)
         async with server.target_semaphore, asyncio.timeout(head.config.timeout.total_seconds()):
@@ -166,7 +166,7 @@ class ArgoCdAgent(Agent):
     async def _plan(self, context: DispatchContext) -> Outcome:
         async with self._config_semaphore:
             side = await configure_side(
-                context.side, self._tools, context.workspace_id, context.head
+                context.side, self._tools, context.workspace_id, context.github
             )
         with translate_errors():
             server = self._servers.get_or_create(side.config)

@@ -467,7 +467,7 @@ def _find_compared_revisions(
     an unknown commit is empty. Argo CD 3.5.13 reports none.
     """
     sources = target.desired.pinned_sources
-    index = _find_changed_source(sources, target.context.head)
+    index = _find_changed_source(sources, target.context.github)
     if len(sources) > 1:
         # A response has one field for the commit, so it may be that of another source.
         current_commit = proposed_commit = ""
@@ -489,11 +489,11 @@ def _find_compared_revisions(
     return ComparedRevisions(Baseline.DEPLOYED, version, old_commit, new_commit)
 
 
-def _find_changed_source(sources: Sequence[ApplicationSource], head: CommitRef | None) -> int:
+def _find_changed_source(sources: Sequence[ApplicationSource], github: CommitRef | None) -> int:
     """Return the index of the last source that is at the pull request's head, or else 0."""
-    if head is None:
+    if github is None:
         return 0
     indexes = [
-        index for index, source in enumerate(sources) if is_same_commit(source.revision, head.sha)
+        index for index, source in enumerate(sources) if is_same_commit(source.revision, github.sha)
     ]
     return max(indexes, default=0)

@@ -43,11 +43,11 @@ class ApplicationSide(Frozen):
 
 
 async def configure_side(
-    side: Side, tools: AgentTools, workspace_id: WorkspaceId, head: CommitRef | None = None
+    side: Side, tools: AgentTools, workspace_id: WorkspaceId, github: CommitRef | None = None
 ) -> ApplicationSide:
     """Return a side's config, and an Application that is safe to render.
 
-    `head` is the commit of the plan request. Raises AgentRejected for an invalid template, secret
+    `github` is the commit of the plan request. Raises AgentRejected for an invalid template, secret
     reference or config key.
     """
     unchecked = await _read_unchecked_side(side, tools, workspace_id)
@@ -55,10 +55,10 @@ async def configure_side(
     if not tools.settings.is_local:
         await check_template_fields(application.document, side, tools, workspace_id)
 
-    if head and side.is_merge_base:
-        head = replace(head, sha=side.version.tag)
-    commits = _list_proposed_commits(unchecked.config, side, head)
-    revisions = await _resolve_version_tag(application, side, tools, workspace_id, head=head)
+    if github and side.is_merge_base:
+        github = replace(github, sha=side.version.tag)
+    commits = _list_proposed_commits(unchecked.config, side, github)
+    revisions = await _resolve_version_tag(application, side, tools, workspace_id, github=github)
 
     application = replace(application, commits=commits, version_revisions=revisions)
     return replace(unchecked, application=application)
@@ -66,17 +66,17 @@ async def configure_side(
 
 async def find_other_revision(context: DispatchContext, tools: AgentTools) -> GitSource | None:
     """Return a source in the pull request's repository that the version moves off its head."""
-    head = context.head
-    if head is None:
+    github = context.github
+    if github is None:
         return None
 
     async def list_sources(side: Side) -> list[ApplicationSource]:
-        configured = await configure_side(side, tools, context.workspace_id, head)
+        configured = await configure_side(side, tools, context.workspace_id, github)
         return configured.application.pinned_sources
 
     for index, source in enumerate(await list_sources(context.side)):
-        is_in_repository = is_same_repository(f"{head.owner}/{head.repo}", source.repo_url)
-        if not is_in_repository or source.chart or source.revision == head.sha:
+        is_in_repository = is_same_repository(f"{github.owner}/{github.repo}", source.repo_url)
+        if not is_in_repository or source.chart or source.revision == github.sha:
             continue
 
         # A revision that stays the same for another version is pinned by the template.
@@ -110,16 +110,16 @@ async def _read_unchecked_side(
 
 
 def _list_proposed_commits(
-    config: ArgoCdConfig, side: Side, head: CommitRef | None
+    config: ArgoCdConfig, side: Side, github: CommitRef | None
 ) -> tuple[ProposedCommit, ...]:
     """Return the commits to preview, in order of precedence."""
     commits = []
     if config.revision is not None:
         commits.append(config.revision)
-    if head:
-        repository = f"{head.owner}/{head.repo}"
+    if github:
+        repository = f"{github.owner}/{github.repo}"
         branch = str(side.version.metadata.get(BASE_BRANCH) or "")
-        commits.append(ProposedCommit(repository=repository, commit=head.sha, branch=branch))
+        commits.append(ProposedCommit(repository=repository, commit=github.sha, branch=branch))
     return tuple(commits)
 
 
@@ -129,7 +129,7 @@ async def _resolve_version_tag(
     tools: AgentTools,
     workspace_id: WorkspaceId,
     *,
-    head: CommitRef | None,
+    github: CommitRef | None,
 ) -> dict[int, str]:
     """Return a git revision, by index, for each source that is templated with the version's tag.
 
@@ -139,7 +139,9 @@ async def _resolve_version_tag(
     tag = side.version.tag
     sources = application.spec.sources
     # Only Argo CD can read the repository, so guess from the tag's format whether it's in git.
-    revision = choose_revision(side.version, head, is_deployed=False, is_tag_in_git=is_pinned(tag))
+    revision = choose_revision(
+        side.version, github, is_deployed=False, is_tag_in_git=is_pinned(tag)
+    )
     if side.checkout or not revision:
         return {}
     is_tag_used = any(source.revision == tag for source in sources)

@@ -30,8 +30,8 @@ def attach_source_file(
     result: KindResult, target: ApplicationTarget, query: ManifestQuery | None
 ) -> KindResult:
     """Set the `file` of each change, if there is one. Argo CD must have rendered `query`."""
-    head = target.context.head
-    if head is None or query is None:
+    github = target.context.github
+    if github is None or query is None:
         return result
 
     # A copy always declares that it uses Helm. The type in the live Application's status proves
@@ -41,15 +41,15 @@ def attach_source_file(
     else:
         spec = target.desired.spec.with_sources(target.desired.pinned_sources)
 
-    file = find_source_file(spec, head)
+    file = find_source_file(spec, github)
     if file is None:
         return result
     changes = tuple(replace(change, file=file) for change in result.resources)
     return replace(result, resources=changes)
 
 
-def find_source_file(spec: ApplicationSpec, head: CommitRef) -> str | None:
-    """Return the `Chart.yaml`, or else the last values file, that `spec` requires from `head`."""
+def find_source_file(spec: ApplicationSpec, github: CommitRef) -> str | None:
+    """Return the `Chart.yaml`, or else the last values file, that `spec` requires from `github`."""
     sources = [source for source in spec.sources if source.declared_type is not SourceType.REF]
     if [source.declared_type for source in sources] != [SourceType.HELM]:
         return None
@@ -61,15 +61,15 @@ def find_source_file(spec: ApplicationSpec, head: CommitRef) -> str | None:
 
     for name in names:
         file = spec.resolve_file(chart, name)
-        if file and _is_at_commit(file.source, head):
+        if file and _is_at_commit(file.source, github):
             return file.path
     return None
 
 
-def _is_at_commit(source: ApplicationSource, head: CommitRef) -> bool:
+def _is_at_commit(source: ApplicationSource, github: CommitRef) -> bool:
     return (
         not source.chart
-        and is_same_repository(f"{head.owner}/{head.repo}", source.repo_url)
+        and is_same_repository(f"{github.owner}/{github.repo}", source.repo_url)
         and is_commit_id(source.revision)
-        and is_same_commit(source.revision, head.sha)
+        and is_same_commit(source.revision, github.sha)
     )
