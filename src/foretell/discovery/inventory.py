@@ -25,7 +25,7 @@ from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.inventory.template import render_in_process
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD
-from foretell.model.inputs.context import ClusterPeer
+from foretell.model.inputs.hints import ClusterPeer
 from foretell.model.inputs.inventory import Guesses
 from foretell.text.nested import get_map
 

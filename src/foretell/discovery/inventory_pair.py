@@ -22,7 +22,8 @@ from foretell.inventory.load import LoadedInventory, matches_any_target, with_di
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RepositoryFiles
 from foretell.model.diagnostic import Assumption, AssumptionKind
-from foretell.model.inputs.context import Checkout, ClusterPeer
+from foretell.model.inputs.context import Checkout
+from foretell.model.inputs.hints import ClusterPeer
 from foretell.model.inputs.inventory import Deployment, Inventory, Policy, Resource
 from foretell.prose import compose
 from foretell.system.reads import Changes

@@ -13,12 +13,12 @@ from foretell.model.inputs.context import (
     AgentRef,
     ApplicationResource,
     Checkout,
-    ClusterPeer,
     Deployed,
     DispatchContext,
     TargetBranch,
     TargetIdentity,
 )
+from foretell.model.inputs.hints import ClusterPeer
 from foretell.model.inputs.inventory import Deployment, Environment, Inventory
 from foretell.model.inputs.target import Target
 from foretell.model.invocation import Status

@@ -86,11 +86,10 @@ def restrict_context(
     )
     peers = tuple(
         replace(peer, config=_with_workspace_urls(peer.config, _URL_KEYS, settings))
-        for peer in context.cluster_peers
+        for peer in context.hints.cluster_peers
     )
-    return replace(
-        context, current=current, proposed=proposed, compare=compare, cluster_peers=peers
-    )
+    hints = replace(context.hints, cluster_peers=peers)
+    return replace(context, current=current, proposed=proposed, compare=compare, hints=hints)
 
 
 def _restrict_side(side: Side, allowed_keys: Collection[str], settings: RepositorySettings) -> Side:

@@ -62,12 +62,12 @@ async def evaluate_response(
     evaluated_applications = []
     for application in applications:
         done = _amend_findings(
-            application.done, application.resource.identifier, context.amendments
+            application.done, application.resource.identifier, context.hints.amendments
         )
         verdicts = (*evaluate_findings(done.results, done.diagnostics), *application.verdicts)
         evaluated_applications.append(replace(application, done=done, verdicts=verdicts))
 
-    done = _amend_findings(response, context.side.resource["identifier"], context.amendments)
+    done = _amend_findings(response, context.side.resource["identifier"], context.hints.amendments)
     verdicts = (*evaluate_findings(done.results, done.diagnostics), *rule_verdicts)
     return EvaluatedResponse(done, verdicts, evaluated_applications)
 

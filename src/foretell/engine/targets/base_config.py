@@ -15,6 +15,7 @@ from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.engine.planned import PlannedTarget
 from foretell.engine.targets.template_inputs import digest_config
 from foretell.frozen import replace
+from foretell.model.inputs.context import DispatchContext
 from foretell.system.reads import Changes
 
 
@@ -86,8 +87,11 @@ def _has_lost_its_files(target: PlannedTarget, changes: Changes) -> bool:
 
 
 def _mark_contexts(planned: PlannedTarget) -> PlannedTarget:
+    def mark(context: DispatchContext) -> DispatchContext:
+        return replace(context, hints=replace(context.hints, is_base_config=True))
+
     invocations = tuple(
-        replace(one, context=replace(one.context, is_base_config=True)) if one.context else one
+        replace(one, context=mark(one.context)) if one.context else one
         for one in planned.invocations
     )
     return replace(planned, invocations=invocations)

@@ -35,6 +35,7 @@ from foretell.model.inputs.context import (
     Version,
     make_version,
 )
+from foretell.model.inputs.hints import RoundHints
 from foretell.model.inputs.inventory import AgentSpec
 from foretell.model.inputs.revision import is_plain_commit, make_merge_base_side, selects_revision
 from foretell.model.inputs.target import SelectorMatcher
@@ -146,11 +147,13 @@ class InvocationBuilder:
             destroys=pair.target.key in inputs.to_destroy,
             assumption=inputs.assumptions.get(pair.target.resource.identifier),
             record_diagnostics=record_diagnostics,
-            amendments=inputs.amendments.get(pair.target.key, ()),
-            cluster_peers=inputs.cluster_peers.get(pair.target.resource.identifier, ()),
-            searches_policies=inputs.searches_policies,
-            policy_peers=inputs.policy_peers.get(pair.target.key, ()),
-            shown_files=inputs.shown_files,
+            hints=RoundHints(
+                amendments=inputs.amendments.get(pair.target.key, ()),
+                cluster_peers=inputs.cluster_peers.get(pair.target.resource.identifier, ()),
+                searches_policies=inputs.searches_policies,
+                policy_peers=inputs.policy_peers.get(pair.target.key, ()),
+                shown_files=inputs.shown_files,
+            ),
             target_branch=inputs.target_branch,
         )
 

@@ -58,13 +58,8 @@ from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.shared_state import SharedRenderState
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
-from foretell.model.inputs.context import (
-    Checkout,
-    ClusterPeer,
-    ComparisonMode,
-    DispatchContext,
-    Revisions,
-)
+from foretell.model.inputs.context import Checkout, ComparisonMode, DispatchContext, Revisions
+from foretell.model.inputs.hints import ClusterPeer
 from foretell.model.results.baseline import ComparedRevisions
 from foretell.model.results.result import Done
 from foretell.model.sides import Sides
@@ -163,7 +158,7 @@ class SourceAgent(KubernetesAgent[C]):
         if sources is None:
             return UNAFFECTED
         contexts = opened.map(lambda side: side.context)
-        if dispatch.searches_policies:
+        if dispatch.hints.searches_policies:
             pairs, _ = await walk_sources(sources, contexts, finder, dispatch)
             return replace(UNAFFECTED, enforces_policies=pairs.enforces_policies)
         (pairs, context), peer_diagnostics = await self._walk(sources, contexts, finder, dispatch)
@@ -223,7 +218,7 @@ class SourceAgent(KubernetesAgent[C]):
 
         The checks need those paths, and a deployer may read one of their objects.
         """
-        if finder is None or not dispatch.cluster_peers:
+        if finder is None or not dispatch.hints.cluster_peers:
             return await walk_sources(sources, contexts, finder, dispatch), []
 
         alone = await walk_unless_affected(sources, contexts, finder, dispatch)
@@ -245,7 +240,7 @@ class SourceAgent(KubernetesAgent[C]):
     async def _open_peers(self, dispatch: DispatchContext, finder: InputFinder) -> list[OpenPeer]:
         """Return the other listed paths of the cluster. A broken one reports its own error."""
         peers = []
-        for peer in dispatch.cluster_peers:
+        for peer in dispatch.hints.cluster_peers:
             key = digest("peer", dispatch.plan_id, encode(peer), dispatch.has_mandatory_rules)
             agent = self._peer_agents.find(peer.agent_type)
             assert isinstance(agent, SourceAgent), "discovery only uses the built-in agents"

@@ -265,7 +265,7 @@ class SourcePairs:
         tracks_files: The changed files are known, so `SourcePair.changed_files` is meaningful.
         skips_admission_policies: Validation is off, and a source seems to have Kyverno or
             Gatekeeper policies.
-        enforces_policies: The result of `DispatchContext.searches_policies`.
+        enforces_policies: The result of `RoundHints.searches_policies`.
         unrendered_policies: By cluster, the policies and exemptions that its objects may lack.
         skipped_related_sources: By cluster, the number of remote charts that the checks could have
             used, but that exceeded the limit.

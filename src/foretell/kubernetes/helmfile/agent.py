@@ -85,7 +85,7 @@ class HelmfileAgent(ManifestsAgent):
         """Return the sources of each revision, or None if the change can't affect them."""
         is_strict = sides.context.has_mandatory_rules
         may_skip = sides.have_same_config and not is_strict  # a template can compute any path
-        may_skip &= not sides.context.searches_policies
+        may_skip &= not sides.context.hints.searches_policies
         if may_skip and finder and await _is_untouched(finder, opened):
             return None
 

@@ -8,4 +8,5 @@ Start reading at `context.py`, which defines that input.
     target.py, agent_pairs.py           the targets of a plan, and their agents
     side_builder.py, config_merge.py    the input for one side of a target
     revision.py                         the commit to plan for a version
+    hints.py                            the internal part of a context
 """

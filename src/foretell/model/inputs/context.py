@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from foretell.errors import InvalidRequest
 from foretell.frozen import asdict, replace
 from foretell.model.diagnostic import Assumption, AssumptionKind, Diagnostic
-from foretell.model.finding import Amendment
+from foretell.model.inputs.hints import NO_HINTS, RoundHints
 from foretell.model.inputs.inventory import (
     COMPARE_ALL,
     NO_GUESSES,
@@ -270,22 +270,6 @@ class ApplicationResource:
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterPeer:
-    """Another path that `discovery.apps` lists for a target's cluster.
-
-    Attributes:
-        path: Identifies the peer, so a release has its name appended: `charts/service (orders)`.
-        config: The config of its agent, with the values of its resource filled in.
-    """
-
-    path: str
-    agent_type: str
-    config: JsonObject
-    is_in_base: bool
-    is_in_head: bool
-
-
-@dataclass(frozen=True, slots=True)
 class DispatchContext:
     """The input of one invocation: one agent planning one target.
 
@@ -313,22 +297,12 @@ class DispatchContext:
     """Render the unchanged charts and directories too (`foretell plan --all`)."""
     destroys: bool = False
     """Whether the change removes this Terraform stack, and asks to destroy its resources."""
-    is_base_config: bool = False
-    """Whether only the base's inventory defines this invocation. Its plan is never applied."""
     assumption: Assumption | None = None
     """A guess that the target depends on. The engine adds it to the agent's result."""
     record_diagnostics: tuple[Diagnostic, ...] = ()
     """Reasons why `current` may differ from the deployment. The engine adds them to the result."""
-    amendments: tuple[Amendment, ...] = ()
-    """Replacements that the engine applies to the agent's findings."""
-    cluster_peers: tuple[ClusterPeer, ...] = ()
-    """The paths whose objects the checks look up too. Just the built-in agents get any."""
-    searches_policies: bool = False
-    """Only `Evidence.enforces_policies` is needed. Just the built-in agents get such a context."""
-    policy_peers: tuple[str, ...] = ()
-    """The slugs of other deployments that may enforce admission policies in the same cluster."""
-    shown_files: tuple[str, ...] = ()
-    """The changed files that an earlier round has seen an effect of, on any target."""
+    hints: RoundHints = field(default=NO_HINTS, repr=False)
+    """Internal, and not a part of the agents' API."""
 
     # Set by `apply_policies`, and only if two revisions of a repository are compared.
     needs_all_objects: bool = False

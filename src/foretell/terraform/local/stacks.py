@@ -64,7 +64,7 @@ class RepositoryStacks(Frozen):
         for candidate_name, candidate in self.stacks.items():
             if not candidate.is_target or candidate.is_removed:
                 continue
-            if candidate.context.is_base_config and candidate.directory == removed.directory:
+            if candidate.context.hints.is_base_config and candidate.directory == removed.directory:
                 continue  # it's the removed stack itself
             is_certain = candidate.interface.address == address and is_known(address)
             if is_certain or _may_inherit_state(candidate, removed):
@@ -86,7 +86,7 @@ class RepositoryStacks(Frozen):
         def counts(stack: TargetStack) -> bool:
             context = stack.context
             has_reliable_address = not context.side.guesses.ambiguity
-            return stack.is_in_head and has_reliable_address and not context.is_base_config
+            return stack.is_in_head and has_reliable_address and not context.hints.is_base_config
 
         others = self._list_with_same_state(name) if counts(self.stacks[name]) else []
         return sorted(map(_describe_target, filter(counts, others)))

@@ -406,7 +406,7 @@ async def _add_findings(
         lacks_related_sources = cluster in pairs.skipped_related_sources
         kube_version = target.config.kube_version if cluster == OWN_CLUSTER else None
         unrendered = pairs.unrendered_policies.get(cluster, NO_UNRENDERED_POLICIES)
-        peers = (f"the deployment `{slug}`" for slug in target.context.policy_peers)
+        peers = (f"the deployment `{slug}`" for slug in target.context.hints.policy_peers)
         cluster_input = ClusterInput(
             compared,
             target.context.compare,

@@ -30,7 +30,7 @@ def diagnose_edits(pair: SourcePair, dispatch: DispatchContext) -> Iterator[Diag
         return
 
     subject = pair.source.deployed_by
-    unseen = pair.effects.unseen.difference(dispatch.shown_files)
+    unseen = pair.effects.unseen.difference(dispatch.hints.shown_files)
     for read in _list_cluster_reads(pair):
         if templates := {
             path for path in unseen if read in pair.effects.cluster_reads.get(path, ())

@@ -50,7 +50,7 @@ async def build_result(state: WalkState, *, has_final_facts: bool) -> SourcePair
         has_final_facts: False if the renders have shown facts that they weren't made with.
     """
     pairs = state.pairs
-    if state.dispatch.searches_policies:
+    if state.dispatch.hints.searches_policies:
         return replace(pairs, enforces_policies=await has_enforcing_source(state))
     if state.finder and state.affected:  # otherwise, nothing is skipped or nothing changes
         pairs = await _pair_with_unrendered_data(state, state.finder)
