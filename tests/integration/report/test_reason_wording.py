@@ -18,8 +18,8 @@ from foretell.engine.outcomes.assumptions import apply_assumption
 from foretell.engine.outcomes.baseline import add_baseline
 from foretell.frozen import replace
 from foretell.kubernetes.diff import CompareOptions, compare
+from foretell.kubernetes.gitops.directory_agent import DirectoryAgent, KustomizeAgent
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
 from foretell.kubernetes.gitops.walk.related import MAX_REMOTE_RELATED_SOURCES
 from foretell.model.diagnostic import Diagnostic, describe_diagnostics, is_unknown
 from foretell.model.inputs.context import DispatchContext, Revisions, TargetBranch
@@ -86,7 +86,7 @@ class Commit:
         context = make_commit_context(planner, files, self.edits, **config)
         context = replace(context, has_mandatory_rules=self.has_mandatory_rules)
 
-        done, _ = await plan_until_done(ManifestsAgent(planner.tools), context)
+        done, _ = await plan_until_done(DirectoryAgent(planner.tools), context)
         return done.diagnostics
 
 
@@ -135,7 +135,7 @@ class PullRequest:
     deployed_commit: str
 
     async def run(self, planner: Planner) -> Sequence[Diagnostic]:
-        agent = ManifestsAgent(planner.tools)
+        agent = DirectoryAgent(planner.tools)
         context = planner.make_context(WEB, SCALED, path="base")
         done, _ = await plan_until_done(agent, context)
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.frozen import replace
-from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent, ManifestsAgent
+from foretell.kubernetes.gitops.directory_agent import DirectoryAgent, KustomizeAgent
 from foretell.model.diagnostic import describe_diagnostics
 from foretell.model.inputs.context import ApplicationResource, Checkout, DispatchContext, Revisions
 from foretell.model.inputs.inventory import NO_GUESSES, Guesses
@@ -144,7 +144,7 @@ class Planner:
         config = {"path": "cluster", "repoAliases": [URL], **config}
         return (
             await plan_until_done(
-                ManifestsAgent(self.tools), self.make_context(files, edits, **config)
+                DirectoryAgent(self.tools), self.make_context(files, edits, **config)
             )
         )[0]
 
@@ -152,13 +152,13 @@ class Planner:
         self,
         files: Files,
         edits: Files,
-        agent: Callable[[AgentTools], Agent] = ManifestsAgent,
+        agent: Callable[[AgentTools], Agent] = DirectoryAgent,
         *,
         plans_all: bool = False,
         **config: Any,
     ) -> Done:
         """Plan the two versions as revisions of one repository."""
-        defaults = {"path": "cluster", "repoAliases": [URL]} if agent is ManifestsAgent else {}
+        defaults = {"path": "cluster", "repoAliases": [URL]} if agent is DirectoryAgent else {}
         context = self.make_context(files, edits, **defaults | config)
         base, head = (side and side.checkout for side in (context.current, context.proposed))
         assert base

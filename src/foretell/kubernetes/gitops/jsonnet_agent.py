@@ -8,7 +8,7 @@ from pydantic import Field
 
 from foretell.engine.agent.field_types import OneLine
 from foretell.errors import AgentRejected
-from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
+from foretell.kubernetes.gitops.directory_agent import DirectoryAgent
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.specs import GitPath, SourceSpec
@@ -31,13 +31,13 @@ class JsonnetConfig(DirectoryConfig):
     """The name of the inline environment to render. Default: all of them."""
 
 
-class JsonnetAgent(ManifestsAgent):
+class JsonnetAgent(DirectoryAgent):
     """Compares a Jsonnet file or a Tanka environment, and what its objects deploy."""
 
     type = "jsonnet"
     config_reader = make_config_reader(type, JsonnetConfig)
     request_keys = frozenset({"revision"})
-    repository_keys = ManifestsAgent.repository_keys | {"extVars", "tlas", "libs", "environment"}
+    repository_keys = DirectoryAgent.repository_keys | {"extVars", "tlas", "libs", "environment"}
     subject = "the Jsonnet program"
 
     def _make_source_spec(self, config: DirectoryConfig, path: str) -> SourceSpec:

@@ -20,7 +20,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSides
 from foretell.kubernetes.gitops.agent import OpenSide
-from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
+from foretell.kubernetes.gitops.directory_agent import DirectoryAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.gitops.walk.word_search import may_deploy_files
 from foretell.kubernetes.helmfile.build import build_helmfile
@@ -63,13 +63,13 @@ class HelmfileConfig(DirectoryConfig):
         raise ValueError("this key doesn't apply to a helmfile: remove it")
 
 
-class HelmfileAgent(ManifestsAgent):
+class HelmfileAgent(DirectoryAgent):
     """Compares the releases of one environment of a helmfile."""
 
     type = "helmfile"
     config_reader = make_config_reader(type, HelmfileConfig)
     request_keys = frozenset({"revision"})
-    repository_keys = ManifestsAgent.repository_keys | {"environment"}
+    repository_keys = DirectoryAgent.repository_keys | {"environment"}
     subject = "the helmfile"
 
     def __init__(self, tools: AgentTools) -> None:

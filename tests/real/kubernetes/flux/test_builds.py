@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from foretell.frozen import replace
+from foretell.kubernetes.gitops.directory_agent import DirectoryAgent
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
 from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import FunctionSandbox
@@ -217,7 +217,7 @@ async def test_a_mandatory_rule_cannot_evaluate_a_new_use_of_a_secret(planner: P
         edits = {"apps/web.yaml": config_map("a", host="web.${A}", **data)}
         context = planner.make_context(SOPS, edits, path="cluster")
         context = replace(context, has_mandatory_rules=True)
-        return (await plan_until_done(ManifestsAgent(planner.tools), context))[0]
+        return (await plan_until_done(DirectoryAgent(planner.tools), context))[0]
 
     assert (await plan(role="view")).message == ""
     assert "Secret/default/vars" in join_details(await plan(role="${A}"), Reason.NEW_USE)

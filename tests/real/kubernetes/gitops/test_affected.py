@@ -9,8 +9,8 @@ import pytest
 from foretell.errors import AgentRejected, MachineFailure
 from foretell.frozen import replace
 from foretell.kubernetes.agent.compare import TARGET_ADDED_NOTE
+from foretell.kubernetes.gitops.directory_agent import KustomizeAgent
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
-from foretell.kubernetes.gitops.manifests_agent import KustomizeAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.render import render_source
 from foretell.kubernetes.gitops.walk import loop, tree

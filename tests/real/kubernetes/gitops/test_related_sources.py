@@ -9,7 +9,7 @@ import pytest
 import structlog
 
 from foretell.frozen import replace
-from foretell.kubernetes.gitops.manifests_agent import ManifestsAgent
+from foretell.kubernetes.gitops.directory_agent import DirectoryAgent
 from foretell.model.inputs.context import Revisions
 from foretell.model.results.result import Done
 from foretell.reasons import Reason
@@ -92,7 +92,7 @@ async def test_a_mandatory_rule_needs_all_sources_of_an_application(
     assert head
     context = replace(context, revisions=Revisions(base, head), has_mandatory_rules=is_mandatory)
 
-    done, _ = await plan_until_done(ManifestsAgent(planner.tools), context)
+    done, _ = await plan_until_done(DirectoryAgent(planner.tools), context)
 
     (hidden,) = (diagnostic for diagnostic in done.diagnostics if diagnostic.hides_objects)
     assert hidden.is_preexisting is not is_mandatory
@@ -107,7 +107,7 @@ async def test_a_mandatory_rule_gets_the_findings_of_all_related_sources(
     assert base
     assert head
     context = replace(context, revisions=Revisions(base, head), has_mandatory_rules=True)
-    done, _ = await plan_until_done(ManifestsAgent(planner.tools), context)
+    done, _ = await plan_until_done(DirectoryAgent(planner.tools), context)
     assert list_checks(done) == {"missing-object"}
 
 

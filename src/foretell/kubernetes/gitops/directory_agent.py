@@ -30,7 +30,7 @@ from foretell.model.inputs.context import DispatchContext
 from foretell.model.sides import Sides
 
 
-class ManifestsAgent(SourceAgent[DirectoryConfig]):
+class DirectoryAgent(SourceAgent[DirectoryConfig]):
     """Compares a file or directory of manifests, and what they deploy through Flux and Argo CD."""
 
     type = "manifests"
@@ -149,7 +149,7 @@ class ManifestsAgent(SourceAgent[DirectoryConfig]):
         )
 
 
-class KustomizeAgent(ManifestsAgent):
+class KustomizeAgent(DirectoryAgent):
     """Compares a kustomization, and what it deploys through Flux and Argo CD."""
 
     type = "kustomize"
