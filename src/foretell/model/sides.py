@@ -14,7 +14,7 @@ class Sides(Generic[T_co]):
     """A value before and after a change. At least one exists, and iteration yields those that do.
 
     >>> removed = Sides(base="web", head=None)
-    >>> removed.map(str.upper), removed.latest, list(removed)
+    >>> removed.map(str.upper), removed.head_or_base, list(removed)
     (Sides(base='WEB', head=None), 'web', ['web'])
 
     Attributes:
@@ -29,16 +29,16 @@ class Sides(Generic[T_co]):
         return (value for value in (self.base, self.head) if value is not None)
 
     @property
-    def earliest(self) -> T_co:
+    def base_or_head(self) -> T_co:
         """The base, or the head if there is no base."""
         value = self.head if self.base is None else self.base
         assert value is not None, "one of the sides must exist"
         return value
 
     @property
-    def latest(self) -> T_co:
+    def head_or_base(self) -> T_co:
         """The head, or the base if there is no head."""
-        return self.earliest if self.head is None else self.head
+        return self.base_or_head if self.head is None else self.head
 
     def map(self, function: Callable[[T_co], U]) -> "Sides[U]":
         """Apply a function to each side that exists."""
@@ -57,8 +57,8 @@ class Sides(Generic[T_co]):
     def combine(self, other: "Sides[U]", function: Callable[[T_co, U], V]) -> "Sides[V]":
         """Apply a function to both bases and to both heads. `other` must have the same sides."""
         return Sides(
-            base=None if self.base is None else function(self.base, other.earliest),
-            head=None if self.head is None else function(self.head, other.latest),
+            base=None if self.base is None else function(self.base, other.base_or_head),
+            head=None if self.head is None else function(self.head, other.head_or_base),
         )
 
     async def combine_async(
@@ -66,6 +66,6 @@ class Sides(Generic[T_co]):
     ) -> "Sides[V]":
         """Like `combine`, but await the base and then the head."""
         return Sides(
-            base=None if self.base is None else await function(self.base, other.earliest),
-            head=None if self.head is None else await function(self.head, other.latest),
+            base=None if self.base is None else await function(self.base, other.base_or_head),
+            head=None if self.head is None else await function(self.head, other.head_or_base),
         )

@@ -48,8 +48,8 @@ def build_shared_targets(
 
 
 def _select_moved(files: RepositoryFiles, manifests: Sequence[str]) -> set[str]:
-    old = {file: _read_objects(files.sides.earliest, file) for file in manifests}
-    new = {file: _read_objects(files.sides.latest, file) for file in manifests}
+    old = {file: _read_objects(files.sides.base_or_head, file) for file in manifests}
+    new = {file: _read_objects(files.sides.head_or_base, file) for file in manifests}
     removed = {obj for file in manifests for obj in old[file] - new[file]}
     moved = removed.intersection(obj for file in manifests for obj in new[file] - old[file])
     return {file for file in manifests if moved & (old[file] ^ new[file])}

@@ -72,7 +72,7 @@ def find_standalone_sources(
         collect_sources(_omit_listed(sources, graph, settings, uses), settings, aliases),
         unlisted=frozenset(filter(graph.is_unlisted, uses)),
         strays=frozenset(strays),
-        deleted=frozenset(uses.keys() - graph.layout.files.sides.latest.files),
+        deleted=frozenset(uses.keys() - graph.layout.files.sides.head_or_base.files),
     )
 
 
@@ -96,7 +96,7 @@ def _omit_listed(
 def _is_stray(graph: SourceGraph, file: str) -> bool:
     """Return whether a file is a deleted manifest that was unused, and contained no deployer."""
     layout = graph.layout
-    if file in layout.files.sides.latest.files or file in layout.gitops_objects:
+    if file in layout.files.sides.head_or_base.files or file in layout.gitops_objects:
         return False
 
     is_manifest = file.endswith((".yaml", ".yml")) and file not in layout.data_files

@@ -78,14 +78,14 @@ def assign_clusters(
     """
     revisions = graph.layout.files.sides
     files = [file for file in paths if file in graph.layout.gitops_objects]
-    base = _read_deployers(revisions.earliest, files)
-    head = _read_deployers(revisions.latest, files)
+    base = _read_deployers(revisions.base_or_head, files)
+    head = _read_deployers(revisions.head_or_base, files)
     clusters = _assign_deployers(graph, base, paths, known={})
 
     # A file's *home* is its `ManifestCluster.path`. A directory that only the head has, and that a
     # deployer moves into, continues the deployer's old directory.
     origins = _MoveFinder(graph, base, head, paths, clusters).find_origins()
-    old_paths = {path for file, path in paths.items() if file in revisions.earliest.files}
+    old_paths = {path for file, path in paths.items() if file in revisions.base_or_head.files}
     renamed = {
         paths[new]: paths[old] for new, old in origins.items() if paths[new] not in old_paths
     }

@@ -118,7 +118,7 @@ def _list_new_clusters(
         files = [
             file for file in group if any(obj.paths for obj in layout.gitops_objects.get(file, ()))
         ]
-        if cluster.label and files and layout.files.sides.earliest.files.isdisjoint(files):
+        if cluster.label and files and layout.files.sides.base_or_head.files.isdisjoint(files):
             text = (
                 f"{files[0]} is planned as a cluster of its own, because another file has an "
                 "object of the same name. In one cluster, they would overwrite each other."

@@ -141,7 +141,7 @@ def _resolve_values_option(pattern: str, chart: str, files: RepositoryFiles) -> 
 def _is_preprocessed(path: str, files: RepositoryFiles) -> bool:
     """Return whether helm can't read the base's file, so that CI must fill it in or decrypt it."""
     try:
-        documents = load_documents(files.sides.earliest.read(path) or b"", source=path)
+        documents = load_documents(files.sides.base_or_head.read(path) or b"", source=path)
     except ForetellError:
         return True
     return not all(isinstance(document.value, dict | None) for document in documents)

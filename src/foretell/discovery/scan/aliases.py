@@ -200,7 +200,7 @@ def _find_candidates(
 
 def _have_local_manifests(layout: RepositoryLayout, objects: Sequence[_ObjectInFile]) -> bool:
     """Return whether enough of the objects point to manifests that the base revision has."""
-    base = layout.files.sides.earliest
+    base = layout.files.sides.base_or_head
     local_count = 0
     for file, obj in objects:
         paths = layout.find_deployed_paths(file, obj) - {""}  # every repository has a root
@@ -232,7 +232,7 @@ def _list_source_urls(obj: GitOpsObject, urls_by_source: Mapping[str, list[str]]
 
 
 def _read_base(layout: RepositoryLayout, file: str) -> str:
-    return (layout.files.sides.earliest.read(file) or b"").decode(errors="replace")
+    return (layout.files.sides.base_or_head.read(file) or b"").decode(errors="replace")
 
 
 def _matches(url: Url, others: Iterable[str]) -> bool:

@@ -97,7 +97,7 @@ def _read_units(
     """
     tree = _CachingTree(files, revision)
     for directory in directories:
-        cache = _get_unit_cache(base=files.sides.earliest)
+        cache = _get_unit_cache(base=files.sides.base_or_head)
         cached = cache.get(directory)
         if cached is None or not cached.reads.are_same_in(tree):
             reads = _RecordingTree(tree)

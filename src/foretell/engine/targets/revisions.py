@@ -55,7 +55,7 @@ class TargetPair(Sides[RevisionTarget]):
     @property
     def target(self) -> Target:
         """The head's target, or the base's if it's removed."""
-        return self.latest.target
+        return self.head_or_base.target
 
     def pair_agents(self) -> tuple[AgentPair, ...]:
         """Match the head's agents with the base's. Raises InvalidRequest for a broken selector."""

@@ -25,7 +25,7 @@ class DeployerChange:
     new: ReleaseObjects | None
 
     @property
-    def latest(self) -> ReleaseObjects:
+    def head_or_base(self) -> ReleaseObjects:
         """The head revision, or the base revision of a removed deployer."""
         release = self.new or self.old
         assert release is not None
@@ -34,17 +34,17 @@ class DeployerChange:
     @property
     def title(self) -> str:
         """Such as `HelmRelease/shop/web`."""
-        return format_title(self.latest.deployer)
+        return format_title(self.head_or_base.deployer)
 
     @property
     def is_direct(self) -> bool:
         """Whether the user deploys the path, without a Flux or Argo CD object."""
-        return self.latest.is_direct
+        return self.head_or_base.is_direct
 
     @property
     def rules(self) -> DeployerRules:
         """The rules of the latest revision."""
-        return self.latest.deployer_rules
+        return self.head_or_base.deployer_rules
 
     @property
     def earliest_rules(self) -> DeployerRules:
@@ -66,9 +66,9 @@ class DeployerChange:
         stays_suspended = self.earliest_rules.suspension and self.rules.suspension
         if stays_suspended:
             return self.rules.suspension
-        if self.latest.hold:
-            return self.latest.hold
-        return self.rules.no_emptying if self.latest.is_empty else ""
+        if self.head_or_base.hold:
+            return self.head_or_base.hold
+        return self.rules.no_emptying if self.head_or_base.is_empty else ""
 
     @property
     def is_suspended_too_late(self) -> bool:
@@ -102,7 +102,7 @@ class DeployerChange:
         """
         if self.old and self.rules.needs_new_chart_version:
             old = self.old.chart
-            new = self.latest.chart
+            new = self.head_or_base.chart
             is_edited = old.content_digest != new.content_digest
             if is_edited and (old.name, old.version) == (new.name, new.version):
                 return "when the version in Chart.yaml changes"

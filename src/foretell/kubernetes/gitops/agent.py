@@ -173,7 +173,7 @@ class SourceAgent(KubernetesAgent[C]):
         if installs := list_installs(pairs, cascade, dispatch):
             pairs = await render_installs(pairs, installs, context)
             cascade = await follow_cascade(pairs, self.tools.isolation)
-        if opened.latest.links_files:
+        if opened.head_or_base.links_files:
             pairs = await add_origins(pairs, context)
 
         # Report anything that the renders couldn't determine, such as an unreachable chart.
@@ -190,8 +190,8 @@ class SourceAgent(KubernetesAgent[C]):
             context=dispatch,
             config=context.config,
             subject=self.subject,
-            name=opened.latest.checkout.name,
-            links_files=opened.latest.links_files,
+            name=opened.head_or_base.checkout.name,
+            links_files=opened.head_or_base.links_files,
             placeholders=sides.placeholders,
             outside_git=sides.outside_git,
             changes=finder.changes if finder else None,
@@ -205,7 +205,7 @@ class SourceAgent(KubernetesAgent[C]):
             diff = await add_values_diff(
                 diff, target, pairs, self.tools, is_shown=self.shows_values
             )
-        return self.add_diagnostics(diff, pairs.root.latest)
+        return self.add_diagnostics(diff, pairs.root.head_or_base)
 
     async def _walk(
         self,
@@ -266,7 +266,7 @@ class SourceAgent(KubernetesAgent[C]):
         opened = await self._open_sides(sides)
         sources = await self.list_sources(sides, opened, finder)
         assert sources is not None, "nothing is skipped with `plans_all`"
-        return OpenPeer(peer.path, opened.latest.context.config, sources)
+        return OpenPeer(peer.path, opened.head_or_base.context.config, sources)
 
     async def _compare_without_left_out(
         self,
@@ -319,7 +319,7 @@ class SourceAgent(KubernetesAgent[C]):
                     return None
 
         # With `chart: chart/web` in place of `charts/web`, both sides have the same inputs: none.
-        if _lacks_configured_path(sides.latest, head):
+        if _lacks_configured_path(sides.head_or_base, head):
             paths = await asyncio.to_thread(compare_directories, base.root, head.root)
             files = ComparedCheckouts(base.root, head.root)
             if await self.tools.isolation.run(has_deployment_input, paths, files):
@@ -388,9 +388,9 @@ class SourceAgent(KubernetesAgent[C]):
 
 def _is_created_since_merge_base(sides: ConfiguredSides[C], opened: Sides[OpenSide]) -> bool:
     """Return whether a target has no record, and the target branch lacks a path of its config."""
-    base = sides.earliest
+    base = sides.base_or_head
     is_unrecorded = base.raw.is_merge_base and sides.context.mode is ComparisonMode.VERSIONS
-    return is_unrecorded and _lacks_configured_path(base, opened.earliest.checkout)
+    return is_unrecorded and _lacks_configured_path(base, opened.base_or_head.checkout)
 
 
 def _lacks_configured_path(side: ConfiguredSide[C], checkout: CheckoutTree) -> bool:
@@ -409,7 +409,7 @@ def _raise_error_of_root(root: SourcePair, sides: ConfiguredSides[C]) -> None:
     This is only for versions. Between revisions, an error may be reported as pre-existing instead.
     """
     # A pull request may repair its target branch.
-    base = None if sides.earliest.raw.is_merge_base else root.base
+    base = None if sides.base_or_head.raw.is_merge_base else root.base
     for render, prefix in ((root.head, ""), (base, CURRENT_ERROR_PREFIX)):
         for problem in render.problems if render else ():
             if isinstance(problem.cause, RaisedError) and problem.is_error:
@@ -441,5 +441,5 @@ def _list_commits(opened: Sides[OpenSide]) -> ComparedRevisions:
     return ComparedRevisions(
         current_commit=opened.base.checkout.commit if opened.base else "",
         proposed_commit=opened.head.checkout.commit if opened.head else "",
-        merged_into=opened.latest.checkout.merged_into,
+        merged_into=opened.head_or_base.checkout.merged_into,
     )

@@ -188,7 +188,7 @@ def _add_consequences(
     old = deployer.old
     new = deployer.new
     if new is None:
-        removed = _qualify_removal(deployer.latest, prediction, is_in_head=is_in_head)
+        removed = _qualify_removal(deployer.head_or_base, prediction, is_in_head=is_in_head)
         return DeployerChange(removed, None)
 
     # A manifest that is still in git can be deleted too, for example with its Namespace.
@@ -248,7 +248,7 @@ def _list_changed_inputs(
     manifest_effect: Effect,
 ) -> Iterator[_ChangedInput]:
     old = deployer.old
-    new = deployer.latest
+    new = deployer.head_or_base
     if manifest_effect is Effect.NOT_APPLIED:
         yield _ChangedInput(hold=f"the change of its {new.kind} isn't applied")
     elif manifest_effect is not Effect.NONE:

@@ -131,7 +131,7 @@ class ChangedObjects:
         is_changed = not is_equal(old_value, new_value)
         is_ignored = False
         if old_value and new_value and is_changed:
-            rules = new_claims[-1].deployer.latest.deployer_rules
+            rules = new_claims[-1].deployer.head_or_base.deployer_rules
             pair = Pair(latest.identity, old_value, new_value)
             compared = remove_ignored_fields(pair, rules, jq_filters={})
             is_ignored = is_equal(compared.old, compared.new)

@@ -56,7 +56,9 @@ def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
     revisions = pairs.sides.map(list_objects).map(_group_definitions)
     for revision in revisions:
         # The base is checked against the head, and vice versa. A single one is its own opposite.
-        other_revision = revisions.latest if revision is revisions.base else revisions.earliest
+        other_revision = (
+            revisions.head_or_base if revision is revisions.base else revisions.base_or_head
+        )
         for key, definitions in revision.items():
             if diagnostic := _diagnose_definitions(definitions, other_revision.get(key, [])):
                 yield diagnostic

@@ -106,7 +106,7 @@ class EditTracer(Frozen):
 
         files = await self._run(classify_chart_files, sorted(candidates))
         helpers = _select_read_files(pair, files)
-        if _has_only_charts(pair.latest):
+        if _has_only_charts(pair.head_or_base):
             helpers |= candidates - files.keys()  # the chart has a symbolic link to them
         return values | files | dict.fromkeys(helpers, ChartFile(FileRole.HELPER))
 

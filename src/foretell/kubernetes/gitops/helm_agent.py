@@ -183,7 +183,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
         self, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig], context: RenderContext
     ) -> SourcePairs | None:
         """Add the live release as the current side, if the config has a kubeconfig."""
-        side = sides.latest
+        side = sides.head_or_base
         pair = pairs.root
         if side.config.kubeconfig is None or pair.head is None:
             return None

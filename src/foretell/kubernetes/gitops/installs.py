@@ -45,7 +45,7 @@ async def render_installs(
     async for pair, install in run_batches(partial(_render_install, context), installs):
         # The walk's render shows the release's next upgrade, so policy rules get its objects too,
         # as variants. An error that only the upgrade has doesn't fail the install.
-        upgrade = pair.latest
+        upgrade = pair.head_or_base
         upgrade_problems = [problem for problem in upgrade.problems if not problem.is_error]
         replacements[pair.source] = replace(
             install,

@@ -251,7 +251,7 @@ class SourcePair(Sides[Render]):
 
     @property
     def source(self) -> ObjectSource:
-        return self.latest.source
+        return self.head_or_base.source
 
 
 @dataclass(frozen=True)

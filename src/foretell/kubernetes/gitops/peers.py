@@ -82,18 +82,18 @@ async def walk_with_peers(
 ) -> Walk:
     """Like `walk_sources`, but the result also has `SourcePairs.peers`."""
     # Even if the target is new or removed, its peers have both revisions.
-    empty_root = ObjectSource(None, DeploySpec((), "default"), own.latest[0].rules)
+    empty_root = ObjectSource(None, DeploySpec((), "default"), own.head_or_base[0].rules)
     base_roots = list(own.base or [empty_root])
     head_roots = list(own.head or [empty_root])
     for peer in peers:
         base_roots += _place_under(peer.path, peer.sources.base or ())
         head_roots += _place_under(peer.path, peer.sources.head or ())
     both_contexts = Sides(
-        contexts.base or replace(contexts.latest, root=finder.changes.base),
-        contexts.head or replace(contexts.latest, root=finder.changes.head),
+        contexts.base or replace(contexts.head_or_base, root=finder.changes.base),
+        contexts.head or replace(contexts.head_or_base, root=finder.changes.head),
     )
 
-    follows_own = contexts.latest.config.follow
+    follows_own = contexts.head_or_base.config.follow
     if not follows_own:  # the `helm` agent has no settings for Flux and Argo CD objects
         both_contexts = both_contexts.map(partial(_with_gitops_settings, peers[0].config))
     roots = Sides[Sequence[ObjectSource]](base_roots, head_roots)

@@ -102,7 +102,7 @@ class HelmfileAgent(DirectoryAgent):
         )
         # A note that the base has too would be reported as pre-existing.
         return await makers.map_async(
-            lambda maker: maker.list_sources(notes if maker is makers.latest else ())
+            lambda maker: maker.list_sources(notes if maker is makers.head_or_base else ())
         )
 
     async def _compute_sides(
@@ -161,10 +161,10 @@ async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:
         return inputs
 
     # A search of the base includes one of the head, so starting with the head can save it.
-    inputs = await find_inputs(opened.latest)
+    inputs = await find_inputs(opened.head_or_base)
     if inputs.are_changed_by(finder.changes):
         return False
-    if (await find_inputs(opened.earliest)).are_changed_by(finder.changes):
+    if (await find_inputs(opened.base_or_head)).are_changed_by(finder.changes):
         return False
 
     # Its releases can have Flux or Argo CD objects, which deploy files anywhere.

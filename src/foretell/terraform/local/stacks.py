@@ -300,24 +300,24 @@ def _read_other_stack(
             return read_stack(tree, directory or ".", is_standalone=True)
         return None
 
-    base = read(trees.earliest)
-    head = read(trees.latest)
+    base = read(trees.base_or_head)
+    head = read(trees.head_or_base)
     if base is None and head is None:
         return TargetStack(context, directory, StackInterface(outputs=frozenset()), is_target=False)
 
     stacks: Sides[Stack] = Sides(base, head)
     interfaces = stacks.map(lambda stack: read_interface(stack, StackInputs(directory)))
-    interface = interfaces.latest
+    interface = interfaces.head_or_base
     # No config names the workspace. Assume the default one only if a target reads its state.
     if interface.address not in read_addresses:
-        interface = read_interface(stacks.latest, StackInputs(directory, workspace=UNKNOWN))
+        interface = read_interface(stacks.head_or_base, StackInputs(directory, workspace=UNKNOWN))
 
     return TargetStack(
         context,
         directory,
-        add_base_outputs(interface, base=interfaces.earliest),
+        add_base_outputs(interface, base=interfaces.base_or_head),
         is_changed=base is None or head is None or base.files != head.files,
-        unit=stacks.latest.unit,
+        unit=stacks.head_or_base.unit,
         is_target=False,
         is_deleted=head is None,
     )

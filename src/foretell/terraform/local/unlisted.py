@@ -115,10 +115,10 @@ async def add_unlisted_users(
         for index, target in enumerate(targets)
         if target.inputs and target.may_share_state
     }
-    root_modules = await tools.isolation.run(find_root_modules, trees.latest)
+    root_modules = await tools.isolation.run(find_root_modules, trees.head_or_base)
     # The entry of a moved directory may lack one of its old environments.
     listed = root_modules.intersection(target.directory for target in targets)
-    directories = root_modules - {path for path in listed if (trees.earliest / path).exists()}
+    directories = root_modules - {path for path in listed if (trees.base_or_head / path).exists()}
     read_one = partial(tools.isolation.run, _read_module, trees, states, listed)
     modules = await asyncio.gather(*map(read_one, sorted(directories)))
 

@@ -180,7 +180,7 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
     base = deployer.old
     assert base is not None
     is_moved = bool(new_deployers) and deployer not in new_deployers
-    if is_moved and (base.is_one_sided or case.deployer.latest.is_one_sided):
+    if is_moved and (base.is_one_sided or case.deployer.head_or_base.is_one_sided):
         return Prediction(Effect.NONE)  # it may not move at all: see gitops/incomparable.py
 
     if deployer.is_deleted:
@@ -194,7 +194,7 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
         return removal
 
     has_unknown_tool = deployer.is_direct and deployer.rules.tool is DeployTool.APPLY
-    needs_pruning = has_unknown_tool or deployer.latest.needs_pruning
+    needs_pruning = has_unknown_tool or deployer.head_or_base.needs_pruning
     if is_moved:
         # A finding has this text as a fact, so rewording it voids signed overrides.
         reason = f"its old owner {format_title(base.deployer)}".rstrip() + " can delete it first"
@@ -282,7 +282,7 @@ def _find_skip_reason(case: ObjectCase, claim: Claim, *, exists: bool) -> str:
 
     if exists and case.is_ignored:
         if respects_ignored_fields(deployer.rules):
-            return f"its {deployer.latest.kind} ignores these fields"
+            return f"its {deployer.head_or_base.kind} ignores these fields"
         # By default, Argo CD applies ignored fields whenever a sync includes the object.
         if not has_sync or _SELECTIVE_SYNC in deployer.rules.sync_options:
             return "ignored fields don't start a sync"

@@ -142,7 +142,9 @@ class Deployers:
 
     def list_diagnostics(self, mask: Mask) -> list[Diagnostic]:
         """Report each resumed deployer, as it also applies commits that the plan doesn't show."""
-        resumed = (deployer.latest.deployer for deployer in self._deployers if deployer.is_resumed)
+        resumed = (
+            deployer.head_or_base.deployer for deployer in self._deployers if deployer.is_resumed
+        )
         wording = "{} is resumed, and also applies all changes since it was suspended"
         return [
             Diagnostic.of(Reason.RESUMED, compose(wording, key), key).masked(mask)
@@ -193,7 +195,9 @@ class Deployers:
 
         `autoSync` in controller/appcontroller.go (Argo CD 3.5.13) requires the status OutOfSync.
         """
-        synced = {deployer for deployer in self._deployers if deployer.latest.has_other_changes}
+        synced = {
+            deployer for deployer in self._deployers if deployer.head_or_base.has_other_changes
+        }
         for obj in objects:
             case = obj.case
             manifests = [manifest for manifest in (case.old, case.new) if manifest]
@@ -291,7 +295,7 @@ def _apply_prediction(
         return obj.diff
 
     mask = sides.secrets.mask_title
-    deployer = obj.case.deployer.latest.deployer
+    deployer = obj.case.deployer.head_or_base.deployer
     change = obj.diff.change or differ.describe_unchanged(obj.diff)
     change = replace(
         change,

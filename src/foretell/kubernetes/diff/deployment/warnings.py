@@ -98,7 +98,9 @@ def list_delay_warnings(objects: Sequence[PredictedObject]) -> Iterator[Diagnost
             # Beside a changed child Application, "the Application" would seem to mean the child.
             is_parent = obj.diff.identity.kind in DEPLOYER_KINDS
             subject = (
-                (deployer.latest.deployer or "") if is_parent else f"the {deployer.latest.kind}"
+                (deployer.head_or_base.deployer or "")
+                if is_parent
+                else f"the {deployer.head_or_base.kind}"
             )
             text = compose("{} applies its changes {}", subject, deployer.delay)
             # The other delays keep the change from being deployed at all.
@@ -164,5 +166,5 @@ def _describe_existing_conflict(case: ObjectCase) -> Diagnostic | None:
 
 def _list_deployers(claims: Sequence[Claim]) -> list[ObjectKey]:
     """Return the deployers. Omit claims from `crds/`, which upgrades skip by default."""
-    keys = {claim.deployer.latest.deployer for claim in claims if not claim.is_in_crds}
+    keys = {claim.deployer.head_or_base.deployer for claim in claims if not claim.is_in_crds}
     return sorted(filter(None, keys))

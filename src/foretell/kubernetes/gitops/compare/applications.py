@@ -87,8 +87,8 @@ class ApplicationObjects:
         return Sides(self.base, self.head)
 
     @property
-    def latest(self) -> ApplicationRevision:
-        return self.revisions.latest
+    def head_or_base(self) -> ApplicationRevision:
+        return self.revisions.head_or_base
 
     @property
     def is_unaffected(self) -> bool:

@@ -188,7 +188,7 @@ class ApplicationComparer(Frozen):
             return False
         return any(
             find_scope(deleted.get(obj.cluster, ()), obj.identity)
-            for obj in application.latest.objects
+            for obj in application.head_or_base.objects
         )
 
     def _add_masked_evidence(
@@ -384,7 +384,7 @@ async def _add_findings(
 
     unaffected_by_cluster = defaultdict[str, list[RenderedObject]](list)
     for application in unaffected:
-        for obj in application.latest.objects:
+        for obj in application.head_or_base.objects:
             unaffected_by_cluster[obj.cluster].append(obj)
     for obj in list_objects(peer.head for peer in pairs.peers if peer.head):
         unaffected_by_cluster[obj.cluster].append(obj)

@@ -28,7 +28,7 @@ async def add_values_diff(
     """Add the masked diff of the merged values, if `diff` compares the objects of a chart."""
     root = pairs.root
     objects = diff.results[0].unmasked
-    if root.latest.merged_values is None or objects is None or target.context.application:
+    if root.head_or_base.merged_values is None or objects is None or target.context.application:
         return diff
 
     secrets = objects.secrets | target.placeholders

@@ -44,7 +44,7 @@ def diagnose_edits(pair: SourcePair, dispatch: DispatchContext) -> Iterator[Diag
     switches = _list_switches(pair)
     if dispatch.has_mandatory_rules:
         # Such a value may turn the edit on for this target too, whose rules then have to see it.
-        lacks_switch = switches or any(_list_hidden_values(pair.latest))
+        lacks_switch = switches or any(_list_hidden_values(pair.head_or_base))
         unchecked = pair.effects.unseen if lacks_switch else unseen
         missing = _describe_missing_values(pair, unchecked, has_guessed_values=has_guessed_values)
         if missing:
@@ -89,7 +89,7 @@ def _describe_missing_values(
             advice += f". A placeholder isn't enough for {_quote_all(switches)}"
         text = compose("{} {}, which your CI passes with `--set`", lacks, set_by_ci)
         return text.advise("{}", advice)
-    hidden = next(filter(None, _list_hidden_values(pair.latest)), None)
+    hidden = next(filter(None, _list_hidden_values(pair.head_or_base)), None)
     return compose("{} the values from {}", lacks, hidden) if hidden else None
 
 

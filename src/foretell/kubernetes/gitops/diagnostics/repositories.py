@@ -32,8 +32,8 @@ def diagnose_assumed_repositories(pair: SourcePair, change: TargetChange) -> Ite
 
     subject = pair.source.deployed_by
     # An added or removed source has only one render, so its repositories count as unchanged.
-    old = _list_repositories(pair.earliest.source)
-    new = _list_repositories(pair.latest.source)
+    old = _list_repositories(pair.base_or_head.source)
+    new = _list_repositories(pair.head_or_base.source)
     for name in _find_assumed_names(old | new, change):
         if old == new:
             yield _describe_assumption(name, subject)

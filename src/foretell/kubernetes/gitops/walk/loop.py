@@ -115,7 +115,7 @@ async def _walk(
             state = await _start_over(state, facts)
 
     pairs = await build_result(state, has_final_facts=facts == state.facts)
-    return Walk(pairs, state.contexts.latest)
+    return Walk(pairs, state.contexts.head_or_base)
 
 
 async def _render_pending(state: WalkState) -> WalkState:
@@ -251,7 +251,7 @@ def _choose_origin_tracking(state: WalkState) -> dict[DeployerKey, bool]:
     A report names only the files of changed objects. The first decision for a deployer holds for
     both sides, so that kustomize's origin annotation can't make them differ.
     """
-    is_enabled = state.trees.latest.context.tracks_origins
+    is_enabled = state.trees.head_or_base.context.tracks_origins
     choices = dict(state.tracks_origins)
     for node in state.pending:
         reason = state.reasons[node.fingerprint]

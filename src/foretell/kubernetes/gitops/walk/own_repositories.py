@@ -28,7 +28,7 @@ def recognize_repositories(state: WalkState) -> frozenset[FluxReference]:
     for tree in state.trees:
         # If there is a base, only its files are evidence, so that a pull request can't add
         # directories to pass off any repository as this one.
-        is_trusted = tree is state.trees.earliest
+        is_trusted = tree is state.trees.base_or_head
         for reference, deployers in find_missing_repositories(tree).items():
             is_listed = reference.alias in tree.context.config.repo_aliases
             is_plausible = is_trusted and not _already_deploys_any_path(tree, deployers)
@@ -54,7 +54,7 @@ def list_own_repositories(state: WalkState, tree: Tree) -> list[FluxReference]:
 def list_unconfirmed_repositories(state: WalkState) -> frozenset[str]:
     """Return the recognized names that `repoAliases` lacks, such as `GitRepository/fleet`."""
     aliases = frozenset(reference.alias for reference in state.recognized_repositories)
-    return aliases.difference(state.trees.earliest.context.config.repo_aliases)
+    return aliases.difference(state.trees.base_or_head.context.config.repo_aliases)
 
 
 def find_missing_repositories(tree: Tree) -> dict[FluxReference, list[RenderedObject]]:

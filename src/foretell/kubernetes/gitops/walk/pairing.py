@@ -26,7 +26,7 @@ def make_pairs(
     get_render: Callable[[Node], Render] = lambda node: node.result,
 ) -> SourcePairs:
     """Return a pair of renders for each source that the walk has found, the outermost first."""
-    finder = trees.latest.finder
+    finder = trees.head_or_base.finder
     base = _index_nodes(trees.base.admitted, is_affected) if trees.base else {}
     head = _index_nodes(trees.head.admitted, is_affected) if trees.head else {}
 

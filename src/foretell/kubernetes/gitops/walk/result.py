@@ -63,7 +63,7 @@ async def build_result(state: WalkState, *, has_final_facts: bool) -> SourcePair
 
     # These go to the root, which is above all other sources. It must be affected to report them.
     root, *others = pairs.pairs
-    latest = root.latest.extend(values=state.earlier_values, problems=problems)
+    latest = root.head_or_base.extend(values=state.earlier_values, problems=problems)
     root = replace(root, head=latest) if root.head else replace(root, base=latest)
     root = replace(root, is_affected=root.is_affected or bool(problems))
     return replace(
@@ -115,7 +115,7 @@ async def _read_unrendered_values(
     exact: list[Node] = []
     estimated: list[Node] = []
     for node in tree.nodes:
-        if tree is not state.trees.latest and not state.is_affected(node):
+        if tree is not state.trees.head_or_base and not state.is_affected(node):
             continue  # it's the same in both revisions, so it's read only in the head
 
         is_skipped = node.render is None

@@ -107,11 +107,11 @@ class WalkState:
     @property
     def finder(self) -> InputFinder | None:
         """None if the changed files are unknown."""
-        return self.trees.latest.finder
+        return self.trees.head_or_base.finder
 
     @property
     def isolation(self) -> Isolation:
-        return self.trees.latest.context.tools.isolation
+        return self.trees.head_or_base.context.tools.isolation
 
     @property
     def contexts(self) -> Sides[RenderContext]:

@@ -59,7 +59,7 @@ async def find_unrendered_policies(
     state: WalkState, finder: InputFinder
 ) -> dict[str, UnrenderedPolicies]:
     """Return by cluster the policies and exemptions that the head's objects seem to lack."""
-    nodes = list(filter(_has_relevant_inputs, state.trees.latest.nodes))
+    nodes = list(filter(_has_relevant_inputs, state.trees.head_or_base.nodes))
     clusters = {node.source.cluster for node in state.nodes}
 
     # With several clusters, even a complete render may be filed under another name of a cluster.
@@ -93,7 +93,7 @@ async def has_enforcing_source(state: WalkState) -> bool:
     """Return whether validation is on, and any source of the head seems to enforce a policy."""
     if not (state.finder and state.finder.validates):
         return False
-    nodes = list(filter(_has_relevant_inputs, state.trees.latest.nodes))
+    nodes = list(filter(_has_relevant_inputs, state.trees.head_or_base.nodes))
     return bool(await _select_enforcing(state.finder, nodes))
 
 
@@ -181,7 +181,7 @@ def _tests_for_policy_apis(node: Node) -> bool:
 
 
 async def _list_known_clusters(state: WalkState) -> list[ArgoCluster]:
-    clusters = [LOCAL_CLUSTER, *state.facts.clusters.latest]
+    clusters = [LOCAL_CLUSTER, *state.facts.clusters.head_or_base]
     # The facts include cluster Secrets only if an ApplicationSet uses them.
     if secrets := list(filter(may_define_cluster, list_objects(state.pairs.head))):
         clusters += await state.isolation.run(read_clusters, secrets)
