@@ -13,7 +13,7 @@ from foretell.discovery.guess.environments import build_graph
 from foretell.discovery.guess.values_files import read_chart_keys, resembles_values
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
-from foretell.engine.coverage.inputs import InputType, classify_file, may_set_variable
+from foretell.engine.coverage.file_types import InputType, classify_file, may_set_variable
 from foretell.engine.coverage.lines import locate_findings
 from foretell.engine.coverage.readers import ReaderIndex
 from foretell.engine.coverage.unread import (

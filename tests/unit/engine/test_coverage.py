@@ -10,7 +10,7 @@ import pytest
 
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
-from foretell.engine.coverage.inputs import InputType, classify_file, classify_opaque_file
+from foretell.engine.coverage.file_types import InputType, classify_file, classify_opaque_file
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from foretell.engine.coverage.checkouts import ComparedCheckouts
+from foretell.engine.coverage.file_types import InputType, classify_file, classify_opaque_file
 from foretell.engine.coverage.hidden_changes import changes_template_logic
-from foretell.engine.coverage.inputs import InputType, classify_file, classify_opaque_file
 
 
 def append_after_padding(root: Path, name: str, line: str, mebibytes: int) -> ComparedCheckouts:

@@ -4,7 +4,7 @@ A plan must not report "No changes" if it has overlooked a changed file. Start r
 `calculator.py`, which combines these modules:
 
 - `readers.py` finds the targets that read a file, and falls back to `config_paths.py`.
-- `inputs.py` guesses whether a file is deployment input, and so deserves a warning if it's unread.
+- `file_types.py` guesses whether a file is deployment input, which gets a warning if it's unread.
 - `hidden_changes.py` detects edits that no rendered object shows.
 
 They read files through `checkouts.py`. The other entry point, `lines.py`, locates findings in the

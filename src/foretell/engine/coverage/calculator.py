@@ -15,18 +15,18 @@ import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 
-from foretell.engine.coverage.hidden_changes import (
-    changes_template_logic,
-    describe_hidden_change,
-    index_encrypted_files,
-)
-from foretell.engine.coverage.inputs import (
+from foretell.engine.coverage.file_types import (
     ComparedFiles,
     FileType,
     InputType,
     classify_file,
     classify_opaque_file,
     may_have_objects,
+)
+from foretell.engine.coverage.hidden_changes import (
+    changes_template_logic,
+    describe_hidden_change,
+    index_encrypted_files,
 )
 from foretell.engine.coverage.readers import ReaderIndex, TargetReader
 from foretell.engine.planned import PlanInputs

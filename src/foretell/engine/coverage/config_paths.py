@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
-from foretell.engine.coverage.inputs import ComparedFiles
+from foretell.engine.coverage.file_types import ComparedFiles
 from foretell.inventory.repository import READS_LABEL
 from foretell.model.inputs.config_merge import merge_config
 from foretell.model.inputs.context import TERRAFORM_AGENTS, Side

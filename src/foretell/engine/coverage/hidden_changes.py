@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Mapping
 
-from foretell.engine.coverage.inputs import ComparedFiles
+from foretell.engine.coverage.file_types import ComparedFiles
 from foretell.model.file_formats import is_renderer_code
 from foretell.text.versions import VERSION
 

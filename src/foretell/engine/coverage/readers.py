@@ -14,7 +14,7 @@ from functools import cached_property
 from itertools import product
 
 from foretell.engine.coverage.config_paths import ConfigPaths, find_config_paths
-from foretell.engine.coverage.inputs import (
+from foretell.engine.coverage.file_types import (
     INDIRECTLY_READ_TYPES,
     ComparedFiles,
     FileType,

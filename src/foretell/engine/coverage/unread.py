@@ -8,7 +8,7 @@ from pathlib import Path
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.config_paths import find_side_paths
-from foretell.engine.coverage.inputs import InputType, may_be_input
+from foretell.engine.coverage.file_types import InputType, may_be_input
 from foretell.frozen import replace
 from foretell.model.inputs.context import DispatchContext
 from foretell.model.inputs.inventory import Policy

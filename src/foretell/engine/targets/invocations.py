@@ -16,7 +16,7 @@ from datetime import timedelta
 from foretell.engine.agent.repository import restrict_context
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.config_paths import find_config_paths
-from foretell.engine.coverage.inputs import classify_file
+from foretell.engine.coverage.file_types import classify_file
 from foretell.engine.planned import PlanInputs, PlannedInvocation
 from foretell.engine.targets.agent_checks import AgentCheck, AgentChecks
 from foretell.engine.targets.authority import Authority, make_refusal

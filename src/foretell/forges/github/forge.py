@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Any, Protocol
 from urllib.parse import quote
 
-from foretell.engine.coverage.inputs import may_be_input
+from foretell.engine.coverage.file_types import may_be_input
 from foretell.errors import Forbidden, NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github

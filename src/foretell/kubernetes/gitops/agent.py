@@ -21,7 +21,7 @@ from foretell.engine.agent.interface import EQUAL_CONFIG, AgentTools
 from foretell.engine.agent.registry import Registry
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.config_paths import list_required_paths
-from foretell.engine.coverage.inputs import has_deployment_input
+from foretell.engine.coverage.file_types import has_deployment_input
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent

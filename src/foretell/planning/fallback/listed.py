@@ -19,7 +19,7 @@ from pathlib import Path
 from foretell.discovery.guess.environments import build_graph
 from foretell.discovery.listed import read_app_list
 from foretell.discovery.scan.references import simplify
-from foretell.engine.coverage.inputs import InputType
+from foretell.engine.coverage.file_types import InputType
 from foretell.frozen import replace
 from foretell.kubernetes.sources.files.both_revisions import BASE, is_within, open_checkouts
 from foretell.model.results.evidence import SourceUse
