@@ -104,15 +104,15 @@ async def conclude_commit(
     if is_whole:
         reports = remove_unproven_targets(change, reports)
 
-    files = await planner.isolation.run(compute_coverage, change, reports)
-    draft = DraftReport(reports, files)
-    if is_whole:
-        draft = await render_remaining_files(change, planner, draft)
+    # The fallback adds guessed targets to `draft`. Two later steps judge what is known to be
+    # deployed, so they get the state from before it.
+    regular = DraftReport(reports, await planner.isolation.run(compute_coverage, change, reports))
+    draft = await render_remaining_files(change, planner, regular) if is_whole else regular
+
+    files = draft.files
     if readers := find_unplanned_readers(draft.reports):
-        flagged = await planner.isolation.run(flag_variable_files, change, draft.files, readers)
-        draft = replace(draft, files=flagged)
-    flagged = await planner.isolation.run(flag_edited_pipelines, change, draft.files, reports)
-    draft = replace(draft, files=flagged)
+        files = await planner.isolation.run(flag_variable_files, change, files, readers)
+    files = await planner.isolation.run(flag_edited_pipelines, change, files, regular.reports)
 
     # Only CI pipelines use these hashes, to authorize an apply. A server's lack the first round.
     approvals = {
@@ -123,9 +123,9 @@ async def conclude_commit(
     report = CommitReport(
         tag=planner.request.tag,
         plans=_omit_emptied_deployments(draft.reports, first_round),
-        files=flag_unseen_files(draft.files, draft.targets),
+        files=flag_unseen_files(files, draft.targets),
         ambiguities=_list_open_ambiguities(change, draft.reports),
-        entry_problems=(*list_entry_problems(change, files), *change.destroy_problems),
+        entry_problems=(*list_entry_problems(change, regular.files), *change.destroy_problems),
         inventory_changes=change.inventory_review.changes,
         is_whole=is_whole,
         approvals=approvals,
