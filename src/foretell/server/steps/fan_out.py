@@ -1,18 +1,21 @@
 """Step 2: expand a plan into targets and invocations, and enqueue their `invoke` jobs.
 
-Selectors pick the targets and their agents from the inventory.
+For the request of RFC 0004, selectors pick the targets and their agents from the server's
+inventory, and each invocation gets a job. Four other kinds of plan each add something to that:
 
-The inventory usually comes from the server's database. For the plan of a whole repository it comes
-from the pull request, so it's untrusted and its size is limited.
+    a whole repository    the pull request has the inventory      `_select_targets`
+    a detached request    its version may be another commit       `_verify_version`
+    a refresh             waits for the plans that it replaces    `_start`, `_copy_results`
+    a retry               plans only the errored targets again    `_copy_results`
 """
 
 import asyncio
-from collections.abc import Sequence
-from datetime import timedelta
+from collections.abc import Collection, Sequence
+from datetime import datetime, timedelta
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.rule_selection import apply_policies
-from foretell.engine.planned import PlannedTarget
+from foretell.engine.planned import PlanInputs, PlannedTarget
 from foretell.engine.targets.builder import build_repository_targets, build_targets
 from foretell.errors import AgentRejected, ForetellError, InvalidRequest, MachineFailure
 from foretell.forges.github.forge import Forge
@@ -56,69 +59,118 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     """Save the plan's targets and enqueue the next jobs. Does nothing if it already has targets.
 
     Invalid input, such as a broken selector, fails the plan: a retry would give the same error.
-    A detached request supersedes earlier plans here: see `server/plans/other_versions.py`.
     """
-    async with store.begin() as tx:
-        plan = await tx.get_plan(plan_id)
-        if plan is None or not _needs_targets(plan):
-            return
-        replaced = await lock_refreshed_plans(tx, plan)
-        if any(older.status is PlanStatus.COMPUTING for older in replaced):
-            # A refresh needs the results of their Terraform runs.
-            await tx.enqueue([Job(Step.FAN_OUT, plan.id, _REFRESH_POLL_INTERVAL)])
-            return
-        inputs = await tx.get_plan_inputs(plan)
+    started = await _start(store, plan_id)
+    if started is None:
+        return
+    plan, inputs, replaced = started
 
     # Hold no lock or connection here: the sandbox may be busy, and selectors may be slow.
     try:
         async with report_waits(store, clock, plan.id, SELECTION):
             inputs = replace(inputs, target_branch=await _find_target_branch(forge, plan.request))
-            if inputs.deployment.repository and repository:
-                all_inputs, record = await repository.read_deployments(plan, inputs)
-                targets = await build_repository_targets(plan, all_inputs, agents, selectors)
-            else:
-                record = None
-                targets = await build_targets(plan, inputs, agents, selectors)
-                if inputs.deployed and not targets:
-                    _reject_unchecked_change(plan.request)
-            targets = await apply_policies(selectors, inputs.inventory.policies, targets)
-            _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
+            targets, record = await _select_targets(
+                plan, inputs, agents, selectors, repository=repository
+            )
             is_head = await _verify_version(plan, targets, record, agents=agents, forge=forge)
     except (InvalidRequest, AgentRejected, MachineFailure) as error:
         # `str` appends the individual problems, such as the invalid fields of an inventory file.
         message = str(error) if inputs.deployment.repository else error.message
         async with store.begin() as tx:
-            if plan := await _lock_waiting_plan(tx, plan_id):
-                await fail_plan(tx, plan, error, message=message, now=clock.now())
+            if waiting := await _lock_waiting_plan(tx, plan_id):
+                await fail_plan(tx, waiting, error, message=message, now=clock.now())
         return
     jobs = await asyncio.to_thread(make_invoke_jobs, targets, agents)
 
     async with store.begin() as tx:
         if is_head and plan.request.webhook.is_detached:
             await attach(tx, plan, now=clock.now(), retention=retention)
-        plan = await _lock_waiting_plan(tx, plan_id)
-        if plan is None:
+        if not (waiting := await _lock_waiting_plan(tx, plan_id)):
             return
 
-        await tx.insert_targets(plan, targets, clock.now())
-        if record:
-            await tx.save_repository_record(plan.id, record)
-            await save_repository_targets(tx, plan, targets)
+        await _save_targets(tx, waiting, targets, record, now=clock.now())
+        copied_ids = await _copy_results(
+            tx, selectors, waiting, targets, agents=agents, replaced=replaced, now=clock.now()
+        )
+        if jobs := [job for job in jobs if job.id not in copied_ids]:
+            progress = make_progress_job(waiting, clock.now())
+            await tx.enqueue([*_spread_jobs(jobs, waiting), *progress])
+        else:
+            await tx.enqueue([Job(Step.SETTLE, plan_id)])
 
-        # A retry or a refresh copies earlier results into the rows that were just inserted.
-        now = clock.now()
-        if plan.request.webhook.refresh:
-            previous = find_previous(replaced)
-            reused_ids = await keep_costly_results(
-                tx, selectors, plan, targets, agents=agents, previous=previous, now=now
-            )
-        else:
-            reused_ids = await reuse_results(tx, selectors, plan, targets, now=now)
-        jobs = [job for job in jobs if job.id not in reused_ids]
-        if jobs:
-            await tx.enqueue([*_spread_jobs(jobs, plan), *make_progress_job(plan, clock.now())])
-        else:
-            await tx.enqueue([Job(Step.SETTLE, plan.id)])
+
+async def _start(store: Store, plan_id: PlanId) -> tuple[Plan, PlanInputs, Sequence[Plan]] | None:
+    """Return the plan, its inputs and the plans that it refreshes, or None if it isn't its turn."""
+    async with store.begin() as tx:
+        plan = await tx.get_plan(plan_id)
+        if plan is None or not _needs_targets(plan):
+            return None
+
+        replaced = await lock_refreshed_plans(tx, plan)
+        if any(older.status is PlanStatus.COMPUTING for older in replaced):
+            # A refresh needs the results of their Terraform runs.
+            await tx.enqueue([Job(Step.FAN_OUT, plan.id, _REFRESH_POLL_INTERVAL)])
+            return None
+        return plan, await tx.get_plan_inputs(plan), replaced
+
+
+async def _select_targets(
+    plan: Plan,
+    inputs: PlanInputs,
+    agents: Agents,
+    selectors: Selectors,
+    *,
+    repository: RepositoryPlanner | None,
+) -> tuple[Sequence[PlannedTarget], RepositoryRecord | None]:
+    """Return the targets with their policies, and for a whole repository what was read from it.
+
+    A repository's inventory is untrusted, and its size is limited.
+    """
+    record = None
+    if inputs.deployment.repository and repository:
+        all_inputs, record = await repository.read_deployments(plan, inputs)
+        targets = await build_repository_targets(plan, all_inputs, agents, selectors)
+    else:
+        targets = await build_targets(plan, inputs, agents, selectors)
+        if inputs.deployed and not targets:
+            _reject_unchecked_change(plan.request)
+
+    targets = await apply_policies(selectors, inputs.inventory.policies, targets)
+    _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
+    return targets, record
+
+
+async def _save_targets(
+    tx: Tx,
+    plan: Plan,
+    targets: Sequence[PlannedTarget],
+    record: RepositoryRecord | None,
+    *,
+    now: datetime,
+) -> None:
+    await tx.insert_targets(plan, targets, now)
+    if record:
+        await tx.save_repository_record(plan.id, record)
+        await save_repository_targets(tx, plan, targets)
+
+
+async def _copy_results(  # noqa: PLR0913 - it passes them on
+    tx: Tx,
+    selectors: Selectors,
+    plan: Plan,
+    targets: Sequence[PlannedTarget],
+    *,
+    agents: Agents,
+    replaced: Sequence[Plan],
+    now: datetime,
+) -> Collection[str]:
+    """Copy earlier results into the rows of a refresh or a retry. Return their invocations' ids."""
+    if not plan.request.webhook.refresh:
+        return await reuse_results(tx, selectors, plan, targets, now=now)
+    previous = find_previous(replaced)
+    return await keep_costly_results(
+        tx, selectors, plan, targets, agents=agents, previous=previous, now=now
+    )
 
 
 async def _verify_version(
@@ -131,7 +183,8 @@ async def _verify_version(
 ) -> bool:
     """Return False if a request's version is another commit than the one that it reports on.
 
-    Raises InvalidRequest if it has the checks already, as in a rerun after its tag has moved.
+    Raises InvalidRequest if it has the checks already, as in a rerun after its tag has moved. See
+    `server/plans/other_versions.py`.
     """
     request = plan.request
     if request.github is None or request.is_from_webhook or forge is None:
