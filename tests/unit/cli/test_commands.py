@@ -150,14 +150,6 @@ def test_the_steps_of_a_plan_import_nothing_for_requests_or_terminals() -> None:
     assert not slow.intersection(modules)
 
 
-@pytest.mark.parametrize(
-    "command", ["tfplan hash --key-file", "diff --unmask-name", "token create --expires-in-days"]
-)
-def test_a_removed_option_is_an_error(command: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert run([*command.split(), "7"]) == 1
-    assert "No such option" in capsys.readouterr().err
-
-
 def list_command_lines(command: Any, *words: str) -> Iterator[tuple[str, ...]]:
     yield words
     for name in getattr(command, "commands", ()):

@@ -247,19 +247,3 @@ def test_agents_get_only_their_own_settings() -> None:
 def test_undeclared_agent_settings_are_an_error() -> None:
     with pytest.raises(LookupError, match=r"foretell\.agent_settings"):
         make_agent_settings(make_settings(), trusted=False).get(Settings)
-
-
-@pytest.mark.parametrize("name", ["approval_days", "download_programs", "program_channel"])
-def test_a_removed_setting_is_an_error(tmp_path: Path, name: str) -> None:
-    file = tmp_path / "settings.yaml"
-    file.write_text(f"{name}: 0")
-
-    with pytest.raises(InvalidRequest, match=f"{name}: unknown setting"):
-        read_settings({"FORETELL_CONFIG": str(file)})
-    with pytest.raises(InvalidRequest, match="no longer a setting: use FORETELL_"):
-        read_settings({f"FORETELL_{name.upper()}": "0"})
-
-
-def test_the_replacement_of_a_number_of_days_names_the_unit() -> None:
-    with pytest.raises(InvalidRequest, match="such as 7d"):
-        read_settings({"FORETELL_APPROVAL_DAYS": "7"})

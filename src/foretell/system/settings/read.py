@@ -21,12 +21,6 @@ _log = logging.getLogger(__name__)
 PREFIX: Final = "FORETELL_"
 _CLI_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment")
 """`FORETELL_` variables that commands read themselves."""
-_REMOVED_ENV_VARS: Final = {
-    "FORETELL_APPROVAL_DAYS": "FORETELL_APPROVAL_TTL with a unit, such as 7d",
-    "FORETELL_DOWNLOAD_PROGRAMS": "FORETELL_DOWNLOAD_TOOLS",
-    "FORETELL_PROGRAM_CHANNEL": "FORETELL_TOOL_CHANNEL",
-}
-"""Unlike other unknown variables, these are errors, because ignoring one lifts a restriction."""
 _MIN_SIMILARITY: Final = 65
 """How similar (0 to 100) an unknown name must be to a setting for a "did you mean" hint.
 
@@ -39,10 +33,6 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
 
     Raises InvalidRequest if a setting is invalid. The error names it, but omits its value.
     """
-    for old, new in _REMOVED_ENV_VARS.items():
-        if environ.get(old):
-            raise InvalidRequest(f"{old} is no longer a setting: use {new}")
-
     file = environ.get("FORETELL_CONFIG", "")
     env_values = dict(_read_env_vars(environ))
     _warn_about_typos(environ)
