@@ -105,7 +105,7 @@ class Diagnostic(Message):
 class AssumptionKind(StrEnum):
     """Why a whole target, such as a chart or an overlay, is planned on a guess."""
 
-    NO_DEPLOYER = "no-owner"
+    NO_DEPLOYER = "no-deployer"
     """Discovery has found the target, but no Flux or Argo CD object that deploys it."""
     THIS_REVISION = "this-revision"
     """Its Flux and Argo CD objects read the planned revision in place of their real source."""
@@ -113,7 +113,7 @@ class AssumptionKind(StrEnum):
     """Discovery has found a chart, but no values for it."""
     UNRENDERED_FILE = "unrendered-file"
     """The target exists only to show a changed file that no other target has rendered."""
-    UNREFERENCED_RELEASE = "unplanned-source"  # stored plans have this value
+    UNREFERENCED_RELEASE = "unreferenced-release"
     """Like `NO_DEPLOYER`, for a path with HelmReleases, whose objects are just as uncertain."""
     LIVE_DEFINITION = "live-definition"
     """Argo CD can't render the app of apps or ApplicationSet that defines this Application, so the

@@ -60,7 +60,7 @@ class Finding(Message):
     validator: str = ""
     snippet: str = ""
     is_preexisting: bool = False
-    # Not compared, because older stored findings lack them.
+    # Not compared, because they only say where `object` is.
     kind: str = dataclasses.field(default="", compare=False)
     name: str = dataclasses.field(default="", compare=False)
     application: str = dataclasses.field(default="", compare=False)

@@ -39,7 +39,7 @@ _GENERATED: Final = re.compile(
 )
 HCL_SUFFIXES: Final = (*CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, ".hcl", ".hcl.json")
 _MAX_SEARCHED_BYTES: Final = 16 * 1024**2
-DIRECTORY_DIGEST: Final = "folder"
+DIRECTORY_DIGEST: Final = "directory"
 """Approvals cover this text; see `digest_entry`."""
 
 
@@ -213,4 +213,4 @@ def digest_entry(path: Path) -> str:
         return DIRECTORY_DIGEST
     with path.open("rb") as file:
         content = hashlib.file_digest(file, "sha256").hexdigest()
-    return f"program {content}" if path.stat().st_mode & stat.S_IXUSR else f"file {content}"
+    return f"executable {content}" if path.stat().st_mode & stat.S_IXUSR else f"file {content}"

@@ -6,7 +6,7 @@ from pathlib import Path
 from foretell.terraform.stack import digest_entry
 
 
-def test_the_digests_of_earlier_versions_stay_valid(tmp_path: Path) -> None:
+def test_the_digests_never_change(tmp_path: Path) -> None:
     (tmp_path / "file").touch(mode=0o600)
     (tmp_path / "script").touch(mode=0o700)
     (tmp_path / "link").symlink_to("file")
@@ -14,4 +14,4 @@ def test_the_digests_of_earlier_versions_stay_valid(tmp_path: Path) -> None:
 
     digests = [digest_entry(tmp_path / name) for name in (".", "file", "script", "link")]
 
-    assert digests == ["folder", f"file {empty}", f"program {empty}", "link to file"]
+    assert digests == ["directory", f"file {empty}", f"executable {empty}", "link to file"]

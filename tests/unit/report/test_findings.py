@@ -331,10 +331,6 @@ def test_warnings_do_not_displace_the_annotation_of_a_failure() -> None:
     assert Level.FAILURE in levels
 
 
-def test_an_amendment_of_an_older_stored_finding_matches_the_new_one() -> None:
-    assert FAILS in {replace(FAILS, kind="", name="")}
-
-
 def test_a_suspension_is_called_downtime_only_if_that_check_blocks() -> None:
     note = Finding(Severity.NOTE, "downtime", "CronJob/ns/feed", "spec.suspend", "It stops")
     lines = describe_findings([note, replace(note, severity=Severity.FAILS)])

@@ -36,7 +36,7 @@ def digest_change(
 def digest_group(keys: Iterable[ChangeKey], targets: Sequence[TargetRollup]) -> str:
     """Digest a group's status, changes and targets, including masked and suppressed values."""
     contents = sorted(map(_make_content_key, targets))
-    return digest("edit2", make_status_key(targets[0]), sorted(keys), contents)
+    return digest("group1", make_status_key(targets[0]), sorted(keys), contents)
 
 
 def digest_review(
