@@ -156,7 +156,7 @@ class RandomField:
         old = [manifest("ConfigMap", "web", data={"id": value}) for value in self.old]
         new = [manifest("ConfigMap", "web", data={"id": value}) for value in self.new]
 
-        options = CompareOptions(current_second_render=old[1], proposed_second_render=new[1])
+        options = CompareOptions(base_second_render=old[1], head_second_render=new[1])
         return compare(old[0], new[0], options).diagnostics
 
 

@@ -165,7 +165,7 @@ async def test_only_conftest_policies_get_the_objects_without_their_default_name
     native = "package main\ndeny contains o.kind if { o := input[_].changes[_].after[_]\n"
     native += "not o.metadata.namespace }"
     rules = [load_rule(tmp_path, {"a.rego": rego}), make_rule(native)]
-    options = CompareOptions(default_namespace="shop", proposed_variants=render("variant"))
+    options = CompareOptions(default_namespace="shop", head_variants=render("variant"))
     comparison = compare(render("same"), render("same") + render("web"), options)
     result = make_kind_result(Kind("manifest"), comparison, Key(bytes(32)))
 

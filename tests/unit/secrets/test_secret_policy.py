@@ -298,14 +298,14 @@ def test_masks_copies_of_data_that_string_data_overrides() -> None:
 ---
 {{apiVersion: v1, kind: ConfigMap, metadata: {{name: c}}, data: {{a: {TOKEN}}}}}
 """
-    assert TOKEN not in compare("", manifests).proposed
+    assert TOKEN not in compare("", manifests).head
 
 
 def render_copy(marked: Any, copy: str) -> list[str]:
     """Return the output of both formats for a marked value and an unmarked one."""
     objects = stream(secret(stringData={"a": marked}), config_map("c", run=f"start {copy} now"))
     changes = creation("x.a", {"a": marked}, "a"), creation("x.b", {"run": f"start {copy} now"})
-    return [compare("", objects).proposed, render_plan(*changes)]
+    return [compare("", objects).head, render_plan(*changes)]
 
 
 @pytest.mark.parametrize(
@@ -353,7 +353,7 @@ def test_shows_copies_of_harmless_parts_of_a_secret(marked: str, copy: str) -> N
 @pytest.mark.parametrize("key", ["name", "endpoint", "client_id"])
 def test_a_descriptive_key_does_not_reveal_a_marked_value(key: str) -> None:
     objects = stream(secret(stringData={key: "blue-horse-9"}), config_map("c", a="blue-horse-9"))
-    assert "blue-horse-9" not in compare("", objects).proposed
+    assert "blue-horse-9" not in compare("", objects).head
     values = {key: "blue-horse-9", "copy": "blue-horse-9"}
     assert "blue-horse-9" not in render_plan(creation("x.a", values, key))
 
@@ -376,7 +376,7 @@ def test_a_marked_host_hides_no_abbreviated_name() -> None:
 
 
 def test_masks_a_token_that_became_a_key_of_a_secret() -> None:
-    assert TOKEN not in compare("", stream(secret(stringData={TOKEN: None}))).proposed
+    assert TOKEN not in compare("", stream(secret(stringData={TOKEN: None}))).head
 
 
 @pytest.mark.parametrize("line_break", ["", "\n  "])
@@ -397,7 +397,7 @@ def test_a_password_hides_no_name_that_contains_it() -> None:
 def test_a_password_hides_no_field_from_rules() -> None:
     field = "allowPrivilegeEscalation"
     objects = stream(secret(stringData={"password": field}), config_map("c") | {field: True})
-    assert f"{field}: true" in compare("", objects).proposed
+    assert f"{field}: true" in compare("", objects).head
 
 
 def test_the_user_of_a_url_is_readable_elsewhere() -> None:
@@ -426,7 +426,7 @@ def test_shows_abbreviated_and_foreign_names(name: str) -> None:
     parameter = creation("x.p", {"value": name}, "value")
     assert f"{name}-old" in render_plan(parameter, deletion("x.a", {"name": f"{name}-old"}))
     assert name in render_plan(deletion("x.a", {"secret_id": name}))
-    assert name in compare("", stream(config_map("c", tlsSecret=name))).proposed
+    assert name in compare("", stream(config_map("c", tlsSecret=name))).head
     objects = stream(secret(stringData={"any": name}), config_map(name))
     assert name in [removed.name for removed in compare(objects, "").changes]
     for marked in (f"postgres://app:{TOKEN}@db/{name}", f"Server=tcp:{name}.test,1433;Pwd={TOKEN}"):
@@ -528,7 +528,7 @@ def render_config_map(data: str, password: str = "") -> str:
     secrets = Secrets()
     secrets.collect({"password": password})
     manifest = f"apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: c}}\ndata:\n  {data}\n"
-    return compare("", manifest, secrets=secrets).proposed
+    return compare("", manifest, secrets=secrets).head
 
 
 @pytest.mark.parametrize(
@@ -576,7 +576,7 @@ def test_shows_that_a_password_in_braces_changes() -> None:
 
 def test_masks_the_end_of_a_password_that_a_secret_loses_as_a_comment() -> None:
     unquoted = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\nstringData:\n  a: Winter2024 #10"
-    assert "#10" not in compare("", stream(unquoted, config_map("c", a="Winter2024 #10"))).proposed
+    assert "#10" not in compare("", stream(unquoted, config_map("c", a="Winter2024 #10"))).head
 
 
 def test_masks_a_password_that_looks_like_an_invalid_yaml_tag() -> None:

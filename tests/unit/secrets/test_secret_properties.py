@@ -216,4 +216,4 @@ def test_names_of_changed_objects_are_readable(
     assert f'bucket = "{name}"' in output
     assert "Birch-Saddle-77" not in output
     manifests = stream(secret(stringData={"text": text}), config_map(name, a="1"))
-    assert f"name: {name}" in compare("", manifests).proposed.replace('"', "")
+    assert f"name: {name}" in compare("", manifests).head.replace('"', "")

@@ -32,7 +32,7 @@ from foretell.inventory.validation import FieldError
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import (
     MANIFEST,
-    UNKNOWN_CURRENT_HINT,
+    UNKNOWN_BASE_HINT,
     DiffConfig,
     Manifests,
 )
@@ -52,7 +52,7 @@ from foretell.text.wording import abbreviate_hashes
 
 C = TypeVar("C", bound=BaseModel)
 
-CURRENT_ERROR_PREFIX = "the current side: "
+BASE_ERROR_PREFIX = "the current side: "
 _MAX_SHARED_DIFF_BYTES = 8 * 1024**2
 UNAFFECTED = Done(
     (KindResult(MANIFEST, current="", proposed="", has_changes=False),),
@@ -77,7 +77,7 @@ class KubernetesAgent(Agent, Generic[C]):
 
     config_reader: ConfigReader[C]
     subject: str
-    unknown_current_hint = UNKNOWN_CURRENT_HINT
+    unknown_current_hint = UNKNOWN_BASE_HINT
     shares_results = False
 
     def __init__(self, tools: AgentTools) -> None:
@@ -167,18 +167,18 @@ class KubernetesAgent(Agent, Generic[C]):
     async def _configure_sides(self, context: DispatchContext) -> ConfiguredSides[C]:
         phases = PhaseTimer(self.tools.clock)
         phases.begin("config")
-        current = proposed = None
+        base = head = None
         today = ResolvedValue({})
         if context.proposed:
             today = await self._resolve_config(context.proposed, context)
-            proposed = self._read_config(today, context.proposed, context)
+            head = self._read_config(today, context.proposed, context)
         if context.current:
-            with mask_errors(prefix=CURRENT_ERROR_PREFIX):
+            with mask_errors(prefix=BASE_ERROR_PREFIX):
                 resolved = await self._resolve_config(context.current, context)
                 if context.mode is ComparisonMode.VERSIONS:
                     resolved = _borrow_from_today(resolved, today, context.current.borrowed_keys)
-                current = self._read_config(resolved, context.current, context)
-        return ConfiguredSides(current, proposed, context, phases)
+                base = self._read_config(resolved, context.current, context)
+        return ConfiguredSides(base, head, context, phases)
 
     async def _configure_and_diff(self, context: DispatchContext) -> Done:
         sides = await self._configure_sides(context)
@@ -234,12 +234,12 @@ class ManifestAgent(KubernetesAgent[C]):
 
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
         """Render both sides, and compare them."""
-        current, proposed = await await_both_sides(
-            self._render_current(sides.base, sides.head),
-            self._render_proposed(sides.head),
+        base, head = await await_both_sides(
+            self._render_base(sides.base, sides.head),
+            self._render_head(sides.head),
         )
         sides.phases.begin("compare")
-        return await self.compare_sides(current, proposed, sides.context, sides.placeholders)
+        return await self.compare_sides(base, head, sides.context, sides.placeholders)
 
     async def compare_sides(
         self,
@@ -260,16 +260,16 @@ class ManifestAgent(KubernetesAgent[C]):
         )
         return await compare_target(self.tools, current, proposed, diff_config, context=context)
 
-    async def _render_current(
-        self, current: ConfiguredSide[C] | None, proposed: ConfiguredSide[C] | None
+    async def _render_base(
+        self, base: ConfiguredSide[C] | None, head: ConfiguredSide[C] | None
     ) -> Manifests | None:
-        with mask_errors(prefix=CURRENT_ERROR_PREFIX):
-            if current is not None:
-                return await self.render(current)
-            return None if proposed is None else await self.read_deployed(proposed)
+        with mask_errors(prefix=BASE_ERROR_PREFIX):
+            if base is not None:
+                return await self.render(base)
+            return None if head is None else await self.read_deployed(head)
 
-    async def _render_proposed(self, proposed: ConfiguredSide[C] | None) -> Manifests | None:
-        return None if proposed is None else await self.render(proposed)
+    async def _render_head(self, head: ConfiguredSide[C] | None) -> Manifests | None:
+        return None if head is None else await self.render(head)
 
 
 def _borrow_from_today(

@@ -1,4 +1,4 @@
-"""Compare the current and the proposed render of a target, such as `web` on `prod-eu`.
+"""Compare the renders of a target's base and head, such as `web` on `prod-eu`.
 
 The comparison itself is pure, and lives in `kubernetes/diff/`. This module runs it safely:
 
@@ -41,30 +41,30 @@ from foretell.secrets.names import get_name_patterns
 
 TARGET_REMOVED_NOTE = "this target is removed"
 TARGET_ADDED_NOTE = "the base revision doesn't have this target, so all objects show as added"
-UNKNOWN_CURRENT_NOTE = "the deployed version is unknown, so all objects show as added"
+UNKNOWN_BASE_NOTE = "the deployed version is unknown, so all objects show as added"
 
 
 async def compare_target(
     tools: AgentTools,
-    current: Manifests | None,
-    proposed: Manifests | None,
+    base: Manifests | None,
+    head: Manifests | None,
     diff_config: DiffConfig,
     *,
     context: DispatchContext,
 ) -> Done:
     """Return the result of `compare_manifests` as an outcome, with a note if a side is missing."""
-    diff = await compare_manifests(tools, current, proposed, diff_config)
+    diff = await compare_manifests(tools, base, head, diff_config)
     diagnostics = diff.diagnostics
-    if current and proposed is None and are_all_deleted(diff.result.resources):
+    if base and head is None and are_all_deleted(diff.result.resources):
         # Other applications may keep their objects, and so does a plain `kubectl apply`.
-        tools_used = {release.deployer_rules.tool for release in current.releases}
-        is_certain = not current.is_partial and DeployTool.APPLY not in tools_used
+        tools_used = {release.deployer_rules.tool for release in base.releases}
+        is_certain = not base.is_partial and DeployTool.APPLY not in tools_used
         ending = ": everything is deleted" if is_certain else ""
         diagnostics = (Diagnostic.note(TARGET_REMOVED_NOTE + ending), *diagnostics)
-    if current is None and context.mode is ComparisonMode.REVISIONS:
+    if base is None and context.mode is ComparisonMode.REVISIONS:
         diagnostics = (*diagnostics, Diagnostic.note(TARGET_ADDED_NOTE))
-    elif current is None:
-        detail = f"{UNKNOWN_CURRENT_NOTE}: {diff_config.unknown_current_hint}"
+    elif base is None:
+        detail = f"{UNKNOWN_BASE_NOTE}: {diff_config.unknown_current_hint}"
         diagnostics = (*diagnostics, Diagnostic(Reason.NOT_RECORDED, detail))
     return Done((diff.result,), diagnostics=diagnostics)
 
@@ -90,17 +90,17 @@ async def compare_manifests(
 
 async def _diff_and_add_findings(
     tools: AgentTools,
-    current: Manifests | None,
-    proposed: Manifests | None,
+    base: Manifests | None,
+    head: Manifests | None,
     diff_config: DiffConfig,
 ) -> ManifestDiff:
     diff = await tools.isolation.run(
         compare_renders,
-        current,
-        proposed,
+        base,
+        head,
         diff_config,
         hmac_key=derive_key_with_id(tools.secret_key, "content"),
-        is_same_render=current is proposed,  # the sandbox gets copies, so test the identity here
+        is_same_render=base is head,  # the sandbox gets copies, so test the identity here
     )
     result = diff.result
     if not (diff_config.has_findings and result.unmasked):
@@ -109,13 +109,13 @@ async def _diff_and_add_findings(
     application = ComparedApplication(
         result.resources,
         result.unmasked,
-        new_releases=proposed.releases if proposed else (),
-        old_releases=current.releases if current else (),
+        new_releases=head.releases if head else (),
+        old_releases=base.releases if base else (),
     )
     cluster = ClusterInput(
         [application],
         diff_config.settings,
-        kube_version=proposed.kube_version if proposed else "",
+        kube_version=head.kube_version if head else "",
         placeholders=diff_config.placeholders,
     )
     review = await collect_findings(cluster, tools.isolation, tools.api_servers)
@@ -123,8 +123,8 @@ async def _diff_and_add_findings(
 
 
 def compare_renders(
-    current: Manifests | None,
-    proposed: Manifests | None,
+    base: Manifests | None,
+    head: Manifests | None,
     diff_config: DiffConfig,
     hmac_key: Key,
     *,
@@ -137,17 +137,17 @@ def compare_renders(
         is_same_render: One render was passed as both sides. The result is then "No changes", even
             if redacted values of Secrets would otherwise make it Unknown.
     """
-    expressions = _find_jq_expressions(proposed.releases if proposed else ())
+    expressions = _find_jq_expressions(head.releases if head else ())
     if diff_config.settings.ignore or expressions:
         diff = asyncio.run(
             _diff_with_ignore_rules(
-                current, proposed, diff_config, argo_expressions=expressions, hmac_key=hmac_key
+                base, head, diff_config, argo_expressions=expressions, hmac_key=hmac_key
             )
         )
     else:
         options = CompareOptions(names=get_name_patterns(diff_config.settings))
         diff = _diff_and_mask(
-            current, proposed, diff_config, options=options, jq_filters={}, hmac_key=hmac_key
+            base, head, diff_config, options=options, jq_filters={}, hmac_key=hmac_key
         )
 
     if is_same_render:
@@ -156,8 +156,8 @@ def compare_renders(
 
 
 async def _diff_with_ignore_rules(
-    current: Manifests | None,
-    proposed: Manifests | None,
+    base: Manifests | None,
+    head: Manifests | None,
     diff_config: DiffConfig,
     *,
     argo_expressions: dict[str, str],
@@ -174,8 +174,8 @@ async def _diff_with_ignore_rules(
         # Use a thread: a jq `ignore` rule blocks while it waits for this event loop to run jq.
         diff = await asyncio.to_thread(
             _diff_and_mask,
-            current,
-            proposed,
+            base,
+            head,
             diff_config,
             options=options,
             jq_filters=jq_filters,
@@ -196,8 +196,8 @@ def _find_jq_expressions(releases: Sequence[ReleaseObjects]) -> dict[str, str]:
 
 
 def _diff_and_mask(
-    current: Manifests | None,
-    proposed: Manifests | None,
+    base: Manifests | None,
+    head: Manifests | None,
     diff_config: DiffConfig,
     *,
     options: CompareOptions,
@@ -205,10 +205,10 @@ def _diff_and_mask(
     hmac_key: Key,
 ) -> ManifestDiff:
     """Return the masked diff and its warnings. A side that is None counts as having no objects."""
-    is_new_target = current is None
-    is_full_render = proposed is not None and not proposed.is_partial
-    old = current or Manifests("", namespace=proposed.namespace if proposed else "")
-    new = proposed or Manifests("", namespace=old.namespace)
+    is_new_target = base is None
+    is_full_render = head is not None and not head.is_partial
+    old = base or Manifests("", namespace=head.namespace if head else "")
+    new = head or Manifests("", namespace=old.namespace)
 
     # An object that becomes a Helm hook leaves the release, so it must show as removed although
     # both sides render it. A former hook must show as added.
@@ -257,15 +257,15 @@ def _add_render_options(
         without_context=diff_config.without_context,
         unrendered_inputs=diff_config.unrendered_inputs,
         default_namespace=new.namespace,
-        current_namespace=old.namespace,
-        current_second_render=old.second_render if has_random_values else None,
-        proposed_second_render=new.second_render if has_random_values else None,
+        base_namespace=old.namespace,
+        base_second_render=old.second_render if has_random_values else None,
+        head_second_render=new.second_render if has_random_values else None,
         parsed={**old.parsed, **new.parsed},
-        current_variants=old.variants,
-        proposed_variants=new.variants,
+        base_variants=old.variants,
+        head_variants=new.variants,
         implicit_namespaces=new.implicit_namespaces,
-        current_source=old.name or "the current side",
-        proposed_source=new.name or "the proposed side",
+        base_source=old.name or "the current side",
+        head_source=new.name or "the proposed side",
         locations={**old.locations, **new.locations},
     )
 

@@ -23,7 +23,7 @@ from foretell.model.results.result import Kind, KindResult
 from foretell.prose import ObjectKey
 
 MANIFEST = Kind("manifest")
-UNKNOWN_CURRENT_HINT = "record the current version, or compare with a base revision"
+UNKNOWN_BASE_HINT = "record the current version, or compare with a base revision"
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,7 @@ class DiffConfig:
     has_findings: bool = True
     related: tuple[str, ...] = field(default=(), repr=False)
     lacks_values: bool = False  # see `CompareOptions`
-    unknown_current_hint: str = UNKNOWN_CURRENT_HINT
+    unknown_current_hint: str = UNKNOWN_BASE_HINT
     without_context: frozenset[str] = frozenset()
     unrendered_inputs: frozenset[str] = frozenset()
     always_masked: frozenset[str] = field(default=frozenset(), repr=False)
@@ -139,15 +139,13 @@ class ManifestDiff(Frozen):
     diagnostics: tuple[Diagnostic, ...] = ()
 
 
-def make_cache_key(
-    current: Manifests | None, proposed: Manifests | None, diff_config: DiffConfig
-) -> str:
+def make_cache_key(base: Manifests | None, head: Manifests | None, diff_config: DiffConfig) -> str:
     """Return a key that is equal for comparisons with the same result."""
     return digest(
         "manifest-diff",
-        [None if side is None else (side.digest(), side.namespace) for side in (current, proposed)],
-        current is proposed,
-        proposed.kube_version if proposed else "",
+        [None if side is None else (side.digest(), side.namespace) for side in (base, head)],
+        base is head,
+        head.kube_version if head else "",
         sorted(diff_config.placeholders),
         sorted(diff_config.without_context),
         sorted(diff_config.unrendered_inputs),

@@ -1,4 +1,4 @@
-"""The resolved configs of a target's current and proposed side, and their secrets.
+"""The resolved configs of a target's base and head, and their secrets.
 
 A config has two kinds of secrets. Credentials, such as a git token, are resolved, because Foretell
 connects with them. Other secrets, such as a password in Helm values, become placeholders, so that a
@@ -44,7 +44,7 @@ class ConfiguredSide(Generic[C]):
 
 @dataclass(frozen=True)
 class ConfiguredSides(Sides[ConfiguredSide[C]]):
-    """The current (`base`) and the proposed (`head`) side of a target."""
+    """The base and the head of a target: the specification's current and proposed side."""
 
     context: DispatchContext
     phases: PhaseTimer

@@ -43,11 +43,11 @@ class DeployerChange:
 
     @property
     def rules(self) -> DeployerRules:
-        """The rules of the latest revision."""
+        """The rules in the head, or in the base if the deployer is removed."""
         return self.head_or_base.deployer_rules
 
     @property
-    def earliest_rules(self) -> DeployerRules:
+    def rules_before_update(self) -> DeployerRules:
         """The oldest rules with which the deployer may apply the change.
 
         New files and new settings reach it in either order. If one commit removes a file and sets
@@ -63,7 +63,7 @@ class DeployerChange:
 
         A `suspension` is its own setting. A `hold` comes from outside, such as a suspended parent.
         """
-        stays_suspended = self.earliest_rules.suspension and self.rules.suspension
+        stays_suspended = self.rules_before_update.suspension and self.rules.suspension
         if stays_suspended:
             return self.rules.suspension
         if self.head_or_base.hold:
@@ -171,24 +171,24 @@ class DeployerChange:
 
 
 def pair_deployers(
-    current: Sequence[ReleaseObjects], proposed: Sequence[ReleaseObjects]
+    base_releases: Sequence[ReleaseObjects], head_releases: Sequence[ReleaseObjects]
 ) -> list[DeployerChange]:
     """Pair the deployers of one cluster by kind, namespace and name.
 
     A suspended HelmRelease that is deleted leaves its Helm release installed (`reconcileDelete`,
     helm-controller 1.7.3). A new HelmRelease for that release upgrades it, so the two are paired.
     """
-    unpaired = {release.deployer: release for release in current}
-    in_head = {release.deployer for release in proposed}
+    unpaired = {release.deployer: release for release in base_releases}
+    in_head = {release.deployer for release in head_releases}
     abandoned_by = {}  # (Helm release, storage namespace): its removed deployer
-    for release in current:
+    for release in base_releases:
         is_removed = release.deployer not in in_head
         stays_installed = release.name and release.deployer_rules.no_cascade
         if is_removed and stays_installed:
             abandoned_by[release.name, release.storage_namespace] = release.deployer
 
     deployers = []
-    for release in proposed:
+    for release in head_releases:
         base = unpaired.pop(release.deployer, None)
         helm_release = (release.name, release.storage_namespace)
         if base is None and helm_release in abandoned_by:

@@ -42,8 +42,8 @@ class ChartUpdates(Frozen):
 
 
 def assess_chart_updates(
-    current: Sequence[ReleaseObjects],
-    proposed: Sequence[ReleaseObjects],
+    base_releases: Sequence[ReleaseObjects],
+    head_releases: Sequence[ReleaseObjects],
     changes: Sequence[ResourceChange],
     *,
     is_guessed: bool,
@@ -53,11 +53,11 @@ def assess_chart_updates(
     Args:
         is_guessed: Auto-detection has chosen the releases' names, so CI may pass others.
     """
-    old_releases = {release.deployer: release for release in current}
+    old_releases = {release.deployer: release for release in base_releases}
     updates = []
     caveats: list[Diagnostic] = []
     has_unassessed_changes = False
-    for head in proposed:
+    for head in head_releases:
         base = old_releases.get(head.deployer, head)  # a new release has no update to assess
         has_earlier_edits = DeployerChange(base, head).releases_earlier_edits
         if has_earlier_edits or len(base.charts) != len(head.charts):

@@ -140,9 +140,9 @@ def digest_stable_lines(
     return digests
 
 
-def has_new_queries(current: Iterable[ChartVersion], proposed: Iterable[ChartVersion]) -> bool:
+def has_new_queries(base: Iterable[ChartVersion], head: Iterable[ChartVersion]) -> bool:
     """Return whether charts or their values have a new query of the cluster or of the time."""
-    return bool(_count_queries(proposed) - _count_queries(current))
+    return bool(_count_queries(head) - _count_queries(base))
 
 
 def _count_queries(charts: Iterable[ChartVersion]) -> Counter[str]:

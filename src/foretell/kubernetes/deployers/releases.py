@@ -215,14 +215,14 @@ class ReleaseObjects(Frozen):
 
 
 def find_release_moves(
-    current: Sequence[ReleaseObjects], proposed: Sequence[ReleaseObjects]
+    base: Sequence[ReleaseObjects], head: Sequence[ReleaseObjects]
 ) -> Iterator[tuple[Identity, ReleaseObjects, ReleaseObjects]]:
     """Yield (object, old release, new release) for each object that switches Helm releases."""
     old_releases = defaultdict[Identity, dict[str, ReleaseObjects]](dict)
-    for identity, release in _list_known_helm_members(current):
+    for identity, release in _list_known_helm_members(base):
         old_releases[identity][release.name] = release
 
-    for identity, release in _list_known_helm_members(proposed):
+    for identity, release in _list_known_helm_members(head):
         previous = old_releases.get(identity)
         if previous and release.name not in previous:
             yield identity, next(iter(previous.values())), release

@@ -1,4 +1,4 @@
-"""Compare the current and the proposed manifests, object by object.
+"""Compare the manifests of the base and the head, object by object.
 
 `compare` runs the steps of this package: read both renders, pair their objects, diff each pair, and
 predict its effect on the cluster. The result has masked text for reports, and real values for
@@ -30,27 +30,27 @@ from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_chan
 from foretell.text.wording import pluralize
 
 SCHEME = "k1"
-"""The scheme of the content hash: an HMAC over the proposed objects, sorted by identity."""
+"""The scheme of the content hash: an HMAC over the head's objects, sorted by identity."""
 _NEW_TARGET_NOTE = "new target"
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The differences between the current and the proposed manifests.
+    """The differences between the manifests of the base and the head.
 
     Attributes:
-        current, proposed: Canonical YAML, with markers in place of secrets, ignored differences
+        base, head: Canonical YAML, with markers in place of secrets, ignored differences
             and random values.
         changes: The changed objects, sorted by identity.
         suppressed: The number of objects that have only ignored differences.
         diagnostics: The objects for which it is unknown whether they change, with the reasons.
         empty: Neither render has an object.
-        objects: The proposed objects with their secrets, for a keyed digest. Never show or store.
+        objects: The head's objects with their secrets, for a keyed digest. Never show or store.
         unmasked: The real values, for policy rules. Never show or store.
     """
 
-    current: str
-    proposed: str
+    base: str
+    head: str
     changes: tuple[ResourceChange, ...]
     notes: tuple[Diagnostic, ...] = ()
     suppressed: int = 0
@@ -98,8 +98,8 @@ class Comparison:
 
 
 def compare(
-    current: ManifestInput,
-    proposed: ManifestInput,
+    base: ManifestInput,
+    head: ManifestInput,
     options: CompareOptions | None = None,
     *,
     secrets: Secrets | None = None,
@@ -120,7 +120,7 @@ def compare(
     secrets = secrets or Secrets(options.names)
     deployers = deployers or Deployers()
 
-    sides = read_sides(current, proposed, options, secrets)
+    sides = read_sides(base, head, options, secrets)
     pairs = pair_objects(sides.old, sides.new, sides.uncertain.keys())
     differ = Differ(options, sides)
     diffs = [differ.diff(pair) for pair in pairs]
@@ -145,8 +145,8 @@ def compare(
     # Objects that leave a Helm release aren't in `sides.new`, although the chart renders them.
     renders_nothing = not sides.new and not deployers.leaving
     return Comparison(
-        current=_join_documents(diff.old_yaml for diff in diffs),
-        proposed=_join_documents(diff.new_yaml for diff in diffs),
+        base=_join_documents(diff.old_yaml for diff in diffs),
+        head=_join_documents(diff.new_yaml for diff in diffs),
         changes=changes,
         notes=tuple(note.masked(secrets.mask_title) for note in notes),
         suppressed=sum(
@@ -298,8 +298,8 @@ def make_kind_result(
 
     return KindResult(
         kind=kind,
-        current=comparison.current,
-        proposed=comparison.proposed,
+        current=comparison.base,
+        proposed=comparison.head,
         has_changes=comparison.has_changes,
         content_hash=digest_with_key(SCHEME, hmac_key.secret, *comparison.objects),
         plan_key_id=hmac_key.id,

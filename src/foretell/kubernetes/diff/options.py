@@ -1,4 +1,4 @@
-"""The options for comparing the current manifests with the proposed ones."""
+"""The options for comparing the base's manifests with the head's."""
 
 from collections.abc import Callable, Mapping
 from fnmatch import fnmatchcase
@@ -45,40 +45,40 @@ class CompareOptions(Frozen):
 
     Attributes:
         default_namespace: The namespace of objects that don't set one.
-        current_namespace: If not empty, overrides `default_namespace` for the current manifests.
-        implicit_namespaces: The proposed objects whose namespace the caller has already filled in.
+        base_namespace: If not empty, overrides `default_namespace` for the base's manifests.
+        implicit_namespaces: The head's objects whose namespace the caller has already filled in.
         names: The field names whose values count as secrets.
-        current_second_render, proposed_second_render: A second render of the same input. Values
+        base_second_render, head_second_render: A second render of the same input. Values
             that differ from the first render are random, and don't count as changes.
-        current_variants, proposed_variants: YAML of other objects that may be deployed, such as a
+        base_variants, head_variants: YAML of other objects that may be deployed, such as a
             chart's output on a fresh install. It isn't diffed, but policy rules get new objects.
         parsed: Documents that are already parsed, by their text. This only saves time.
-        live: The current manifests were read from a cluster, so status and defaults are ignored.
+        live: The base's manifests were read from a cluster, so status and defaults are ignored.
         lacks_values: The real deployment may pass Helm values that these renders lack.
         context: The number of unchanged lines around each change.
         without_context: Objects whose diff has no unchanged lines, as those may hold undetected
             secrets. Each is given by its title, such as `HelmRelease/shop/web`.
         unrendered_inputs: The titles of objects that pass values to a chart or directory that
             wasn't rendered. Any of these values could be secret, so unchanged ones are omitted.
-        current_source, proposed_source: The names of the two inputs in messages.
+        base_source, head_source: The names of the two inputs in messages.
         locations: The origins of documents, by their text. Messages prefer them to line numbers.
     """
 
     default_namespace: str = ""
-    current_namespace: str = ""
+    base_namespace: str = ""
     implicit_namespaces: frozenset[Identity] = frozenset()
     ignore: tuple[IgnoreRule, ...] = ()
     names: SecretNames = DEFAULT_NAMES
-    current_second_render: ManifestInput | None = None
-    proposed_second_render: ManifestInput | None = None
-    current_variants: str = ""
-    proposed_variants: str = ""
+    base_second_render: ManifestInput | None = None
+    head_second_render: ManifestInput | None = None
+    base_variants: str = ""
+    head_variants: str = ""
     parsed: NoRepr[Mapping[str, Any]] = field(default_factory=dict)
     live: bool = False
     lacks_values: bool = False
     context: int = 3
     without_context: frozenset[str] = frozenset()
     unrendered_inputs: frozenset[str] = frozenset()
-    current_source: str = "the current side"
-    proposed_source: str = "the proposed side"
+    base_source: str = "the current side"
+    head_source: str = "the proposed side"
     locations: NoRepr[Mapping[str, str]] = field(default_factory=dict)

@@ -42,6 +42,6 @@ def _list_warnings(comparison: Comparison) -> tuple[str, ...]:
         warnings.append("deletes everything: none of the current objects remain")
     elif comparison.empty:
         warnings.append("renders no objects: both sides are empty")
-    elif comparison.changes and not comparison.current:
+    elif comparison.changes and not comparison.base:
         warnings.append("everything is new: the current side is empty")
     return (*warnings, *comparison.warnings)

@@ -1,7 +1,6 @@
 """Turn the rendered YAML of two revisions into objects that can be compared directly.
 
-In the options, the base is `current` and the head is `proposed`. Each may come with a second
-render, which reveals its random values.
+The base and the head may each come with a second render, which reveals its random values.
 
 `read_sides` removes the differences that aren't changes: random names and values, equivalent
 notations, and fields that a cluster added. That could hide a real change, so it also returns the
@@ -73,13 +72,13 @@ class _RenderedRevision(Frozen):
 
 
 def read_sides(
-    current: ManifestInput, proposed: ManifestInput, options: CompareOptions, secrets: Secrets
+    base_input: ManifestInput, head_input: ManifestInput, options: CompareOptions, secrets: Secrets
 ) -> PreparedObjects:
-    """Parse and normalize the current and proposed manifests. Add their secrets to `secrets`.
+    """Parse and normalize the manifests of both revisions. Add their secrets to `secrets`.
 
     For an invalid manifest, raises InvalidRequest with its source and line.
     """
-    base, head = _read_revisions(current, proposed, options)
+    base, head = _read_revisions(base_input, head_input, options)
     warnings = _merge_warnings(base.as_written.warnings, head.as_written.warnings)
 
     # Collect secrets from the real values, before placeholders replace them.
@@ -94,7 +93,7 @@ def read_sides(
 
     uncertain = _find_uncertain_objects(base, head, unstable, old=old, new=new)
 
-    raw_variants = _make_raw_renders(options.current_variants, options.proposed_variants, options)
+    raw_variants = _make_raw_renders(options.base_variants, options.head_variants, options)
     base_variants, head_variants = parse_renders(raw_variants)
     variants = _select_new_variants(base, head, (base_variants, head_variants))
     secrets.collect([manifest for _, manifest in variants])
@@ -135,12 +134,12 @@ def _find_implicit_namespaces(
 
 
 def _read_revisions(
-    current: ManifestInput, proposed: ManifestInput, options: CompareOptions
+    base_input: ManifestInput, head_input: ManifestInput, options: CompareOptions
 ) -> tuple[_RenderedRevision, _RenderedRevision]:
     """Parse and normalize all renders, and return the base and the head."""
-    raw_base, raw_head = _make_raw_renders(current, proposed, options)
-    raw_base_rerenders = _list_rerenders(raw_base, options.current_second_render)
-    raw_head_rerenders = _list_rerenders(raw_head, options.proposed_second_render)
+    raw_base, raw_head = _make_raw_renders(base_input, head_input, options)
+    raw_base_rerenders = _list_rerenders(raw_base, options.base_second_render)
+    raw_head_rerenders = _list_rerenders(raw_head, options.head_second_render)
 
     # One parse and one normalizer serve all renders, so an unchanged object stays one shared dict.
     raw_renders = [raw_base, raw_head, *raw_base_rerenders, *raw_head_rerenders]
@@ -168,12 +167,12 @@ def _read_revisions(
 
 
 def _make_raw_renders(
-    current: ManifestInput, proposed: ManifestInput, options: CompareOptions
+    base_input: ManifestInput, head_input: ManifestInput, options: CompareOptions
 ) -> tuple[RawRender, RawRender]:
-    current_namespace = options.current_namespace or options.default_namespace
+    base_namespace = options.base_namespace or options.default_namespace
     return (
-        RawRender(current, options.current_source, current_namespace, options.locations),
-        RawRender(proposed, options.proposed_source, options.default_namespace, options.locations),
+        RawRender(base_input, options.base_source, base_namespace, options.locations),
+        RawRender(head_input, options.head_source, options.default_namespace, options.locations),
     )
 
 
@@ -273,7 +272,7 @@ def _group_conflicting_definitions(
 def _select_new_variants(
     base: _RenderedRevision, head: _RenderedRevision, variants: tuple[ParsedRender, ParsedRender]
 ) -> list[Definition]:
-    """Return the overridden definitions and `proposed_variants` that the change introduces."""
+    """Return the overridden definitions and `head_variants` that the change introduces."""
     normalizer = Normalizer()
     base_variants, head_variants = (
         normalizer.normalize_all(render.overridden + render.manifests) for render in variants

@@ -110,10 +110,10 @@ async def _compare_sides(before: DiffSide, after: DiffSide, request: DiffRequest
             options = replace(options, ignore=ignore)
         if request.before_rerender:
             files = read_side(request.before_rerender).files
-            options = replace(options, current_second_render=files)
+            options = replace(options, base_second_render=files)
         if request.after_rerender:
             files = read_side(request.after_rerender).files
-            options = replace(options, proposed_second_render=files)
+            options = replace(options, head_second_render=files)
 
         # Compare in a thread to keep this event loop free: it runs the ignore rules' jq filters.
         comparison = await asyncio.to_thread(compare, before.files, after.files, options)

@@ -54,8 +54,8 @@ _EVERYTHING = LookupKey()
 
 
 def list_lookup_keys(
-    current: Sequence[KubeObject],
-    proposed: Sequence[KubeObject],
+    base_objects: Sequence[KubeObject],
+    head_objects: Sequence[KubeObject],
     *,
     validates: bool,
     checks: Sequence[CheckEntry] = CHECKS,
@@ -66,7 +66,9 @@ def list_lookup_keys(
     Args:
         validates: Whether an API server validates the change too, and so needs CRDs and policies.
     """
-    base, head = make_states(read_related_objects(current), read_related_objects(proposed), managed)
+    base, head = make_states(
+        read_related_objects(base_objects), read_related_objects(head_objects), managed
+    )
     key_functions = {function for check in checks for function in check.lookups}
     if validates:
         key_functions.update(ADMISSION)
@@ -101,20 +103,24 @@ def list_lookup_keys(
 
 
 def concerns_policies(
-    current: Sequence[KubeObject], proposed: Sequence[KubeObject], managed: ManagedNamespaces
+    base_objects: Sequence[KubeObject],
+    head_objects: Sequence[KubeObject],
+    managed: ManagedNamespaces,
 ) -> bool:
     """Return whether one of the policies that are rendered so far may refuse a part of a change."""
-    base, head = make_states(read_related_objects(current), read_related_objects(proposed), managed)
+    base, head = make_states(
+        read_related_objects(base_objects), read_related_objects(head_objects), managed
+    )
     return bool(list_policy_lookup_keys(base, head))
 
 
 def list_groups_without_crd(
-    current: Sequence[KubeObject], proposed: Sequence[KubeObject]
+    base_objects: Sequence[KubeObject], head_objects: Sequence[KubeObject]
 ) -> set[str]:
     """Return the API groups whose CRDs are needed to validate the change, and not rendered yet."""
-    base = ClusterState(read_related_objects(current))
-    head = ClusterState(read_related_objects(proposed))
-    defined_kinds = read_crd_scopes(proposed)
+    base = ClusterState(read_related_objects(base_objects))
+    head = ClusterState(read_related_objects(head_objects))
+    defined_kinds = read_crd_scopes(head_objects)
 
     groups = set()
     for identity, new in head.objects.items():

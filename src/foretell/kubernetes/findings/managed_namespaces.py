@@ -17,11 +17,11 @@ from foretell.text.nested import get_map
 
 
 def make_states(
-    current: Iterable[ClusterObject], proposed: Iterable[ClusterObject], managed: ManagedNamespaces
+    base: Iterable[ClusterObject], head: Iterable[ClusterObject], managed: ManagedNamespaces
 ) -> tuple[ClusterState, ClusterState]:
     """Return the cluster before and after a change, including its managed namespaces."""
-    old = [add_managed_metadata(resource, managed.old) for resource in current]
-    new = [add_managed_metadata(resource, managed.new) for resource in proposed]
+    old = [add_managed_metadata(resource, managed.old) for resource in base]
+    new = [add_managed_metadata(resource, managed.new) for resource in head]
 
     old_names = _list_namespaces(old)
     # A Namespace whose manifest is pruned counts as deleted, even if Argo CD creates it again.

@@ -1,6 +1,6 @@
 """The input of every check: one cluster before and after a change is deployed.
 
-The state afterwards can differ from the proposed manifests, because it depends on each object's
+The state afterwards can differ from the head's manifests, because it depends on each object's
 deployer. For example, a ConfigMap that is removed from a Kustomization with `prune: false` stays in
 the cluster. It's still in `Transition.head`, so no check reports the pods that mount it.
 """
@@ -47,8 +47,8 @@ class Transition:
     Only `base` and `head` include the namespaces and labels of `managed_namespaces.py`.
 
     Attributes:
-        base: The objects in the current manifests, which the cluster is assumed to have.
-        declared: The objects in the proposed manifests.
+        base: The objects in the base's manifests, which the cluster is assumed to have.
+        declared: The objects in the head's manifests.
         head: The objects in the cluster afterwards. Unlike `declared`, it has the old version of
             each object that the deployer doesn't prune or update.
         related_objects: Unchanged objects of other applications. The three above include them.
@@ -59,13 +59,13 @@ class Transition:
         self.input = cluster
         self.related_objects = read_related_objects(cluster.related_objects)
 
-        current = list(self.related_objects)
-        proposed = list(self.related_objects)
+        base = list(self.related_objects)
+        head = list(self.related_objects)
         all_changes: list[ObjectChange] = []
         for application in cluster.applications:
             manifests = application.unmasked
-            current += (ClusterObject.read(value, application) for value in manifests.current)
-            proposed += (ClusterObject.read(value, application) for value in manifests.proposed)
+            base += (ClusterObject.read(value, application) for value in manifests.current)
+            head += (ClusterObject.read(value, application) for value in manifests.proposed)
             all_changes += _read_changes(application)
 
         self.changes = [change for change in all_changes if change.is_made]
@@ -79,13 +79,13 @@ class Transition:
 
         # A fixed order gives the same findings whether an unchanged object is in a compared
         # application or among the related objects.
-        for objects in (current, proposed):
+        for objects in (base, head):
             objects.sort(
                 key=lambda resource: (resource.identity in self._changed, resource.identity)
             )
-        self.declared = proposed
-        deployed = _apply_effects(proposed, all_changes)
-        self.base, self.head = make_states(current, deployed, cluster.managed_namespaces)
+        self.declared = head
+        deployed = _apply_effects(head, all_changes)
+        self.base, self.head = make_states(base, deployed, cluster.managed_namespaces)
 
     def is_changed(self, resource: ClusterObject) -> bool:
         """Return whether the deployer creates, updates or deletes the object."""

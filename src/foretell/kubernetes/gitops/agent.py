@@ -24,7 +24,7 @@ from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.engine.coverage.file_types import has_deployment_input
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
+from foretell.kubernetes.agent.base import BASE_ERROR_PREFIX, UNAFFECTED, KubernetesAgent
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.gitops.cascade import Cascade, follow_cascade
 from foretell.kubernetes.gitops.checkout import diagnose_revision, find_checkout, is_in_pull_request
@@ -134,7 +134,7 @@ class SourceAgent(KubernetesAgent[C]):
     async def add_deployed(
         self, pairs: SourcePairs, sides: ConfiguredSides[C], context: RenderContext
     ) -> SourcePairs | None:
-        """Hook for a plan without a current side: add the live state, or return None."""
+        """Hook for a plan without a base: add the live state, or return None."""
         return None
 
     def add_diagnostics(self, diff: Done, root: Render) -> Done:
@@ -195,7 +195,7 @@ class SourceAgent(KubernetesAgent[C]):
             placeholders=sides.placeholders,
             outside_git=sides.outside_git,
             changes=finder.changes if finder else None,
-            unknown_current_hint=self.unknown_current_hint,
+            unknown_base_hint=self.unknown_current_hint,
         )
         diff = await self._compare_without_left_out(target, pairs, cascade, diagnostics)
         diff = replace(diff, compared=_list_commits(opened))
@@ -327,7 +327,7 @@ class SourceAgent(KubernetesAgent[C]):
         return compared
 
     async def _open_sides(self, sides: ConfiguredSides[C]) -> Sides[OpenSide]:
-        with mask_errors(prefix=CURRENT_ERROR_PREFIX):
+        with mask_errors(prefix=BASE_ERROR_PREFIX):
             base = await self.open_side(sides.base) if sides.base else None
         with mask_errors():
             head = await self.open_side(sides.head) if sides.head else None
@@ -410,7 +410,7 @@ def _raise_error_of_root(root: SourcePair, sides: ConfiguredSides[C]) -> None:
     """
     # A pull request may repair its target branch.
     base = None if sides.base_or_head.raw.is_merge_base else root.base
-    for render, prefix in ((root.head, ""), (base, CURRENT_ERROR_PREFIX)):
+    for render, prefix in ((root.head, ""), (base, BASE_ERROR_PREFIX)):
         for problem in render.problems if render else ():
             if isinstance(problem.cause, RaisedError) and problem.is_error:
                 with mask_errors(prefix=prefix):

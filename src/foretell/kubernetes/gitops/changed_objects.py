@@ -111,7 +111,7 @@ class ChangedObjects:
         in_head = self._new.get(key, [])
         if not (old or in_head):
             return Prediction(Effect.NONE)
-        latest = (in_head or old)[-1]
+        definition = (in_head or old)[-1]
 
         # A CRD that moves from `templates/` to `crds/` leaves its Helm release, as if removed.
         templated_by = {obj.deployers for obj in old if not obj.is_in_crds}
@@ -119,7 +119,9 @@ class ChangedObjects:
 
         old_claims = state.list_claims(old)
         new_claims = state.list_claims(new)
-        deleted_scope = find_scope(state.deleted_scopes.get(latest.cluster, ()), latest.identity)
+        deleted_scope = find_scope(
+            state.deleted_scopes.get(definition.cluster, ()), definition.identity
+        )
         is_uninstalled = any(
             claim.deployer.is_deleted or claim.deployer.is_reinstalled for claim in old_claims
         )
@@ -132,7 +134,7 @@ class ChangedObjects:
         is_ignored = False
         if old_value and new_value and is_changed:
             rules = new_claims[-1].deployer.head_or_base.deployer_rules
-            pair = Pair(latest.identity, old_value, new_value)
+            pair = Pair(definition.identity, old_value, new_value)
             compared = remove_ignored_fields(pair, rules, jq_filters={})
             is_ignored = is_equal(compared.old, compared.new)
 

@@ -37,8 +37,8 @@ async def find_checkout(
             checkouts.find_version, config.path, url, revision, side=raw, context=context
         )
         # The side's role is in the cache key, because it can change which commit is chosen.
-        is_proposed = raw is context.proposed
-        role = (is_proposed, raw.is_merge_base)
+        is_head = raw is context.proposed
+        role = (is_head, raw.is_merge_base)
         location_key = repr((url, raw.agent_config.get("revision"), raw.version, role))
     else:
         find = partial(

@@ -1,6 +1,6 @@
 """The `helm` agent, which plans one release of a chart. See docs/guides/helm.md.
 
-If the current side is unknown and the config has a kubeconfig, the live release takes its place.
+If the base is unknown and the config has a kubeconfig, the live release takes its place.
 Unlike the other agents, it also shows a diff of the merged values, and doesn't follow Flux or Argo
 CD objects.
 
@@ -14,7 +14,7 @@ from datetime import timedelta
 from foretell.engine.agent.errors import RendererError, mask_errors
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.kubernetes.agent.base import CURRENT_ERROR_PREFIX
+from foretell.kubernetes.agent.base import BASE_ERROR_PREFIX
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.deployers.releases import HELM, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide, SourceAgent
@@ -182,13 +182,13 @@ class HelmAgent(SourceAgent[HelmConfig]):
     async def add_deployed(
         self, pairs: SourcePairs, sides: ConfiguredSides[HelmConfig], context: RenderContext
     ) -> SourcePairs | None:
-        """Add the live release as the current side, if the config has a kubeconfig."""
+        """Add the live release as the base, if the config has a kubeconfig."""
         side = sides.head_or_base
         pair = pairs.root
         if side.config.kubeconfig is None or pair.head is None:
             return None
 
-        with mask_errors(prefix=CURRENT_ERROR_PREFIX):
+        with mask_errors(prefix=BASE_ERROR_PREFIX):
             binary = await get_helm(self.tools)
             network = Network.from_settings(self.tools.settings)
             live = await read_live_release(binary, _choose_release_name(side), side.config, network)
@@ -232,9 +232,9 @@ def _choose_release_name(side: ConfiguredSide[HelmConfig]) -> str:
 
 
 async def _pair_with_live_release(
-    proposed: Render, live: LiveRelease, side: ConfiguredSide[HelmConfig], context: RenderContext
+    head: Render, live: LiveRelease, side: ConfiguredSide[HelmConfig], context: RenderContext
 ) -> SourcePair:
-    """Return a pair of the live release, with its secrets masked, and the proposed render.
+    """Return a pair of the live release, with its secrets masked, and the head's render.
 
     The two differ even if nothing changes. A live release never lists the objects of `crds/`: see
     `renderResources` in pkg/action/action.go (Helm 3.19.0). And it was rendered with the real
@@ -246,27 +246,27 @@ async def _pair_with_live_release(
     #     second render   checksum: sha256(another placeholder)
     # The diff treats a field that differs between the two renders as random, which hides the false
     # change. But if the secrets have changed, the checksum really changes, and must be shown.
-    second_render = proposed.second_render
+    second_render = head.second_render
     if has_same_secrets(live.values, side.config.values, side.placeholders):
-        second_render = await _render_with_other_placeholders(proposed.source, side, context)
+        second_render = await _render_with_other_placeholders(head.source, side, context)
 
-    crds = {manifest.key for manifest in proposed.objects if manifest.is_in_crds}
-    proposed = replace(
-        proposed,
-        objects=[manifest for manifest in proposed.objects if manifest.key not in crds],
+    crds = {manifest.key for manifest in head.objects if manifest.is_in_crds}
+    head = replace(
+        head,
+        objects=[manifest for manifest in head.objects if manifest.key not in crds],
         second_render=[manifest for manifest in second_render if manifest.key not in crds],
     )
     if live.note:
-        proposed = replace(proposed, notes=(*proposed.notes, Diagnostic(Reason.NOTE, live.note)))
+        head = replace(head, notes=(*head.notes, Diagnostic(Reason.NOTE, live.note)))
 
     masked_text = await context.tools.isolation.run(
-        mask_live_secrets, live.text, join_documents(proposed.objects), side.placeholders
+        mask_live_secrets, live.text, join_documents(head.objects), side.placeholders
     )
     live_source = ObjectSource(
-        deployer=None, spec=DeploySpec((), side.config.namespace), rules=proposed.source.rules
+        deployer=None, spec=DeploySpec((), side.config.namespace), rules=head.source.rules
     )
-    current = await _parse_render(context, live_source, masked_text)
-    return SourcePair(base=replace(current, values=(live.values,)), head=proposed)
+    base = await _parse_render(context, live_source, masked_text)
+    return SourcePair(base=replace(base, values=(live.values,)), head=head)
 
 
 async def _render_with_other_placeholders(

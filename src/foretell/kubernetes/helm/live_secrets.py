@@ -30,20 +30,20 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
     isn't valid YAML.
     """
     try:
-        proposed = {_get_kind_and_name(manifest): manifest for manifest in _parse_objects(rendered)}
+        head = {_get_kind_and_name(manifest): manifest for manifest in _parse_objects(rendered)}
     except InvalidRequest:
-        proposed = {}  # invalid YAML is reported later, when the objects are compared
+        head = {}  # invalid YAML is reported later, when the objects are compared
 
-    def find_proposed(manifest: dict[str, Any]) -> dict[str, Any] | None:
-        return proposed.get(_get_kind_and_name(manifest))
+    def find_in_head(manifest: dict[str, Any]) -> dict[str, Any] | None:
+        return head.get(_get_kind_and_name(manifest))
 
     # The placeholders must come first: a value that then equals the render needs no other name.
     objects = [
-        mask_deployed_secrets(manifest, find_proposed(manifest), placeholders)
+        mask_deployed_secrets(manifest, find_in_head(manifest), placeholders)
         for manifest in _parse_objects(live)
     ]
 
-    name_by_text = _name_differing_values(objects, proposed)
+    name_by_text = _name_differing_values(objects, head)
     secret_by_name = {
         name: MaskedSecret(text, other_placeholder="") for text, name in name_by_text.items()
     }
@@ -53,13 +53,13 @@ def mask_live_secrets(live: str, rendered: str, placeholders: Mapping[str, Maske
             masked = {key: name_by_text.get(text, text) for key, text in string_data.items()}
             return {**manifest, "stringData": masked}
         # Another object may repeat a Secret's value, for example in an environment variable.
-        return mask_deployed_secrets(manifest, find_proposed(manifest), secret_by_name)
+        return mask_deployed_secrets(manifest, find_in_head(manifest), secret_by_name)
 
     return "\n---\n".join(dump(mask(manifest)) for manifest in objects)
 
 
 def _name_differing_values(
-    objects: list[dict[str, Any]], proposed: Mapping[tuple[str, str], dict[str, Any]]
+    objects: list[dict[str, Any]], head: Mapping[tuple[str, str], dict[str, Any]]
 ) -> dict[str, str]:
     """Map each text in a live Secret that differs from the render to a name, `live-secret-N`.
 
@@ -68,22 +68,22 @@ def _name_differing_values(
     """
     names: dict[str, str] = {}
     for manifest in objects:
-        proposed_data = _get_secret_texts(proposed.get(_get_kind_and_name(manifest), {}))
+        head_data = _get_secret_texts(head.get(_get_kind_and_name(manifest), {}))
         for key, text in _get_secret_texts(manifest).items():
-            if text != proposed_data.get(key):
+            if text != head_data.get(key):
                 names.setdefault(text, f"live-secret-{len(names) + 1}")
     return names
 
 
 def has_same_secrets(
-    live_values: Any, proposed_values: Any, placeholders: Mapping[str, MaskedSecret]
+    live_values: Any, head_values: Any, placeholders: Mapping[str, MaskedSecret]
 ) -> bool:
-    """Return whether the proposed values have secrets, and the live release has the same ones.
+    """Return whether the head's values have secrets, and the live release has the same ones.
 
-    The live values contain the real secrets, and the proposed values contain placeholders.
+    The live values contain the real secrets, and the head's values contain placeholders.
     """
-    expected = _find_strings_with_placeholders(proposed_values, (), placeholders)
-    masked_live = mask_deployed_secrets(live_values, proposed_values, placeholders)
+    expected = _find_strings_with_placeholders(head_values, (), placeholders)
+    masked_live = mask_deployed_secrets(live_values, head_values, placeholders)
     deployed = _find_strings_with_placeholders(masked_live, (), placeholders)
     return bool(expected) and all(deployed.get(path) == text for path, text in expected.items())
 

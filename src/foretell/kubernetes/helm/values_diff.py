@@ -1,4 +1,4 @@
-"""Diff the current and proposed Helm values of a release, with secrets masked."""
+"""Diff a release's Helm values in the base and the head, with secrets masked."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ class ComparedValues:
     """The values of a release in both revisions, and the data needed to mask them.
 
     Attributes:
-        current: None if the release doesn't exist in that revision. Likewise for `proposed`.
+        base: None if the release doesn't exist in that revision. Likewise for `head`.
         manifests: The rendered objects of each revision.
         related: Other values that may contain secrets, such as the defaults of dependencies.
         secrets: Other strings to mask, such as the placeholders for secret references.
@@ -32,8 +32,8 @@ class ComparedValues:
         has_failed: A render has failed, so any value may be secret, and unchanged ones are omitted.
     """
 
-    current: Values | None
-    proposed: Values | None
+    base: Values | None
+    head: Values | None
     manifests: Sequence[str]
     related: Sequence[Values]
     secrets: Sequence[str]
@@ -44,19 +44,19 @@ class ComparedValues:
 def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: Key) -> KindResult:
     """Compare the values of both revisions, and mask those that the release uses as secrets."""
     secrets = Secrets(names, values.secrets)
-    secrets.set_inputs([values.current, values.proposed], values.outside_git)
+    secrets.set_inputs([values.base, values.head], values.outside_git)
     for manifest in values.manifests:
         collect_secrets(manifest, secrets)
     for document in values.related:
         secrets.collect(document)
     return compare_values(
-        values.current, values.proposed, secrets, hmac_key, omits_unchanged=values.has_failed
+        values.base, values.head, secrets, hmac_key, omits_unchanged=values.has_failed
     )
 
 
 def compare_values(
-    current: Values | None,
-    proposed: Values | None,
+    base: Values | None,
+    head: Values | None,
     secrets: Secrets,
     hmac_key: Key,
     *,
@@ -68,11 +68,11 @@ def compare_values(
     because it covers the unmasked values.
     """
     # Collect from both before masking either: a secret of one revision may appear in the other.
-    secrets.collect(current)
-    secrets.collect(proposed)
-    old = secrets.mask_manifest(current)
+    secrets.collect(base)
+    secrets.collect(head)
+    old = secrets.mask_manifest(base)
     new = annotate_changes(
-        secrets, current, proposed, masked_old=old, masked_new=secrets.mask_manifest(proposed)
+        secrets, base, head, masked_old=old, masked_new=secrets.mask_manifest(head)
     )
     if omits_unchanged:
         old, new = omit_unchanged_inputs(old, new, is_input=True)
@@ -88,16 +88,16 @@ def compare_values(
         kind=VALUES,
         current=old_text,
         proposed=new_text,
-        has_changes=_dump_values(current) != _dump_values(proposed),
-        content_hash=digest_with_key(SCHEME, hmac_key.secret, proposed),
+        has_changes=_dump_values(base) != _dump_values(head),
+        content_hash=digest_with_key(SCHEME, hmac_key.secret, head),
         plan_key_id=hmac_key.id,
         diff=diff.text,
         additions=diff.additions,
         deletions=diff.deletions,
         fields=fields,
         unmasked=Unmasked(
-            current=[] if current is None else [current],
-            proposed=[] if proposed is None else [proposed],
+            current=[] if base is None else [base],
+            proposed=[] if head is None else [head],
             secrets=secrets.list_values(),
         ),
     )

@@ -17,7 +17,7 @@ import pytest
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentError, AgentRejected
 from foretell.frozen import replace
-from foretell.kubernetes.agent.compare import UNKNOWN_CURRENT_NOTE
+from foretell.kubernetes.agent.compare import UNKNOWN_BASE_NOTE
 from foretell.kubernetes.gitops.helm_agent import HelmAgent
 from foretell.kubernetes.helm import chart_info
 from foretell.kubernetes.helm.fingerprint import fingerprint_chart
@@ -235,7 +235,7 @@ async def test_an_unknown_current_side_is_a_new_target(tools: AgentTools, charts
     changes = index_by_kind(outcome)["manifest"].resources
     assert {change.action for change in changes} == {Action.ADD}
     assert all("new target" in change.tags for change in changes)
-    assert UNKNOWN_CURRENT_NOTE in outcome.message
+    assert UNKNOWN_BASE_NOTE in outcome.message
 
 
 @HELM_4_ONLY

@@ -61,14 +61,14 @@ def render(
 
 
 def test_unchanged_chart_has_no_changes(render: Render) -> None:
-    result = compare(render(), render(), CompareOptions(current_second_render=render()))
+    result = compare(render(), render(), CompareOptions(base_second_render=render()))
     assert result.has_changes is False
     assert result.warnings == ("1 field differs on each render",)
 
 
 def test_changed_values_show_renames_and_mask_the_secret(render: Render) -> None:
     values = ("given=hunter2", "replicaCount=3")
-    options = CompareOptions(current_second_render=render(), proposed_second_render=render(*values))
+    options = CompareOptions(base_second_render=render(), head_second_render=render(*values))
     result = compare(render(), render(*values), options)
     tags = {(change.kind, change.action): change.tags for change in result.changes}
     assert tags.keys() == {

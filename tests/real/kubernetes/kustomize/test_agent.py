@@ -123,7 +123,7 @@ configMapGenerator: [{{name: app, files: [config/app.ini, other=app.env], envs: 
     settings = make_settings(kustomize=real_tool(tool), cache_dir=tmp_path / "cache")
     async with agent_tools(settings) as tools:
         done = await Planner(tools, tmp_path).kustomize(files, {})
-    assert done.results[0].proposed == compare("", expected).proposed
+    assert done.results[0].proposed == compare("", expected).head
 
 
 async def test_the_config_sets_values_for_each_target(planner: Planner) -> None:

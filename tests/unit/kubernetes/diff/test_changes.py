@@ -40,7 +40,7 @@ def test_quoting_key_order_and_folding_are_no_change() -> None:
     )
     result = compare(flow, block)
     assert not result.changes
-    assert result.current == result.proposed == compare(flow, block).current
+    assert result.base == result.head == compare(flow, block).base
 
 
 def test_number_instead_of_text_is_a_change() -> None:
@@ -393,7 +393,7 @@ def test_ignored_changes_are_counted(rule: IgnoreRule) -> None:
     result = diff([webhook("QQ==")], [webhook("QkI=")], ignore=(rule,))
     assert list_change_tags(result) == [(Action.NO_OP, ("suppressed",))]
     assert (result.suppressed, result.has_changes) == (1, False)
-    assert "QkI=" not in result.proposed
+    assert "QkI=" not in result.head
 
 
 def test_ignore_rule_suppresses_only_matching_fields() -> None:
@@ -447,7 +447,7 @@ def render_chart(password: str, checksum: str, replicas: int = 1) -> str:
 def test_random_values_are_no_change_and_have_a_tag() -> None:
     result = compare(
         *(render_chart("one", "h1"), render_chart("two", "h2")),
-        CompareOptions(current_second_render=render_chart("three", "h3")),
+        CompareOptions(base_second_render=render_chart("three", "h3")),
     )
     assert {change.kind: (change.action, change.tags) for change in result.changes} == {
         "Secret": (Action.NO_OP, ("non-deterministic: data.password",)),
@@ -465,7 +465,7 @@ def test_change_beside_a_random_value_is_shown() -> None:
     result = compare(
         render_chart("one", "h1"),
         render_chart("two", "h2", replicas=2),
-        CompareOptions(proposed_second_render=render_chart("three", "h3", replicas=2)),
+        CompareOptions(head_second_render=render_chart("three", "h3", replicas=2)),
     )
     modified = [change for change in result.changes if change.action is Action.MODIFY]
     assert [(item.kind, item.additions, item.deletions) for item in modified] == [
@@ -478,7 +478,7 @@ def test_second_render_may_have_several_files() -> None:
     def render(password: str) -> list[tuple[str | bytes, str]]:
         return [(stream(config_map("a", p=password)), "a"), (stream(config_map("b")), "b")]
 
-    result = compare(render("1"), render("2"), CompareOptions(proposed_second_render=render("3")))
+    result = compare(render("1"), render("2"), CompareOptions(head_second_render=render("3")))
     assert not result.has_changes
 
 

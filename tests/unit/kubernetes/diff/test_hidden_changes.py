@@ -11,8 +11,8 @@ from tests.support.kubernetes.manifests import deployment, secret
 
 def has_changes(base: list[Any], head: list[Any]) -> bool | None:
     options = CompareOptions(
-        current_second_render=json.dumps(base[1]) if base[1:] else None,
-        proposed_second_render=json.dumps(head[1]),
+        base_second_render=json.dumps(base[1]) if base[1:] else None,
+        head_second_render=json.dumps(head[1]),
     )
     return compare(json.dumps(base[0]), json.dumps(head[0]), options).has_changes
 

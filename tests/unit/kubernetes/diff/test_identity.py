@@ -120,8 +120,8 @@ def test_warns_if_only_one_side_names_the_namespace() -> None:
 def test_objects_without_namespace_move_with_their_release() -> None:
     bare = config_map("c", **BODY)
     bare["metadata"] = {"name": "c"}
-    options = {"current_second_render": stream(bare), "proposed_second_render": stream(bare)}
-    result = diff([bare], [bare], default_namespace="b", current_namespace="a", **options)
+    options = {"base_second_render": stream(bare), "head_second_render": stream(bare)}
+    result = diff([bare], [bare], default_namespace="b", base_namespace="a", **options)
     assert [(str(change.action), change.namespace, change.tags) for change in result.changes] == [
         ("delete", "a", ("moved to namespace b",)),
         ("add", "b", ("moved from namespace a",)),
@@ -324,8 +324,8 @@ def compare_renders(
 ) -> Comparison:
     """Render and compare both sides. `rerendered` names the sides with a second render."""
     options = CompareOptions(
-        current_second_render=stream(*before()) if rerendered in ("both", "current") else None,
-        proposed_second_render=stream(*after()) if rerendered in ("both", "proposed") else None,
+        base_second_render=stream(*before()) if rerendered in ("both", "current") else None,
+        head_second_render=stream(*after()) if rerendered in ("both", "proposed") else None,
     )
     return compare(stream(*before()), stream(*after()), options)
 
@@ -375,7 +375,7 @@ def test_change_of_an_object_with_a_random_name_is_shown(make_name: NameGenerato
 
 def test_short_random_part_that_is_equal_in_two_renders_by_chance_is_no_change() -> None:
     renders = [stream(pod(f"web-{number}")) for number in (42, 42, 7, 93)]
-    options = CompareOptions(current_second_render=renders[1], proposed_second_render=renders[3])
+    options = CompareOptions(base_second_render=renders[1], head_second_render=renders[3])
     assert compare(renders[0], renders[2], options).has_changes is False
 
 
@@ -411,14 +411,14 @@ def test_time_in_a_name_is_no_change() -> None:
         stream(pod(f"web-{time}"))
         for time in ("20261130-235959", "20261201-081500", "20261201-081501")
     )
-    assert compare(live, first, CompareOptions(proposed_second_render=second)).has_changes is False
+    assert compare(live, first, CompareOptions(head_second_render=second)).has_changes is False
 
 
 def test_object_that_only_some_renders_have_is_neither_added_nor_deleted() -> None:
     both, only_a = stream(config_map("a"), config_map("b")), stream(config_map("a"))
     for before, after, options in (
-        (both, only_a, CompareOptions(current_second_render=only_a)),
-        (only_a, both, CompareOptions(proposed_second_render=only_a)),
+        (both, only_a, CompareOptions(base_second_render=only_a)),
+        (only_a, both, CompareOptions(head_second_render=only_a)),
     ):
         result = compare(before, after, options)
         assert (
@@ -433,7 +433,7 @@ def test_object_that_only_some_renders_have_is_neither_added_nor_deleted() -> No
         assert result.warnings == (
             "it is unknown whether ConfigMap/n/b changes: it is missing from some renders",
         )
-    options = CompareOptions(current_second_render=both, proposed_second_render=both)
+    options = CompareOptions(base_second_render=both, head_second_render=both)
     assert compare(only_a, both, options).has_changes is False
 
 
@@ -533,8 +533,8 @@ def test_random_names_are_numbered() -> None:
 
     def list_modified(last: str) -> list[str]:
         options = CompareOptions(
-            current_second_render=render("d1x2y", "e3z4w", "f5v6u"),
-            proposed_second_render=render("k1x2y", "i3z4w", "h5v6u", last=last),
+            base_second_render=render("d1x2y", "e3z4w", "f5v6u"),
+            head_second_render=render("k1x2y", "i3z4w", "h5v6u", last=last),
         )
         after = render("x1x2y", "w3z4w", "q5v6u", last=last)
         result = compare(render("c1x2y", "a3z4w", "b5v6u"), after, options)
@@ -557,17 +557,17 @@ def test_a_change_beside_a_random_word_of_the_same_text_shows(
 ) -> None:
     text = "token=%s\nmode: %s\nsince: Thu 17 Dec %s\n"
     options = CompareOptions(
-        current_second_render=(
+        base_second_render=(
             config_yaml(text % ("Zp0vT3xL", "slow", "10:00:01"))
             if is_before_rendered_again
             else None
         ),
-        proposed_second_render=config_yaml(text % ("uE7cY2nA", mode, "10:00:02")),
+        head_second_render=config_yaml(text % ("uE7cY2nA", mode, "10:00:02")),
     )
     before = config_yaml((text % ("k2Jf81mQ", "slow", "10:00:00")).replace("Thu 17", "Wed 16"))
     result = compare(before, config_yaml(text % ("9wHs5bRd", mode, "10:00:01")), options)
     assert result.has_changes is has_changes
-    assert "k2Jf81mQ" not in result.current
+    assert "k2Jf81mQ" not in result.base
 
 
 @pytest.mark.parametrize(
@@ -590,13 +590,13 @@ def test_a_change_that_a_placeholder_covers_is_unknown(
 
     for template, has_changes in ((before, False), (after, None)):
         options = CompareOptions(
-            current_second_render=render(before, "Zp0vT3xL", "18:19:59"),
-            proposed_second_render=render(template, "uE7cY2nA", "18:20:01"),
+            base_second_render=render(before, "Zp0vT3xL", "18:19:59"),
+            head_second_render=render(template, "uE7cY2nA", "18:20:01"),
         )
         renders = render(before, "k2Jf81mQ", "18:19:58"), render(template, "9wHs5bRd", "18:20:00")
         result = compare(*renders, options)
         assert result.has_changes is has_changes
-        assert_absent("9wHs5bRd", repr((result.proposed, result.diff, result.warnings)))
+        assert_absent("9wHs5bRd", repr((result.head, result.diff, result.warnings)))
     assert "has a random part in data.a" in result.warnings[0]
 
 
@@ -607,7 +607,7 @@ def test_equal_lines_of_random_certificates_are_no_change() -> None:
         )
 
     options = CompareOptions(
-        current_second_render=certificate("B", "X"), proposed_second_render=certificate("D", "Y")
+        base_second_render=certificate("B", "X"), head_second_render=certificate("D", "Y")
     )
     assert compare(certificate("A", "X"), certificate("C", "Y"), options).has_changes is False
 
@@ -618,19 +618,19 @@ def test_a_change_beside_a_random_word_of_a_secret_shows(mode: str, has_changes:
         return stream(secret(stringData={"app.ini": f"token = {random}\nmode = {mode}\n"}))
 
     options = CompareOptions(
-        current_second_render=render("Zp0vT3xL", "slow"),
-        proposed_second_render=render("uE7cY2nA", mode),
+        base_second_render=render("Zp0vT3xL", "slow"),
+        head_second_render=render("uE7cY2nA", mode),
     )
     result = compare(render("k2Jf81mQ", "slow"), render("9wHs5bRd", mode), options)
     assert result.has_changes is has_changes
-    assert "app.ini: (sensitive value" in result.proposed
+    assert "app.ini: (sensitive value" in result.head
 
 
 @pytest.mark.parametrize(("zone", "has_changes"), [("west", False), ("north", True)])
 def test_a_random_order_of_words_is_no_change(zone: str, has_changes: bool) -> None:
     before, after = config_yaml("east,south,west"), config_yaml(f"south,{zone},east")
     options = CompareOptions(
-        current_second_render=config_yaml("west,east,south"), proposed_second_render=after
+        base_second_render=config_yaml("west,east,south"), head_second_render=after
     )
     assert compare(before, after, options).has_changes is has_changes
 
@@ -645,27 +645,27 @@ def test_a_random_order_of_entries_does_not_hide_swapped_words(entry: str, separ
 
     before, before_again = render_in_both_orders("admin", "viewer")
     after, after_again = render_in_both_orders("viewer", "admin")
-    options = CompareOptions(current_second_render=before_again, proposed_second_render=after_again)
+    options = CompareOptions(base_second_render=before_again, head_second_render=after_again)
     assert compare(before, after, options).has_changes is not False
 
 
 def test_random_punctuation_is_no_change() -> None:
     options = CompareOptions(
-        current_second_render=config_yaml("x;'a7\"k"),
-        proposed_second_render=config_yaml(" 'p\"&0f"),
+        base_second_render=config_yaml("x;'a7\"k"),
+        head_second_render=config_yaml(" 'p\"&0f"),
     )
     assert compare(config_yaml(";k2 Jf&"), config_yaml("'9\"wHs5"), options).has_changes is False
 
 
 def test_random_keys_are_no_change_but_their_removal_is() -> None:
     options = CompareOptions(
-        current_second_render=config_yaml("1", "k-9wHs5b"),
-        proposed_second_render=config_yaml("1", "k-uE7cY2"),
+        base_second_render=config_yaml("1", "k-9wHs5b"),
+        head_second_render=config_yaml("1", "k-uE7cY2"),
     )
     before, after = config_yaml("1", "k-Zp0vT3"), config_yaml("1", "k-k2Jf81")
     assert compare(before, after, options).has_changes is False
     without_key = config_yaml("1", "other")
-    removed = compare(before, without_key, replace(options, proposed_second_render=without_key))
+    removed = compare(before, without_key, replace(options, head_second_render=without_key))
     assert removed.has_changes is True
 
 
@@ -675,10 +675,10 @@ def test_a_copy_of_a_secret_stays_masked_beside_a_random_word() -> None:
         return f"{stream(secret(stringData={'a': value}))}---\n{config_yaml(f'login {value} now')}"
 
     options = CompareOptions(
-        current_second_render=render("Zp0vT3xL"), proposed_second_render=render("uE7cY2nA")
+        base_second_render=render("Zp0vT3xL"), head_second_render=render("uE7cY2nA")
     )
     result = compare(render("k2Jf81mQ"), render("9wHs5bRd").replace("now", "soon"), options)
-    assert_absent("Birch-Saddle", result.current + result.proposed + result.diff)
+    assert_absent("Birch-Saddle", result.base + result.head + result.diff)
 
 
 def test_generated_names_are_matched_by_content_even_if_most_of_it_changes() -> None:

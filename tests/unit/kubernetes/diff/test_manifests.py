@@ -215,7 +215,7 @@ def test_boolean_name_in_a_list_equals_the_quoted_name() -> None:
 def test_boolean_name_is_quoted_in_the_output() -> None:
     result = compare(OBJECT % ("n", 1), OBJECT % ("n", 1))
     assert result.changes == ()
-    assert 'namespace: "n"' in result.current
+    assert 'namespace: "n"' in result.base
 
 
 def test_many_boolean_names_are_one_warning_per_side() -> None:

@@ -68,7 +68,7 @@ def render_twice(*texts: str, password: str = CANARY, key: str = "image") -> Any
         stream(secret(stringData={"password": password}), pod(containers=[{key: text}]))
         for text in texts
     )
-    result = compare("", first, CompareOptions(proposed_second_render=second))
+    result = compare("", first, CompareOptions(head_second_render=second))
     assert result.unmasked
     (manifest,) = (item for item in result.unmasked.proposed if item["kind"] == "Deployment")
     value = manifest["spec"]["template"]["spec"]["containers"][0][key]

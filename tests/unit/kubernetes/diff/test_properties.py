@@ -59,7 +59,7 @@ def test_order_and_quoting_are_no_change(render: list[dict[str, Any]], random: A
     random.shuffle(shuffled)
     result = compare(stream(*render), "---\n".join(dump(item) for item in shuffled))
     assert result.changes == ()
-    assert result.current == result.proposed
+    assert result.base == result.head
 
 
 @given(RENDERS, RENDERS)
@@ -67,7 +67,7 @@ def test_every_difference_is_a_change_and_no_secret_leaks(
     before: list[dict[str, Any]], after: list[dict[str, Any]]
 ) -> None:
     result = compare(stream(*before), stream(*after))
-    assert bool(result.changes) == (result.current != result.proposed)
+    assert bool(result.changes) == (result.base != result.head)
     assert CANARY not in repr(result)
     assert ENCODED not in repr(result)
 
@@ -96,7 +96,7 @@ def test_swapped_sides_swap_added_and_deleted_objects(
 @given(RENDERS)
 def test_masked_output_can_be_compared_again(render: list[dict[str, Any]]) -> None:
     result = compare("", stream(*render))
-    assert compare("", result.proposed).proposed == result.proposed
+    assert compare("", result.head).head == result.head
     assert count_changes(result.changes).add == len(render)
 
 

@@ -131,7 +131,7 @@ def test_malformed_secret_is_masked(fields: dict[str, Any], wrapper: str) -> Non
         diff([], [value]),
         diff([value], [value]),
     ):
-        assert "(sensitive value)" in result.current + result.proposed
+        assert "(sensitive value)" in result.base + result.head
         assert not [canary for canary in CANARIES if canary in repr(result)]
 
 
@@ -153,7 +153,7 @@ def test_an_annotation_that_repeats_a_value_is_masked() -> None:
     value["metadata"]["annotations"] = {"a": "was s3cr3t", "b": "x czNjcjN0", "c": "harmless"}
     result = diff([], [value])
     assert not [canary for canary in CANARIES if canary in repr(result)]
-    assert "c: harmless" in result.proposed
+    assert "c: harmless" in result.head
 
 
 @pytest.mark.parametrize("field", ["annotations", "labels"])
@@ -163,7 +163,7 @@ def test_metadata_that_repeats_a_value_is_masked(field: str) -> None:
     new["metadata"][field] = {"a": "s3cr3t", "b": "hunter-2", "c": "harmless"}
     result = diff([old], [new])
     assert not [canary for canary in CANARIES if canary in repr(result)]
-    assert "c: harmless" in result.proposed
+    assert "c: harmless" in result.head
 
 
 @pytest.mark.parametrize("kind", ["SecretList", "secretlist"])
@@ -197,7 +197,7 @@ def test_values_in_the_metadata_of_a_secret_are_masked(field: str) -> None:
     value = secret()
     value["metadata"][field] = ["s3cr3t"] if field == "annotations" else {"p": "s3cr3t"}
     result = diff([], [value])
-    assert "name: s" in result.proposed
+    assert "name: s" in result.head
     assert not [canary for canary in CANARIES if canary in repr(result)]
 
 
@@ -222,7 +222,7 @@ def test_renamed_secret_is_compared_by_its_values() -> None:
 
 def test_random_value_of_a_secret_is_masked() -> None:
     first, second = (stream(secret(stringData={"p": text})) for text in ("s3cr3t", "hunter"))
-    result = compare(first, second, CompareOptions(proposed_second_render=first))
+    result = compare(first, second, CompareOptions(head_second_render=first))
     assert not result.has_changes
     assert not [canary for canary in CANARIES if canary in repr(result)]
 
@@ -257,17 +257,17 @@ def test_values_are_masked_by_name_unless_the_name_is_shown() -> None:
     )
     assert len(masked.changes) == 2
     assert not [canary for canary in CANARIES if canary in repr(masked)]
-    assert "host: h" in masked.proposed
+    assert "host: h" in masked.head
     readable = compare(
         render("s3cr3t"), render("hunter"), secrets=Secrets(SecretNames(show=("*PassWord",)))
     )
-    assert "db_password: hunter" in readable.proposed
+    assert "db_password: hunter" in readable.head
     assert not compare(render("s3cr3t"), render("s3cr3t")).changes
 
 
 def test_masked_text_is_valid_yaml() -> None:
     result = diff([secret(data={"p": "QQ=="})], [secret(data={"p": "Qg=="}), deployment()])
-    documents = load_documents(result.proposed, source="proposed")
+    documents = load_documents(result.head, source="proposed")
     assert [document.value["kind"] for document in documents] == ["Secret", "Deployment"]
 
 
@@ -289,7 +289,7 @@ def test_copy_of_a_value_is_masked_in_other_objects(copy: str) -> None:
     result = diff([], rendered)
     assert_absent("s3cr3t", repr(result))
     assert base64.b64encode(b"s3cr3t").decode()[:7] not in repr(result)
-    assert "other: seen" in result.proposed
+    assert "other: seen" in result.head
     assert result.warnings == (
         "a value in ConfigMap/n/c looks like a secret, so this report masks it. Keep real "
         "secrets in a Secret",
@@ -317,7 +317,7 @@ def test_copy_of_a_password_from_a_file_in_a_secret_is_masked(content: str) -> N
     rendered = [secret(stringData={"f": content}), config_map("c", k="x 0th3r-s3cr3t y")]
     result = diff([], rendered)
     assert_absent("s3cr3t", repr(result))
-    assert "k: x *** y" in result.proposed
+    assert "k: x *** y" in result.head
 
 
 def test_copy_of_a_value_from_a_malformed_secret_is_masked() -> None:
@@ -370,7 +370,7 @@ def test_common_text_is_readable_though_a_secret_has_it(key: str, value: str) ->
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web-7f3b9"}}
     rendered = [secret(stringData={key: value}), config_map("c", k=f"a {value} b"), service]
     result = diff([], rendered)
-    assert value.partition("\n")[0] in result.proposed
+    assert value.partition("\n")[0] in result.head
     assert result.warnings == ()
 
 
@@ -387,7 +387,7 @@ def test_name_of_a_key_does_not_make_its_value_public(key: str) -> None:
 
     result = diff(render("9f8e7d6c5b4a"), render("0a1b2c3d4e5f"))
     assert not [token for token in ("9f8e7d6c5b4a", "0a1b2c3d4e5f") if token in repr(result)]
-    assert 'value: "5432"' in result.proposed
+    assert 'value: "5432"' in result.head
 
 
 def test_password_in_a_url_is_masked() -> None:
@@ -399,7 +399,7 @@ def test_password_in_a_url_is_masked() -> None:
 
 def test_password_may_begin_like_a_variable() -> None:
     result = diff([], [config_map("c", k="https://shop:$ecret{1}@host/v2")])
-    assert "  k: https://***@host/v2\n" in result.proposed
+    assert "  k: https://***@host/v2\n" in result.head
 
 
 @pytest.mark.parametrize(
@@ -409,7 +409,7 @@ def test_password_may_begin_like_a_variable() -> None:
 )  # fmt: skip
 def test_url_with_a_reference_to_its_password_is_readable(text: str) -> None:
     result = diff([], [config_map("c", k=text)])
-    assert text in result.proposed
+    assert text in result.head
 
 
 KEY = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEE\n-----END EC PRIVATE KEY-----\n"
@@ -418,7 +418,7 @@ KEY = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEE\n-----END EC PRIVATE KEY-----\n"
 def test_private_key_is_masked() -> None:
     result = diff([config_map("c", pem=f"# the key\n{KEY}")], [])
     assert "MHcCAQEE" not in repr(result)
-    assert "# the key" in result.current
+    assert "# the key" in result.base
 
 
 @pytest.mark.parametrize(
@@ -445,7 +445,7 @@ def test_secret_in_a_text_is_masked_though_a_repeated_key_replaces_it() -> None:
 def test_text_about_secrets_is_readable() -> None:
     rule = "rules:\n- kind: Secret\n  name: tls\n  jsonPointers: [/data]\ndata: {}\n"
     result = diff([], [config_map("c", rule=rule)])
-    assert "name: tls" in result.proposed
+    assert "name: tls" in result.head
 
 
 def test_reference_to_a_secret_is_readable() -> None:
@@ -491,7 +491,7 @@ def test_settings_about_secrets_in_the_values_of_a_chart_are_readable() -> None:
     release = {"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease",
                "metadata": {"name": "x"}, "spec": {"values": values}}  # fmt: skip
     result = diff([], [release])
-    assert "sensitive" not in result.proposed
+    assert "sensitive" not in result.head
     assert result.warnings == ()
 
 

@@ -22,7 +22,7 @@ def list_specs(comparison: Comparison) -> list[Any]:
     ids=["value", "key", "new object", "only in one render"],
 )
 def test_rules_get_each_render_of_a_random_object(current: str, first: str, second: str) -> None:
-    options = CompareOptions(current_second_render=current, proposed_second_render=second)
+    options = CompareOptions(base_second_render=current, head_second_render=second)
     comparison = compare(current, first, options)
     assert comparison.has_changes is not False
     assert {"hostNetwork": True} in list_specs(comparison)
@@ -37,20 +37,20 @@ def test_a_value_that_was_random_before_makes_no_variant() -> None:
     values = ("kqwhfzra", "pxmtbvue", "gdyolcns", "wrjzaqik", "tnvbhxem", "sfucpyld")
     first, second, *others = (POD % f"{{hostname: {value}}}" for value in values)
     options = CompareOptions(
-        current_second_render=others[0],
-        proposed_second_render=others[1],
-        current_variants=others[2],
-        proposed_variants=others[3],
+        base_second_render=others[0],
+        head_second_render=others[1],
+        base_variants=others[2],
+        head_variants=others[3],
     )
     assert not list_specs(compare(first, second, options))
 
 
 def test_rules_get_a_variant_that_moves_to_another_namespace() -> None:
     options = CompareOptions(
-        current_namespace="old",
+        base_namespace="old",
         default_namespace="new",
-        current_variants=BAD,
-        proposed_variants=BAD,
+        base_variants=BAD,
+        head_variants=BAD,
     )
 
     assert list_specs(compare(GOOD, GOOD, options)) == [{"hostNetwork": True}]
@@ -59,8 +59,8 @@ def test_rules_get_a_variant_that_moves_to_another_namespace() -> None:
 @pytest.mark.parametrize(("item", "has_changes"), [("safe", False), ("unsafe", None)])
 def test_a_list_of_random_length_hides_no_edit(item: str, has_changes: bool | None) -> None:
     options = CompareOptions(
-        current_second_render=POD % "{args: [safe, kqwh]}",
-        proposed_second_render=POD % f"{{args: [{item}, pxmt]}}",
+        base_second_render=POD % "{args: [safe, kqwh]}",
+        head_second_render=POD % f"{{args: [{item}, pxmt]}}",
     )
     comparison = compare(POD % "{args: [safe]}", POD % f"{{args: [{item}]}}", options)
     assert comparison.has_changes is has_changes

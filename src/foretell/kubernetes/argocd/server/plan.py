@@ -156,8 +156,8 @@ class ApplicationPlanner:
     async def compare_with_merge_base(
         self,
         context: DispatchContext,
-        base: ApplicationSide,
-        head: ApplicationSide,
+        merge_base: ApplicationSide,
+        proposed: ApplicationSide,
         server: ArgoCdServer,
     ) -> Done | None:
         """Compare the manifests of a pull request's head with those of its merge base.
@@ -165,27 +165,27 @@ class ApplicationPlanner:
         Neither commit has to be deployed, so both are rendered like a proposed side. Returns None
         if the Application itself differs between the two.
         """
-        if not differ_only_in_revisions(base.application, head.application):
+        if not differ_only_in_revisions(merge_base.application, proposed.application):
             return None
-        if base.application.pinned_sources == head.application.pinned_sources:
+        if merge_base.application.pinned_sources == proposed.application.pinned_sources:
             return EQUAL_CONFIG
 
         with translate_errors():
-            head_target = await find_target(context, head, server, self._tools)
-            base_target = replace(head_target, side=base)
-            current = make_current_query(head_target)
+            proposed_target = await find_target(context, proposed, server, self._tools)
+            merge_base_target = replace(proposed_target, side=merge_base)
+            current_query = make_current_query(proposed_target)
             detect_type = self._renderer.detect_type
-            base_query = await make_proposed_query(
-                base_target, current, detect_type, RenderPurpose.MERGE_BASE
+            merge_base_query = await make_proposed_query(
+                merge_base_target, current_query, detect_type, RenderPurpose.MERGE_BASE
             )
-            head_query = await make_proposed_query(head_target, current, detect_type)
+            proposed_query = await make_proposed_query(proposed_target, current_query, detect_type)
 
-        base_render, head_render = await await_both_sides(
-            self._render_proposed(base_target, base_query),
-            self._render_proposed(head_target, head_query),
+        merge_base_render, proposed_render = await await_both_sides(
+            self._render_proposed(merge_base_target, merge_base_query),
+            self._render_proposed(proposed_target, proposed_query),
         )
-        diff_config = replace(_make_diff_config(head_target), has_findings=False)
-        diff = await compare_manifests(self._tools, base_render, head_render, diff_config)
+        diff_config = replace(_make_diff_config(proposed_target), has_findings=False)
+        diff = await compare_manifests(self._tools, merge_base_render, proposed_render, diff_config)
         return Done((diff.result,), diagnostics=diff.diagnostics)
 
     async def _render_current(

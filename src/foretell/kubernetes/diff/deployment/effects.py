@@ -230,18 +230,18 @@ def _decide_prune(claim: Claim, live: KubeObject, helm_move: Effect | None) -> P
     """Return the effect on an object that its deployer no longer renders."""
     deployer = claim.deployer
     # The deployer may prune before its new settings arrive, so both must protect the object.
-    earliest = claim.read_rules(deployer.earliest_rules, live)
-    latest = claim.read_rules(deployer.rules, live)
-    if earliest.no_prune and latest.no_prune and helm_move is not Effect.DELETED:
-        is_inherited = latest.no_prune == deployer.rules.no_prune
+    old_rules = claim.read_rules(deployer.rules_before_update, live)
+    new_rules = claim.read_rules(deployer.rules, live)
+    if old_rules.no_prune and new_rules.no_prune and helm_move is not Effect.DELETED:
+        is_inherited = new_rules.no_prune == deployer.rules.no_prune
         waits = is_inherited and deployer.rules.tool is DeployTool.ARGO_CD
-        return Prediction(Effect.KEPT, latest.no_prune, waits_for_prune=waits)
+        return Prediction(Effect.KEPT, new_rules.no_prune, waits_for_prune=waits)
     if deployer.blocker:
         return Prediction(Effect.NOT_APPLIED, deployer.blocker)
-    stops_pruning = latest.no_prune and not earliest.no_prune
+    stops_pruning = new_rules.no_prune and not old_rules.no_prune
     if stops_pruning:
         return Prediction(Effect.DELETED, "pruning may be turned off too late")
-    return Prediction(Effect.DELETED, latest.prune_delay or deployer.delay)
+    return Prediction(Effect.DELETED, new_rules.prune_delay or deployer.delay)
 
 
 def _is_created_again(case: ObjectCase) -> bool:

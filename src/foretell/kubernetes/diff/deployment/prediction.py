@@ -73,7 +73,7 @@ class _ComparedObject(Frozen):
 
 
 class Deployers:
-    """The deployers of one comparison, at the base (`current`) and the head (`proposed`).
+    """The deployers of one comparison, at the base and the head.
 
     `scopes` are the Namespaces and CRDs that other comparisons on the same cluster delete.
 
@@ -85,12 +85,12 @@ class Deployers:
 
     def __init__(
         self,
-        current: Sequence[ReleaseObjects] = (),
-        proposed: Sequence[ReleaseObjects] = (),
+        base: Sequence[ReleaseObjects] = (),
+        head: Sequence[ReleaseObjects] = (),
         scopes: Collection[DeletedScope] = (),
         jq_filters: JqFilters | None = None,
     ) -> None:
-        self._deployers = pair_deployers(current, proposed)
+        self._deployers = pair_deployers(base, head)
         self._scopes = scopes
         self._jq_filters = jq_filters or {}
         # These moves are within a Helm release: between its regular objects, hooks and `crds/`.

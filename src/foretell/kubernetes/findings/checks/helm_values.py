@@ -228,10 +228,10 @@ def _list_exponents(resource: ClusterObject) -> Iterator[tuple[FieldPath, str]]:
 def _pair_charts(cluster: Transition) -> Iterator[_ChartPair]:
     """Pair each proposed chart with the release's current chart of that name, changed or not."""
     for application in cluster.input.applications:
-        current = {release.deployer: release.charts for release in application.old_releases}
+        old_charts = {release.deployer: release.charts for release in application.old_releases}
         for release in application.new_releases:
             # If a release renders the same chart twice, the two are paired in order.
-            unpaired = list(current.get(release.deployer, ()))
+            unpaired = list(old_charts.get(release.deployer, ()))
             for new in release.charts:
                 old = next((chart for chart in unpaired if chart.name == new.name), None)
                 unpaired = [chart for chart in unpaired if chart is not old]

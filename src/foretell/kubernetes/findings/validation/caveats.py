@@ -30,13 +30,13 @@ def list_caveats(
     candidate: Candidate,
     cluster: Transition,
     *,
-    current_refusals: Sequence[ObjectRefusal],
+    base_refusals: Sequence[ObjectRefusal],
     is_cluster_newer: bool,
 ) -> Iterator[Text | str]:
     """Yield the caveats of a refusal. Their order only decides which one is shown: the first.
 
     Args:
-        current_refusals: The private server's refusals of objects that are already deployed.
+        base_refusals: The private server's refusals of objects that are already deployed.
     """
     resource = refusal.resource
     problem = refusal.problem
@@ -48,12 +48,12 @@ def list_caveats(
         # A strict deployer couldn't have applied a current version that has such a problem.
         is_tolerant = any(
             old.resource == candidate.old and old.problem.is_server_side_only and _is_enforced(old)
-            for old in current_refusals
+            for old in base_refusals
         )
         if is_tolerant or not _is_enforced(refusal):
             yield "The tool that deploys it may still apply it"
 
-    peer = next((old.resource for old in current_refusals if old.is_like(refusal)), None)
+    peer = next((old.resource for old in base_refusals if old.is_like(refusal)), None)
     if peer and peer != candidate.old:
         yield compose("The current {} has this problem too", peer)
     if is_cluster_newer and problem.reason in (UNKNOWN_FIELD, "unsupported value"):

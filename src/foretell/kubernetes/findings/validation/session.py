@@ -118,7 +118,7 @@ class _Session:
 
     async def run(self) -> DryRunResult:
         """Return the result, and leave the server either empty or marked as not reusable."""
-        await self._store_current_cluster()
+        await self._store_base_cluster()
         await self._enforce_definitions_and_limits()
         await self._enforce_policies()
         await self._apply(self._ordinary_kinds)
@@ -129,7 +129,7 @@ class _Session:
             await self._remove_all()
         return DryRunResult(self._server.version, self._failures, frozenset(self._stored))
 
-    async def _store_current_cluster(self) -> None:
+    async def _store_base_cluster(self) -> None:
         # Quotas come early, to count the objects. LimitRanges and policies come late, because a
         # current object may predate them, and violate them.
         await self._store(DEFINITIONS)

@@ -230,7 +230,7 @@ class _ResultReader:
                         refusal,
                         candidate,
                         self.cluster,
-                        current_refusals=self._current_refusals,
+                        base_refusals=self._base_refusals,
                         is_cluster_newer=self._version_skew is _Skew.CLUSTER_NEWER,
                     )
                     findings.append(self._report(refusal, candidate, caveat=next(caveats, None)))
@@ -281,7 +281,7 @@ class _ResultReader:
     def _is_preexisting(self, refusal: ObjectRefusal, candidate: Candidate) -> bool:
         return any(
             old.resource == candidate.old and old.field == refusal.field and old.is_like(refusal)
-            for old in self._current_refusals
+            for old in self._base_refusals
         )
 
     def _report(
@@ -306,7 +306,7 @@ class _ResultReader:
         return _Skew.CLUSTER_NEWER if cluster_minor > server_minor else _Skew.CLUSTER_OLDER
 
     @cached_property
-    def _current_refusals(self) -> list[ObjectRefusal]:
+    def _base_refusals(self) -> list[ObjectRefusal]:
         if self.baseline is None:
             return []
         return [

@@ -138,7 +138,7 @@ class ClusterComparer(Frozen):
             without_context=self.failed_sources.failed_input_titles,
             unrendered_inputs=self.failed_sources.unrendered_input_titles & application.titles,
             lacks_values=target.context.lacks_values,
-            unknown_current_hint=target.unknown_current_hint,
+            unknown_current_hint=target.unknown_base_hint,
         )
 
     def _make_manifests(

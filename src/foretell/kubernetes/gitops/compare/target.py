@@ -22,7 +22,7 @@ class ComparedTarget(Frozen):
         placeholders: The texts that the renderer got in place of secrets.
         outside_git: The renderer's inputs that don't come from git, or None if that is unknown.
         changes: The files that differ between the base and the head, or None if that is unknown.
-        unknown_current_hint: Advice for the warning that the deployed version is unknown.
+        unknown_base_hint: Advice for the warning that the deployed version is unknown.
     """
 
     context: DispatchContext
@@ -33,7 +33,7 @@ class ComparedTarget(Frozen):
     placeholders: frozenset[str]
     outside_git: NoRepr[tuple[str, ...] | None]
     changes: Changes | None
-    unknown_current_hint: str
+    unknown_base_hint: str
 
     def make_mask(self, secrets: Iterable[str]) -> Mask:
         return Secrets(get_name_patterns(self.context.compare), secrets).mask_text

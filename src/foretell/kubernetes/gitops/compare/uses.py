@@ -87,10 +87,9 @@ def list_idle_uses(target: ComparedTarget, pairs: SourcePairs) -> Iterator[Sourc
     These are the other branches and tags that deployers track, and the files that they exclude.
     """
     mask = target.make_mask(target.placeholders)
-    latest_renders = pairs.sides.head_or_base
+    renders = pairs.sides.head_or_base
     revisions = {
-        _find_other_revision(list_git_paths(render.source), target.config)
-        for render in latest_renders
+        _find_other_revision(list_git_paths(render.source), target.config) for render in renders
     }
     for revision in sorted(filter(None, revisions)):
         yield SourceUse(files=(), deployer="", revision=mask(revision))
@@ -154,8 +153,8 @@ def _find_undefined_git_repository(pairs: SourcePairs, source: ObjectSource) -> 
     references = list_git_repository_references(source)
     if not references:
         return ""
-    latest_renders = pairs.sides.head_or_base
-    defined = {FluxReference.to(obj) for obj in list_objects(latest_renders)}
+    renders = pairs.sides.head_or_base
+    defined = {FluxReference.to(obj) for obj in list_objects(renders)}
     return min((reference.name for reference in references - defined), default="")
 
 

@@ -38,8 +38,8 @@ async def add_values_diff(
 
     of_peers = list_secret_manifests(pairs) if pairs.peers else []
     values = ComparedValues(
-        current=root.base.merged_values if root.base else None,
-        proposed=root.head.merged_values if root.head else None,
+        base=root.base.merged_values if root.base else None,
+        head=root.head.merged_values if root.head else None,
         manifests=[join_documents(render.objects) for render in root],
         related=[*of_peers, *(layer for render in root for layer in render.other_values)],
         secrets=sorted(secrets),

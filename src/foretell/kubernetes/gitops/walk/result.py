@@ -63,8 +63,8 @@ async def build_result(state: WalkState, *, has_final_facts: bool) -> SourcePair
 
     # These go to the root, which is above all other sources. It must be affected to report them.
     root, *others = pairs.pairs
-    latest = root.head_or_base.extend(values=state.earlier_values, problems=problems)
-    root = replace(root, head=latest) if root.head else replace(root, base=latest)
+    render = root.head_or_base.extend(values=state.earlier_values, problems=problems)
+    root = replace(root, head=render) if root.head else replace(root, base=render)
     root = replace(root, is_affected=root.is_affected or bool(problems))
     return replace(
         pairs,
