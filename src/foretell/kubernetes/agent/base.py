@@ -239,7 +239,7 @@ class ManifestAgent(KubernetesAgent[C]):
             self._render_head(sides.head),
         )
         sides.phases.begin("compare")
-        return await self.compare_sides(base, head, sides.context, sides.placeholders)
+        return await self.compare_sides(base, head, sides.dispatch, sides.placeholders)
 
     async def compare_sides(
         self,

@@ -31,6 +31,7 @@ class ConfiguredSide(Generic[C]):
 
     Attributes:
         raw: The side before these steps.
+        context: Plug-ins read it by this name. Elsewhere, a `DispatchContext` is `dispatch`.
         credentials: The resolved secrets that Foretell connects with.
         placeholders: The secret behind each placeholder.
     """
@@ -46,13 +47,13 @@ class ConfiguredSide(Generic[C]):
 class ConfiguredSides(Sides[ConfiguredSide[C]]):
     """The base and the head of a target: the specification's current and proposed side."""
 
-    context: DispatchContext
+    dispatch: DispatchContext
     phases: PhaseTimer
 
     @property
     def have_same_config(self) -> bool:
         """Whether both sides exist and have equal configs. It's always False with `--all`."""
-        if self.base is None or self.head is None or self.context.plans_all:
+        if self.base is None or self.head is None or self.dispatch.plans_all:
             return False
         return encode(self.base.config.model_dump()) == encode(self.head.config.model_dump())
 
@@ -64,7 +65,7 @@ class ConfiguredSides(Sides[ConfiguredSide[C]]):
     @cached_property
     def outside_git(self) -> tuple[str, ...] | None:
         """The strings that come from a server's inventory or a request, or None if unknown."""
-        if self.context.mode is ComparisonMode.REVISIONS:
+        if self.dispatch.mode is ComparisonMode.REVISIONS:
             return ()  # the inventory is a file of the repository
         if self.base is None:
             # The agent may compare with a live Helm release, whose values can come from anywhere.
@@ -74,8 +75,8 @@ class ConfiguredSides(Sides[ConfiguredSide[C]]):
 
     def digest(self) -> str:
         """Return a cache key for all of an agent's inputs, except for the target's identity."""
-        shared_context = replace(
-            self.context,
+        shared_dispatch = replace(
+            self.dispatch,
             current=None,
             proposed=None,
             attempt=0,
@@ -83,7 +84,7 @@ class ConfiguredSides(Sides[ConfiguredSide[C]]):
             invocation_id=InvocationId(""),
         )
         sides = [_list_inputs(side) if side else None for side in (self.base, self.head)]
-        return digest("inputs", encode([shared_context, sides]))
+        return digest("inputs", encode([shared_dispatch, sides]))
 
 
 def _list_inputs(side: ConfiguredSide[C]) -> list[object]:

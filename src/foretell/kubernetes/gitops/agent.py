@@ -143,7 +143,7 @@ class SourceAgent(KubernetesAgent[C]):
 
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
         """Walk from the config to all sources, and compare their renders."""
-        dispatch = sides.context
+        dispatch = sides.dispatch
         is_elsewhere = any(self.reads_other_repository(side.config) for side in sides)
         if dispatch.mode is ComparisonMode.REVISIONS and is_elsewhere and sides.have_same_config:
             return UNAFFECTED
@@ -187,7 +187,7 @@ class SourceAgent(KubernetesAgent[C]):
 
         # Compare the objects of each application, mask their secrets, and check them.
         target = ComparedTarget(
-            context=dispatch,
+            dispatch=dispatch,
             config=context.config,
             subject=self.subject,
             name=opened.head_or_base.checkout.name,
@@ -362,11 +362,11 @@ class SourceAgent(KubernetesAgent[C]):
         # `repoAliases`, and a diagnostic reports the guess.
         aliases = [*config.repo_aliases, *side.raw.guesses.assumed_aliases]
         config = config.model_copy(update={"repo_aliases": aliases})
-        render_context = self.make_context(checkout, config, dispatch)
+        context = self.make_context(checkout, config, dispatch)
         # Each object's file is needed for links, and to prove that a change doesn't touch the
         # unrenderable files of a source. The walk turns this off for unaffected sources.
-        render_context.tracks_origins = links_files or dispatch.mode is ComparisonMode.REVISIONS
-        return OpenSide(checkout, render_context, tuple(notes), links_files)
+        context.tracks_origins = links_files or dispatch.mode is ComparisonMode.REVISIONS
+        return OpenSide(checkout, context, tuple(notes), links_files)
 
     def make_context(
         self, checkout: CheckoutTree, config: DirectoryConfig, dispatch: DispatchContext
@@ -389,7 +389,7 @@ class SourceAgent(KubernetesAgent[C]):
 def _is_created_since_merge_base(sides: ConfiguredSides[C], opened: Sides[OpenSide]) -> bool:
     """Return whether a target has no record, and the target branch lacks a path of its config."""
     base = sides.base_or_head
-    is_unrecorded = base.raw.is_merge_base and sides.context.mode is ComparisonMode.VERSIONS
+    is_unrecorded = base.raw.is_merge_base and sides.dispatch.mode is ComparisonMode.VERSIONS
     return is_unrecorded and _lacks_configured_path(base, opened.base_or_head.checkout)
 
 

@@ -94,7 +94,7 @@ class DirectoryAgent(SourceAgent[DirectoryConfig]):
         finder: InputFinder | None,
     ) -> Sides[Sequence[ObjectSource]] | None:
         """Return one source for each side: the path."""
-        return opened.map(lambda side: [self._make_source(side, sides.context)])
+        return opened.map(lambda side: [self._make_source(side, sides.dispatch)])
 
     def _make_source(self, side: OpenSide, dispatch: DispatchContext) -> ObjectSource:
         config = side.context.config

@@ -144,8 +144,9 @@ class HelmAgent(SourceAgent[HelmConfig]):
         planned = self.checkouts.planned
         root = await planned.check_out(repository) if repository else get_scratch_directory()
         checkout = CheckoutTree(root, reference.name)
-        context = replace(self.make_context(checkout, settings, side.context), own_chart=reference)
-        if side.context.mode is ComparisonMode.VERSIONS:
+        dispatch = side.context
+        context = replace(self.make_context(checkout, settings, dispatch), own_chart=reference)
+        if dispatch.mode is ComparisonMode.VERSIONS:
             # Between revisions, a failed pull falls back to a diff of the files. Here, it can't.
             await context.pull_or_fail(reference)
         return OpenSide(checkout, context, links_files=bool(repository))
@@ -161,6 +162,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
 
     def _make_source(self, side: ConfiguredSide[HelmConfig], opened: OpenSide) -> ObjectSource:
         config = side.config
+        dispatch = side.context
         reference = opened.context.own_chart
         release = Release(
             RemoteChart.from_reference(reference) if reference else GitPath(opened.checkout.path),
@@ -169,10 +171,10 @@ class HelmAgent(SourceAgent[HelmConfig]):
             (*map(GitPath, config.values_files), config.values),
             # Test hooks are rendered in two cases: a live release lists them, so they would look
             # deleted, and a rule that can block the merge must see what `helm test` would create.
-            skips_tests=config.kubeconfig is None and not side.context.has_mandatory_rules,
+            skips_tests=config.kubeconfig is None and not dispatch.has_mandatory_rules,
             deployer_rules=HELM,
             is_installed_by_ci=True,
-            has_variants=side.context.has_mandatory_rules,
+            has_variants=dispatch.has_mandatory_rules,
             pulls_dependencies=self.tools.settings.allows_unlisted_sources,
         )
         rules = ReleaseObjects(HELM, helm_release=(release.namespace, release.name))

@@ -20,7 +20,7 @@ from foretell.system.tool_log import explain_tools
 
 
 def list_installs(
-    pairs: SourcePairs, cascade: Cascade, context: DispatchContext
+    pairs: SourcePairs, cascade: Cascade, dispatch: DispatchContext
 ) -> list[SourcePair]:
     """Return the new Helm releases that may render differently as an install."""
     installs = []
@@ -32,7 +32,7 @@ def list_installs(
         may_differ = any(chart.tells_install_from_upgrade for chart in render.charts)
         has_failed = any(isinstance(problem.cause, RaisedError) for problem in render.problems)
         # `may_differ` is a heuristic, which a rule that can block the merge must not rely on.
-        if may_differ or has_failed or context.has_mandatory_rules:
+        if may_differ or has_failed or dispatch.has_mandatory_rules:
             installs.append(pair)
     return installs
 

@@ -83,9 +83,9 @@ class HelmfileAgent(DirectoryAgent):
         finder: InputFinder | None,
     ) -> Sides[Sequence[ObjectSource]] | None:
         """Return the sources of each revision, or None if the change can't affect them."""
-        is_strict = sides.context.has_mandatory_rules
+        is_strict = sides.dispatch.has_mandatory_rules
         may_skip = sides.have_same_config and not is_strict  # a template can compute any path
-        may_skip &= not sides.context.hints.searches_policies
+        may_skip &= not sides.dispatch.hints.searches_policies
         if may_skip and finder and await _is_untouched(finder, opened):
             return None
 
@@ -94,11 +94,12 @@ class HelmfileAgent(DirectoryAgent):
             computed = await self._compute_sides(opened, finder, is_strict=is_strict)
         release_sets, notes = _reconcile(computed, is_strict=is_strict)
 
-        contexts = {
+        kube_contexts = {
             release.kube_context for release_set in release_sets for release in release_set.releases
         }
         makers = opened.combine(
-            release_sets, partial(HelmfileSources, finder=finder, has_clusters=len(contexts) > 1)
+            release_sets,
+            partial(HelmfileSources, finder=finder, has_clusters=len(kube_contexts) > 1),
         )
         # A note that the base has too would be reported as pre-existing.
         return await makers.map_async(

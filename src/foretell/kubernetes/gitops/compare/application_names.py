@@ -40,10 +40,10 @@ def choose_application_names(
     target: ComparedTarget, pairs: SourcePairs, left_out: LeftOut
 ) -> ApplicationNames:
     """Return the listed applications, or else all that are rendered, if the config allows that."""
-    context = target.context
+    dispatch = target.dispatch
     manifests = [obj for obj in list_objects(pairs.renders) if is_application(obj)]
 
-    names = [context.application, *(application.name for application in context.applications)]
+    names = [dispatch.application, *(application.name for application in dispatch.applications)]
     listed = {name for name in names if name}
     if listed:
         by_key = {obj.object_key: obj.name for obj in manifests if obj.name in listed}

@@ -81,7 +81,7 @@ class ClusterComparer(Frozen):
         target = self.target
         base, head = self._make_manifests(application, cluster)
         config = self._make_diff_config(application, secrets)
-        diff = await compare_target(self.tools, base, head, config, context=target.context)
+        diff = await compare_target(self.tools, base, head, config, context=target.dispatch)
         (result,) = diff.results
 
         old_releases = base.releases if base else ()
@@ -106,7 +106,7 @@ class ClusterComparer(Frozen):
             [release for release in old_releases if release.deployer in own_deployers],
             [release for release in new_releases if release.deployer in own_deployers],
             result.resources,
-            is_guessed=target.context.is_guessed,
+            is_guessed=target.dispatch.is_guessed,
         )
         diagnostics = (*diff.diagnostics, *updates.diagnostics)
         # If the changed files are known, the commit's report names them instead.
@@ -129,7 +129,7 @@ class ClusterComparer(Frozen):
     ) -> DiffConfig:
         target = self.target
         return DiffConfig(
-            target.context.compare,
+            target.dispatch.compare,
             secrets,
             target.subject,
             has_findings=False,  # all applications are checked together later
@@ -137,7 +137,7 @@ class ClusterComparer(Frozen):
             # The values of a failed source may be secrets that no render has revealed.
             without_context=self.failed_sources.failed_input_titles,
             unrendered_inputs=self.failed_sources.unrendered_input_titles & application.titles,
-            lacks_values=target.context.lacks_values,
+            lacks_values=target.dispatch.lacks_values,
             unknown_current_hint=target.unknown_base_hint,
         )
 

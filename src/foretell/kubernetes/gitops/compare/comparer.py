@@ -120,7 +120,7 @@ class ApplicationComparer(Frozen):
         failed_sources = FailedSources(target, pairs, self.tools.isolation)
         shared_secrets = await find_shared_secrets(target, pairs, affected, self.tools.isolation)
         common_secrets = target.placeholders | await failed_sources.guess_secrets()
-        names = get_name_patterns(target.context.compare)
+        names = get_name_patterns(target.dispatch.compare)
         common_secrets |= await guess_transformed_secrets(pairs, names, self.tools.isolation)
 
         comparer = ClusterComparer(
@@ -159,14 +159,14 @@ class ApplicationComparer(Frozen):
 
         # The target is either the one application that a request selects, or the objects outside of
         # any application. Only the former is also listed in `applications`.
-        target_outcome = outcomes[target.context.application or NO_APPLICATION]
+        target_outcome = outcomes[target.dispatch.application or NO_APPLICATION]
         outcomes.pop(NO_APPLICATION, None)
         uses = (*target_outcome.uses, *list_idle_uses(target, pairs))
         return replace(target_outcome, applications=outcomes, uses=uses)
 
     def _list_applications(self) -> list[ApplicationObjects]:
         # A request can select an application without its cluster, whose own diff is then omitted.
-        omits_cluster = bool(self.target.context.application)
+        omits_cluster = bool(self.target.dispatch.application)
         names = choose_application_names(self.target, self.pairs, self.left_out)
         applications = group_by_application(
             self.pairs, self.cascade, self.diagnostics, names, inherit_diagnostics=omits_cluster
@@ -177,7 +177,7 @@ class ApplicationComparer(Frozen):
 
     def _may_change(self, application: ApplicationObjects) -> bool:
         """Return False only if it's proven that the application can't change."""
-        if self.target.context.plans_all or not self.pairs.tracks_files:
+        if self.target.dispatch.plans_all or not self.pairs.tracks_files:
             return True
         if not application.is_unaffected:
             return True
@@ -406,10 +406,10 @@ async def _add_findings(
         lacks_related_sources = cluster in pairs.skipped_related_sources
         kube_version = target.config.kube_version if cluster == OWN_CLUSTER else None
         unrendered = pairs.unrendered_policies.get(cluster, NO_UNRENDERED_POLICIES)
-        peers = (f"the deployment `{slug}`" for slug in target.context.hints.policy_peers)
+        peers = (f"the deployment `{slug}`" for slug in target.dispatch.hints.policy_peers)
         cluster_input = ClusterInput(
             compared,
-            target.context.compare,
+            target.dispatch.compare,
             [obj.value for obj in unaffected_by_cluster[cluster]],
             related_values=list_input_values(pairs, unaffected_by_cluster[cluster]),
             restarted_by_peers=_find_restarts(pairs.peers, cluster),

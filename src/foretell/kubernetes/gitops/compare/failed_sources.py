@@ -114,7 +114,7 @@ class FailedSources:
             roots=(changes.base, changes.head) if changes else (),
             files=files if changes else (),
             settings=_find_changed_settings(incomplete),
-            names=get_name_patterns(self.target.context.compare),
+            names=get_name_patterns(self.target.dispatch.compare),
             secrets=secrets,
             values=[values for render in renders for values in render.values],
             related=join_unique(obj for obj in list_objects(renders) if obj.kind == "Secret"),

@@ -65,7 +65,7 @@ async def find_shared_secrets(
         shared_objects,
         shared_values,
         application_objects,
-        settings=target.context.compare,
+        settings=target.dispatch.compare,
         secret_inputs=secret_inputs,
         outside_git=target.outside_git,
     )

@@ -25,7 +25,7 @@ class ComparedTarget(Frozen):
         unknown_base_hint: Advice for the warning that the deployed version is unknown.
     """
 
-    context: DispatchContext
+    dispatch: DispatchContext
     config: DirectoryConfig
     subject: str
     name: str
@@ -36,4 +36,4 @@ class ComparedTarget(Frozen):
     unknown_base_hint: str
 
     def make_mask(self, secrets: Iterable[str]) -> Mask:
-        return Secrets(get_name_patterns(self.context.compare), secrets).mask_text
+        return Secrets(get_name_patterns(self.dispatch.compare), secrets).mask_text

@@ -28,7 +28,7 @@ async def add_values_diff(
     """Add the masked diff of the merged values, if `diff` compares the objects of a chart."""
     root = pairs.root
     objects = diff.results[0].unmasked
-    if root.head_or_base.merged_values is None or objects is None or target.context.application:
+    if root.head_or_base.merged_values is None or objects is None or target.dispatch.application:
         return diff
 
     secrets = objects.secrets | target.placeholders
@@ -47,7 +47,7 @@ async def add_values_diff(
         has_failed=has_failed(root),
     )
 
-    names = get_name_patterns(target.context.compare)
+    names = get_name_patterns(target.dispatch.compare)
     hmac_key = derive_key_with_id(tools.secret_key, "content")
     result = await tools.cache.get_or_create(
         digest("helm-values", vars(values), asdict(names)),
