@@ -3,7 +3,7 @@
 A plan runs *agents* (plug-ins such as `helm` or `terraform`) on *targets* (one deployment on one
 cluster or Terraform workspace). The data flows through these parts:
 
-1. `plan.py`: the request for a plan.
+1. `plan.py`: the request for a plan. `delivery.py` says what became of its comment.
 2. `inputs/`: the configuration, the selected targets, and the input of each agent.
 3. `results/`: an agent's output, with the messages of `finding.py` and `diagnostic.py`.
 4. `verdict.py`: the decisions of policy rules on that output.

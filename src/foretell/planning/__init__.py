@@ -12,7 +12,7 @@ a change and call it:
 
 After `planner.py` has planned the known targets, these run in order:
 
-    unseen_edits.py     finds the edits that no target shows
+    unseen_edits.py     accepts the edits that another target shows
     reverts.py          unblocks the revert of a change that the cluster has refused
     peer_policies.py    notes the admission policies that other deployments may enforce
     guessed_targets.py  removes the targets that discovery guessed wrongly

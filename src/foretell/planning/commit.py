@@ -1,7 +1,7 @@
 """Plan a commit. Laptops, pipelines, servers and the Python API share this procedure (ADR 5).
 
 The *first round* renders both revisions of each target, and records which changed files it reads.
-Later rounds check for reverts, and render the files that none read.
+Later rounds use what other targets or the history show, and render the files that none read.
 
 A server spreads the first round over its workers, and then calls `conclude_commit`. All other
 callers use `plan_commit`. To change a policy's verdict, a round must plan the target again.
@@ -104,8 +104,8 @@ async def conclude_commit(
     if is_whole:
         reports = remove_unproven_targets(change, reports)
 
-    # The fallback adds guessed targets to `draft`. Two later steps judge what is known to be
-    # deployed, so they get the state from before it.
+    # The fallback adds guessed targets to `draft`. `flag_edited_pipelines` and
+    # `list_entry_problems` judge what is known to be deployed, so they get the state before it.
     regular = DraftReport(reports, await planner.isolation.run(compute_coverage, change, reports))
     draft = await render_remaining_files(change, planner, regular) if is_whole else regular
 
@@ -114,7 +114,8 @@ async def conclude_commit(
         files = await planner.isolation.run(flag_variable_files, change, files, readers)
     files = await planner.isolation.run(flag_edited_pipelines, change, files, regular.reports)
 
-    # Only CI pipelines use these hashes, to authorize an apply. A server's lack the first round.
+    # Only CI pipelines use these hashes, to authorize an apply. On a server, `planner.results`
+    # lacks the first round.
     approvals = {
         result_id: result.approval
         for result_id, result in planner.results.items()

@@ -4,7 +4,8 @@ Start reading at `masking.py`. docs/reference/secrets.md describes the behavior 
 
 Finding secrets           `walker` in a document, `scanner` inside a string
   marked as sensitive     `sensitivity`, `secret_manifests`
-  by name                 `names`, applied by `secret_fields` (objects) and `notations` (scripts)
+  by name                 `names`, applied by `secret_fields` (objects, and strings that
+                          parse as YAML) and `notations` (scripts)
   by format               `credentials`, `gitleaks_rules`
   in Helm values          `tracing`, or `inputs` if the render fails or hashes them
   by position             `rotation`, for the old value of a known secret

@@ -1,6 +1,7 @@
 """Read Kubernetes objects, and know how the API server treats their fields.
 
-Nothing here knows a deploy tool. Start reading at `identity.py`, which tells objects apart.
+Start reading at `identity.py`, which tells objects apart. The rules of the tools that deploy them
+are in `deployers/`.
 
     documents.py, manifests.py    parse YAML into objects, and reject what tools read differently
     normalize.py                  equivalent manifests get the same form

@@ -7,5 +7,6 @@
     side_by_side.py    formats two texts in columns
     context.py         recomputes stored diffs with more or fewer context lines
 
-Start reading at `diff_groups.py`.
+Start reading at `diff_groups.py`. Diffs that several targets share are merged earlier, in
+`changes/change_groups.py`, which also drops the context lines that differ between them.
 """

@@ -11,6 +11,7 @@
     outages.py                 repeats the plans that fail for a temporary reason
     waits.py                   records what the targets of a running plan wait for
     progress.py                schedules the reports of a running plan
+    delivery.py                describes what became of a plan's comment and checks
     completion.py              completes a plan, with `inherited_overrides.py` and `observations.py`
     unread_files.py            finds the changed files that no deployment reads
     commit_report.py           combines the webhook's plans of a commit into one report

@@ -4,9 +4,11 @@ For the request of RFC 0004, selectors pick the targets and their agents from th
 inventory, and each invocation gets a job. Four other kinds of plan each add something to that:
 
     a whole repository    the pull request has the inventory      `_select_targets`
-    a detached request    its version may be another commit       `_verify_version`
+    a detached request    may not be for the commit it names      `_verify_version`
     a refresh             waits for the plans that it replaces    `_start`, `_copy_results`
     a retry               plans only the errored targets again    `_copy_results`
+
+`server/plans/other_versions.py` explains detached requests.
 """
 
 import asyncio
@@ -183,8 +185,8 @@ async def _verify_version(
 ) -> bool:
     """Return False if a request's version is another commit than the one that it reports on.
 
-    Raises InvalidRequest if it has the checks already, as in a rerun after its tag has moved. See
-    `server/plans/other_versions.py`.
+    Raises InvalidRequest if such a request is already attached, as in a rerun after its tag has
+    moved.
     """
     request = plan.request
     if request.github is None or request.is_from_webhook or forge is None:
@@ -224,7 +226,10 @@ def _needs_targets(plan: Plan) -> bool:
 
 
 def _reject_unchecked_change(request: PlanRequest) -> None:
-    """Keep a typo in a selector from passing the check of something that is deployed."""
+    """Fail a webhook's plan without targets, unless the pull request can't change any input.
+
+    Otherwise, a typo in a selector would pass the check of something that is deployed.
+    """
     if request.is_from_webhook and request.webhook.may_change_input:
         raise InvalidRequest(
             "the deployment has recorded versions, but its selectors match no target. Fix them in "

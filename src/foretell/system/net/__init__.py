@@ -2,5 +2,5 @@
 
 Start reading at `http.py`, the HTTP client. `allowed_servers.py` decides which servers a plan may
 reach, and `socks_proxy.py` enforces that for tools. `download.py` fetches a URL that a repository
-names. `retry.py` and `rate_limit.py` pace requests. `http_server.py` serves Foretell's own.
+names. `retry.py` and `rate_limit.py` pace requests. `http_server.py` runs Foretell's own server.
 """

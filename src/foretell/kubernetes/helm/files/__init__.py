@@ -2,5 +2,6 @@
 
 Start reading at `archives.py`, which reads a packed chart or a directory, without the files that
 `helmignore.py` excludes. `metadata.py` parses Chart.yaml and its relatives, `values_schema.py`
-inspects values.schema.json, and `data_files.py` finds the files that no template reads.
+detects external references in values.schema.json, and `data_files.py` finds the files that no
+template reads.
 """
