@@ -105,7 +105,7 @@ async def conclude_commit(
         reports = remove_unproven_targets(change, reports)
 
     # The fallback adds guessed targets to `draft`. `flag_edited_pipelines` and
-    # `list_entry_problems` judge what is known to be deployed, so they get the state before it.
+    # `list_entry_problems` evaluate what is known to be deployed, so they get the state before it.
     regular = DraftReport(reports, await planner.isolation.run(compute_coverage, change, reports))
     draft = await render_remaining_files(change, planner, regular) if is_whole else regular
 

@@ -154,7 +154,7 @@ class _InventoryFiles(Frozen):
     """The inventory file of each revision, or None if it has none.
 
     Attributes:
-        paths: Relative to the repository: the head's, and then the base's if that differs.
+        path: Relative to the repository.
         has_uncommitted_edits: If so, the edited `discovery` applies, so that users can try it out.
     """
 

@@ -221,9 +221,9 @@ class SourceAgent(KubernetesAgent[C]):
         if finder is None or not dispatch.hints.cluster_peers:
             return await walk_sources(sources, contexts, finder, dispatch), []
 
-        alone = await walk_unless_affected(sources, contexts, finder, dispatch)
-        if alone and not needs_peers(alone.pairs):
-            return alone, []
+        own = await walk_unless_affected(sources, contexts, finder, dispatch)
+        if own and not needs_peers(own.pairs):
+            return own, []
 
         diagnostics = []
         if peers := await self._open_peers(dispatch, finder):
@@ -234,8 +234,10 @@ class SourceAgent(KubernetesAgent[C]):
             except AgentRejected:  # together, they exceed a limit
                 diagnostics.append(_PEERS_NOT_CHECKED)
 
-        contexts = contexts.map(RenderContext.reset_limit)  # the peers may have used it up
-        return alone or await walk_sources(sources, contexts, finder, dispatch), diagnostics
+        if own is None:
+            contexts = contexts.map(RenderContext.reset_limit)  # the peers may have used it up
+            own = await walk_sources(sources, contexts, finder, dispatch)
+        return own, diagnostics
 
     async def _open_peers(self, dispatch: DispatchContext, finder: InputFinder) -> list[OpenPeer]:
         """Return the other listed paths of the cluster. A broken one reports its own error."""

@@ -75,9 +75,9 @@ async def record(
             new = Deployed(
                 recording.version,
                 snapshot,
-                recording.recorded_by,
-                recording.variables,
-                commits.get(target),
+                recorded_by=recording.recorded_by,
+                variables=recording.variables,
+                commit=commits.get(target),
             )
             old = None if recording.takes_new_snapshot else old_records.get(target)
             records[target] = (

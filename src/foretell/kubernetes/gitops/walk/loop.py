@@ -49,7 +49,7 @@ _RESTART_REASON = "again, with the CRDs, clusters or variables that other source
 
 
 class Walk(NamedTuple):
-    """The renders, and the latest side's context with the clusters and CRDs that they've shown."""
+    """The renders, and the context of the head (or else the base), with what they've shown."""
 
     pairs: SourcePairs
     context: RenderContext
