@@ -141,7 +141,9 @@ async def test_a_check_links_to_its_page_which_says_when_it_expired(
     (check,) = server.github.checks.values()
     id = (await server.client.get(f"{WEB}/plans")).json()["plans"][0]["id"]
     assert check.details_url == f"http://127.0.0.1:1/w/shop/web/plans/{id}"
-    execute(database, "UPDATE deployment_plan SET expires_at = now() - interval '1 day'")
+    # In a thread: the worker shares this event loop, and may still hold a lock on the plan.
+    expire = "UPDATE deployment_plan SET expires_at = now() - interval '1 day'"
+    await asyncio.to_thread(execute, database, expire)
     store = await open_store(database)
     async with store.begin() as tx:
         assert await tx.delete_expired(store.clock.now()) == 1
