@@ -232,3 +232,12 @@ async def test_a_values_file_with_a_computed_name_is_not_dismissed(shop: Shop) -
     }
     run = await plan(shop, files, {"apps/north.yaml": "color: blue"})
     assert run.uncovered_paths == ["apps/north.yaml"]
+
+
+async def test_a_hunk_has_the_whole_path_of_a_nested_pod(shop: Shop) -> None:
+    pod = {"containers": [{"name": "app", "image": "app:1.0"}]}
+    spec = {"jobTemplate": {"spec": {"template": {"spec": pod}}}}
+    old = write("batch/v1", "CronJob", "backup", spec=spec)
+    files = cluster("jobs") | {"jobs/backup.yaml": old}
+    run = await plan(shop, files, {"jobs/backup.yaml": old.replace("1.0", "1.1")})
+    assert " · spec.jobTemplate.spec.template.spec.containers[app] @@" in run.comment

@@ -190,7 +190,7 @@ def _list_compact_lines(group: DiffGroup) -> list[str]:
         lines += [f"@@ {title} @@", *_list_display_lines(patch.header)]
     for hunk in patch.hunks:
         _, *rows = _list_display_lines(hunk.text)
-        if path := hunk.heading.replace("spec.template.spec.", ""):
+        if path := hunk.heading.removeprefix("spec.template.spec."):
             lines += [f"@@ {title} · {path} @@", *_trim_context(rows)]
         else:
             # Without a path, only the context shows where the change is.
