@@ -241,3 +241,11 @@ async def test_a_hunk_has_the_whole_path_of_a_nested_pod(shop: Shop) -> None:
     files = cluster("jobs") | {"jobs/backup.yaml": old}
     run = await plan(shop, files, {"jobs/backup.yaml": old.replace("1.0", "1.1")})
     assert " · spec.jobTemplate.spec.template.spec.containers[app] @@" in run.comment
+
+
+async def test_a_diff_with_a_placeholder_for_a_missing_file_says_so(shop: Shop) -> None:
+    old = "configMapGenerator: [{name: flags, namespace: shop, files: [color=red.txt]}]"
+    files = cluster("web") | {"web/kustomization.yaml": old, "web/red.txt": "red"}
+    run = await plan(shop, files, {"web/kustomization.yaml": old.replace("red", "typo")})
+    assert "web/typo.txt doesn't exist" in run.comment
+    assert "web/typo.txt isn't in git, so the plan uses a placeholder" in run.comment

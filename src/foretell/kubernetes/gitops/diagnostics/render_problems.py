@@ -70,7 +70,7 @@ def diagnose_render_problems(pair: SourcePair, change: TargetChange) -> Iterator
     for problem in new_problems:
         diagnostic = _diagnose_new_problem(problem, pair, change)
         yield diagnostic
-        has_diff = pair.head and pair.head.objects and isinstance(problem.cause, MissingValue)
+        has_diff = pair.head and pair.head.objects and problem.missing_input
         if diagnostic.reason is Reason.NEW_ERROR and has_diff:
             yield _describe_placeholder(problem, pair)
 
