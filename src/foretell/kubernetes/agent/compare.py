@@ -40,7 +40,7 @@ from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 
 TARGET_REMOVED_NOTE = "this target is removed"
-TARGET_ADDED_NOTE = "the base revision doesn't have this target, so all objects show as added"
+TARGET_ADDED_NOTE = "the base revision doesn't have this target"
 UNKNOWN_BASE_NOTE = "the deployed version is unknown, so all objects show as added"
 
 
