@@ -50,6 +50,18 @@ async def test_a_variable_that_moves_to_a_secret_is_no_change(planner: Planner, 
     assert "Secret/default/vars" in join_details(done, Reason.HIDDEN_VALUE)
 
 
+async def test_a_new_variable_may_come_from_any_secret(planner: Planner) -> None:
+    secrets = [{"kind": "Secret", "name": name} for name in ("dns", "vars")]
+    files = {
+        ROOT: flux_root(postBuild={"substituteFrom": secrets}),
+        "apps/web.yaml": DEPLOYMENT,
+    }
+    edits = {"apps/hosts.yaml": manifest("Route", "web", host="${host}")}
+    done = await planner.manifests(files, edits)
+    details = join_details(done, Reason.HIDDEN_VALUE)
+    assert details.count("may depend on a value from Secret/default/") == 2
+
+
 async def test_a_second_problem_with_the_same_reason_deletes_nothing(planner: Planner) -> None:
     files = {
         KUSTOMIZATION: "resources: [../../base]\ngenerators: [a.yaml]",

@@ -118,9 +118,11 @@ def _diagnose_suppliers(
             unverified_suppliers.add(supplier)
 
     for supplier in sorted(changed_suppliers | unverified_suppliers, key=str):
-        is_changed = supplier in changed_suppliers
-        state = "may change with this commit" if is_changed else "only the cluster has"
-        detail = compose("the rendered output depends on a value from {} that {}", supplier, state)
+        if supplier in changed_suppliers:
+            claim = "depends on a value from {} that may change with this commit"
+        else:  # any of the deployer's suppliers may have it
+            claim = "may depend on a value from {} that only the cluster has"
+        detail = compose(f"the rendered output {claim}", supplier)
         yield Diagnostic.of(Reason.HIDDEN_VALUE, detail, subject)
 
 
