@@ -19,7 +19,9 @@ from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.diffs.lines import limit_line_count
 from foretell.report.markdown.check import make_plan_check
 from foretell.report.markdown.comment import format_comment
+from foretell.report.markdown.findings import format_folded_list
 from foretell.report.markdown.truncation import append_diffs_within_limit
+from foretell.report.sections.cells import FoldedList
 from foretell.report.sections.object_table import make_change_rows
 from foretell.text.diff.hunks import Patch
 from foretell.text.diff.unified import diff_texts
@@ -190,3 +192,9 @@ def test_a_shared_diff_names_the_object_that_changes_more() -> None:
     label = ("metadata:\n  labels:\n    build: {}\n", "a", "b")
     changes = (*(make_update(name, label) for name in "abc"), make_update("d", label, REPLICAS))
     assert list_object_diffs(changes)[1].note.endswith("Deployment/d also changes replicas.")
+
+
+def test_a_cut_list_counts_its_lines_and_not_the_names_in_them() -> None:
+    section = FoldedList("Full lists", ["`dev`, `staging` and `prod`"] * 20)
+    text = format_folded_list(section, budget=200)
+    assert f"- … and {20 - text.count('`prod`')} more lines" in text

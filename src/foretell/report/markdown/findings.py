@@ -120,7 +120,7 @@ def format_folded_list(section: FoldedList, budget: int) -> str:
         lines={index: f"- {format_text(sentence)}" for index, sentence in enumerate(sentences)},
         budget=budget - len(closing),
         total=len(sentences),
-        describe_omitted=lambda count: f"- … and {count} more",
+        describe_omitted=lambda count: f"- … and {format_count(count, 'more line')}",
     )
     return text + closing if text else ""
 
