@@ -19,6 +19,8 @@ from markdown_it import MarkdownIt
 from playwright.async_api import Page, async_playwright
 
 from foretell.frozen import replace
+from foretell.model.delivery import DeliveryStatus, ReportDelivery
+from foretell.model.plan import PlanId
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
 from tests.support.git import run_git, write_files
@@ -91,7 +93,14 @@ async def plan_release(fleet: Fleet) -> str:
     await fleet.put_clusters(dict.fromkeys(names, "common"))
     await fleet.plan(github=replace(PULL_REQUEST, sha="9f8e7d6c" * 5))
     await fleet.put_clusters(dict.fromkeys(names[9::33], "scaled") | {"eu-west-42": "slow"})
-    return await fleet.plan(github=PULL_REQUEST)
+    path = await fleet.plan(github=PULL_REQUEST)
+
+    # This server has no GitHub, and the page would lead with that failure.
+    async with fleet.api.store.begin() as tx:
+        plan = await tx.get_plan(PlanId(path.rpartition("/")[2]))
+        assert plan is not None
+        await tx.save_delivery(plan, ReportDelivery(DeliveryStatus.POSTED))
+    return path
 
 
 async def photograph_pages(data_dir: Path) -> None:
