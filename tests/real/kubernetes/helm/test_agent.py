@@ -517,12 +517,14 @@ async def test_a_missing_dependency_is_named(tools: AgentTools, charts: Charts) 
 
 
 @HELM_4_ONLY
-async def test_a_timestamp_is_non_deterministic(tools: AgentTools, charts: Charts) -> None:
-    charts.write(
-        "charts/web/templates/time.yaml",
-        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: t}\n"
-        "data: {t: '{{ now | unixEpoch }}'}\n",
-    )
+@pytest.mark.parametrize(
+    "call", ["now | unixEpoch", 'date "150405" .Release.Time', 'dateInZone "150405" "" "UTC"']
+)
+async def test_a_timestamp_is_non_deterministic(
+    tools: AgentTools, charts: Charts, call: str
+) -> None:
+    template = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: t}\ndata: {t: '{{ CALL }}'}\n"
+    charts.write("charts/web/templates/time.yaml", template.replace("CALL", call))
     checkout = charts.commit()
     outcome = await run_plan(tools, checkout=checkout, current=checkout)
     (change,) = (change for change in outcome.results[0].resources if change.name == "t")

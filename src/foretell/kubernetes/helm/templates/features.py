@@ -59,7 +59,8 @@ _ACTION_START = rb"""
     \{\{ [^{}]*
     (?: (?: \{(?!\{) | \}(?!\}) ) [^{}]* ){0,20}  # single braces, as in {{ printf "{%s}" now }}
 """
-_CLOCK_FUNCTIONS = rb"now | ago"
+_CLOCK_FUNCTIONS = rb"now | ago | (?<![.$]) (?: date | htmlDate ) (?: InZone | _in_zone )?"
+"""`date` formats the current time if its argument isn't a time, like Helm 2's `.Release.Time`."""
 _RANDOM_FUNCTIONS = rb"""
     rand\w* | uuidv4 | shuffle | genPrivateKey | genCA\w* | genSelfSigned\w* | genSigned\w*
     | htpasswd | bcrypt | encryptAES
