@@ -18,6 +18,8 @@ MAP_FUNCTIONS = (b"keys", b"values")
 """These list a map in a random order."""
 FEW_RESULTS_CALL = re.compile(rb"\b(?:randInt|shuffle|rand[A-Z]\w*\s+[1-4])\b")
 """Matches a random call whose results are often equal by chance, such as `randNumeric 2`."""
+CLOCK_FUNCTIONS = rb"now|ago|(?<![.$])(?:date|htmlDate)(?:InZone|_in_zone)?"
+"""`date` formats the current time if its argument isn't a time, like Helm 2's `.Release.Time`."""
 _Edit = tuple[int, int, bytes]
 """The start and the end of a part of a template, and its replacement."""
 

@@ -10,12 +10,12 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from foretell.kubernetes.helm.templates.actions import ACTION
+from foretell.kubernetes.helm.templates.actions import ACTION, CLOCK_FUNCTIONS
 from foretell.model.digest import digest
 from foretell.text.nested import find_strings
 
 _QUERY = re.compile(rb"(?<![.$\w])lookup\b|\bCapabilities\b")
-_CLOCK = re.compile(rb"(?<![.$\w])(?:now|ago)\b")
+_CLOCK = re.compile(rb"(?<![.$\w])(?:%b)\b" % CLOCK_FUNCTIONS)
 _CONDITION = re.compile(rb"(?<![.$\w])(?:if|ternary|eq|ne|[gl][te])\b|\.(?:After|Before)\b")
 _VARIABLE = re.compile(rb"\$\w++")
 _STRING = re.compile(rb'"(?>[^"\\\n]|\\.)*+"|`[^`]*+`')
@@ -29,6 +29,8 @@ def find_queries(content: bytes, helpers: frozenset[bytes] = frozenset()) -> Ite
 
     >>> list(find_queries(b'{{- if  lookup "v1" "Secret" "shop" "db" }}'))
     ['if lookup "v1" "Secret" "shop" "db"']
+    >>> list(find_queries(b'{{ if gt (date "2006" .Release.Time) "2030" }}{{ .Values.date }}'))
+    ['if gt (date "2006" .Release.Time) "2030"']
     """
 
     def has_query(code: bytes) -> bool:

@@ -18,6 +18,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.deployers.chart_versions import ClusterRead
 from foretell.kubernetes.helm.files.metadata import parse_chart_file, read_extra_defaults
 from foretell.kubernetes.helm.templates.actions import (
+    CLOCK_FUNCTIONS,
     FEW_RESULTS_CALL,
     may_use_map_order,
     separate_strings,
@@ -59,8 +60,6 @@ _ACTION_START = rb"""
     \{\{ [^{}]*
     (?: (?: \{(?!\{) | \}(?!\}) ) [^{}]* ){0,20}  # single braces, as in {{ printf "{%s}" now }}
 """
-_CLOCK_FUNCTIONS = rb"now | ago | (?<![.$]) (?: date | htmlDate ) (?: InZone | _in_zone )?"
-"""`date` formats the current time if its argument isn't a time, like Helm 2's `.Release.Time`."""
 _RANDOM_FUNCTIONS = rb"""
     rand\w* | uuidv4 | shuffle | genPrivateKey | genCA\w* | genSelfSigned\w* | genSigned\w*
     | htpasswd | bcrypt | encryptAES
@@ -82,9 +81,9 @@ def _in_action(call: bytes) -> re.Pattern[bytes]:
 
 
 _PATTERNS = {
-    TemplateFeature.RANDOM: _in_action(rb"\b(?:%b|%b)\b" % (_CLOCK_FUNCTIONS, _RANDOM_FUNCTIONS)),
+    TemplateFeature.RANDOM: _in_action(rb"\b(?:%b|%b)\b" % (CLOCK_FUNCTIONS, _RANDOM_FUNCTIONS)),
     TemplateFeature.LOW_ENTROPY: _in_action(FEW_RESULTS_CALL.pattern + b"|" + _UNSORTED_MAP_CALL),
-    TemplateFeature.CLOCK: _in_action(rb"\b(?:%b)\b" % _CLOCK_FUNCTIONS),
+    TemplateFeature.CLOCK: _in_action(rb"\b(?:%b)\b" % CLOCK_FUNCTIONS),
     TemplateFeature.CAPABILITIES: re.compile(
         rb"\.Capabilities\.APIVersions\b(?!\.Has\s+[\"`](?:" + _KUBERNETES_APIS + rb"))"
         rb"|\.Capabilities\b(?!\.)"
