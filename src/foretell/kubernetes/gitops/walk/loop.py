@@ -49,7 +49,12 @@ _RESTART_REASON = "again, with the CRDs, clusters or variables that other source
 
 
 class Walk(NamedTuple):
-    """The renders, and the context of the head (or else the base), with what they've shown."""
+    """The result of walking a target's sources.
+
+    Attributes:
+        context: The head's context, or the base's if there is no head. It has the clusters and
+            CRDs that the renders have revealed.
+    """
 
     pairs: SourcePairs
     context: RenderContext

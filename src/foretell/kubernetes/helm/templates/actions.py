@@ -19,7 +19,11 @@ MAP_FUNCTIONS = (b"keys", b"values")
 FEW_RESULTS_CALL = re.compile(rb"\b(?:randInt|shuffle|rand[A-Z]\w*\s+[1-4])\b")
 """Matches a random call whose results are often equal by chance, such as `randNumeric 2`."""
 CLOCK_FUNCTIONS = rb"now|ago|(?<![.$])(?:date|htmlDate)(?:InZone|_in_zone)?"
-"""`date` formats the current time if its argument isn't a time, like Helm 2's `.Release.Time`."""
+"""A pattern for the functions that may read the clock.
+
+`date` and its variants use the current time if their argument isn't a time. For example, old charts
+pass `.Release.Time`, which Helm 3 removed.
+"""
 _Edit = tuple[int, int, bytes]
 """The start and the end of a part of a template, and its replacement."""
 
