@@ -14,24 +14,17 @@ or the progress of the apply (see `discussion`). This module only reads. `run` a
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from functools import cached_property, partial
+from functools import partial
 from typing import Final
 
-from msgspec import field
-
-from foretell.approvals.contributors import find_contributors
 from foretell.approvals.decisions import (
     Approvals,
-    Requirements,
-    Votes,
-    read_approvals,
-    select_people,
 )
 from foretell.approvals.discussion import Discussion, find_overtakers, select_unfinished
-from foretell.approvals.protection import Protection, list_commits_before_merge
+from foretell.approvals.reader import MergeReader
 from foretell.approvals.records import FailedApply, RecordSigner
 from foretell.approvals.schedule import (
     Graph,
@@ -42,13 +35,11 @@ from foretell.approvals.schedule import (
 )
 from foretell.approvals.skips import list_skipped
 from foretell.approvals.stacks import ComparedStacks, MergedRepository, MergedTarget
-from foretell.errors import Forbidden, InvalidRequest
+from foretell.errors import InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
 from foretell.frozen import Frozen, replace
-from foretell.model.inputs.approvers import ApproverRule, TeamMembers
-from foretell.model.pull_request_history import CommentReaction, MergedPullRequest
-from foretell.planning.approvers import check_environments
+from foretell.model.pull_request_history import MergedPullRequest
 from foretell.system.git.changes import (
     find_merge_base,
     is_shallow,
@@ -118,79 +109,6 @@ class _UnrecordedPulls(Frozen):
         return pull in self.pulls and self.stacks <= claims.keys()
 
 
-class _RequirementsReader(Frozen):
-    """Combines the approver rules at the branch's `tip` with those from before a merge.
-
-    A pull request could weaken the inventory's `approvers` along with the change that they guard.
-    So an apply must satisfy the rules from before the merge as well as those at the branch's tip.
-    `protection` determines which rules of a commit apply to a stack.
-    """
-
-    history: MergeHistory
-    repository: MergedRepository
-    tip: str
-    log: Callable[[str], None]
-    _protections: dict[str, Protection] = field(default_factory=dict)
-
-    async def read(
-        self, targets: Mapping[str, MergedTarget], before_merge: Sequence[str]
-    ) -> Requirements:
-        """Return the requirements for the targets, given the commits from before their merge.
-
-        Raises:
-            InvalidRequest: A rule at the tip matches no stack.
-        """
-        at_tip = await self._read_protection(self.tip)
-        check_environments(at_tip.rules, {stack.environment for stack in at_tip.stacks.values()})
-
-        earlier = [await self._read_earlier_protection(commit) for commit in before_merge]
-
-        rules: dict[str, set[ApproverRule]] = {name: set() for name in targets}
-        for name, target in targets.items():
-            for protection in (at_tip, *earlier):
-                rules[name].update(protection.select_rules(name, target.identity))
-
-        all_rules = set[ApproverRule]().union(*rules.values())
-        return Requirements(rules, await self._read_teams(all_rules))
-
-    async def _read_earlier_protection(self, commit: str) -> Protection:
-        """Return a commit's protection. If only its stacks are unreadable, its rules still count.
-
-        An invalid inventory is only a warning here, because the pull request may be its repair.
-        """
-        rules: Sequence[ApproverRule] = ()
-        try:
-            rules = await self.repository.read_approvers(commit)
-            return await self._read_protection(commit)
-        except InvalidRequest as error:
-            self.log(f"warning: the inventory before the merge is invalid: {error.message}")
-            return Protection(rules)
-
-    async def _read_protection(self, commit: str) -> Protection:
-        if commit not in self._protections:
-            rules = await self.repository.read_approvers(commit)
-            stacks = {}
-            if rules:
-                # Comparing a commit with itself lists its stacks.
-                compared = await self.repository.compare(commit, commit)
-                stacks = {name: target.identity for name, target in compared.targets.items()}
-            self._protections[commit] = Protection(rules, stacks)
-        return self._protections[commit]
-
-    async def _read_teams(self, rules: Iterable[ApproverRule]) -> TeamMembers:
-        """Return the members of the rules' teams. A team that the token can't read has none."""
-        members = {}
-        errors = {}
-        for team in sorted({team for rule in rules for team in rule.teams}):
-            try:
-                users = await retry_request(partial(self.history.list_team_members, team))
-            except Forbidden as error:
-                errors[team] = error.message
-            else:
-                members[team] = {user.lower() for user in users}
-        return TeamMembers(members, errors)
-
-
 @dataclass(frozen=True)
 class MergeFinder:
     """Reads the pull requests up to the branch's `tip`.
@@ -209,16 +127,13 @@ class MergeFinder:
     log: Callable[[str], None]
     deployment: str = ""
 
-    @cached_property
-    def _requirements(self) -> _RequirementsReader:
-        return _RequirementsReader(self.history, self.repository, self.tip.commit, self.log)
-
     async def find(self) -> list[Merge]:
         """Return the unfinished pull requests, newest first. Raises ForetellError."""
         commits = await self._list_branch_commits()
         by_last_update = await self._list_merged()
         pulls = _sort_by_merge(by_last_update, commits)
         discussions = await self._read_discussions(pulls, set(by_last_update[:_WINDOW]))
+        reader = MergeReader(self.history, self.repository, self.tip.commit, pulls, self.log)
 
         unfinished = select_unfinished(discussions)
         bases = {
@@ -232,7 +147,9 @@ class MergeFinder:
             pull = discussion.pull
             merge = None
             if pull in bases and not unrecorded.rules_out(pull, claims):
-                merge = await self._read_merge(discussion, bases[pull], claims, discussions)
+                merge = await self._read_merge(
+                    reader, discussion, bases[pull], claims=claims, discussions=discussions
+                )
             if merge:
                 merges.append(merge)
 
@@ -358,8 +275,10 @@ class MergeFinder:
 
     async def _read_merge(
         self,
+        reader: MergeReader,
         discussion: Discussion,
         base: str,
+        *,
         claims: Mapping[str, int],
         discussions: Sequence[Discussion],
     ) -> Merge | None:
@@ -386,20 +305,9 @@ class MergeFinder:
         for name in doubted & targets.keys():
             targets[name] = replace(targets[name], may_take_over=True)
 
-        commits = await retry_request(partial(self.history.list_commits, pull.number))
-        contributors = await find_contributors(commits, self.repository.root)
-        votes = await self._read_votes(discussion)
-
-        all_pulls = [other.pull for other in discussions]
-        before = await list_commits_before_merge(pull, commits, all_pulls, self.repository.root)
-        requirements = await self._requirements.read(targets, before)
-        approvals = read_approvals(
-            discussion,
-            votes,
-            requirements,
-            contributors=contributors,
-            cutoff=self.cutoff,
-            unreviewable=_list_unreviewable(targets, doubted),
+        unreviewable = _list_unreviewable(targets, doubted)
+        approvals = await reader.read_approvals(
+            discussion, targets, cutoff=self.cutoff, unreviewable=unreviewable
         )
 
         signer = self.make_signer(pull.number)
@@ -451,22 +359,6 @@ class MergeFinder:
             stacks = await self.repository.compare(self.tip.commit, self.tip.commit)
             self.log(f"warning: applying only the stacks that a plan listed: {error.message}")
             return stacks
-
-    async def _read_votes(self, discussion: Discussion) -> Votes:
-        pull = discussion.pull
-        reviews = await retry_request(partial(self.history.list_reviews, pull.number, pull.head))
-        reactions: list[CommentReaction] = []
-        for comment_id in sorted({*discussion.posted_plans, *discussion.cancelable_comments}):
-            request = partial(self.history.list_reactions, pull.number, comment_id)
-            reactions += await retry_request(request)
-
-        people = select_people([*reviews, *reactions], discussion.comments)
-        writers = [
-            login
-            for login in sorted(people)
-            if await retry_request(partial(self.history.can_write, login, pull.number))
-        ]
-        return Votes(reviews, reactions, writers)
 
 
 def _sort_by_merge(

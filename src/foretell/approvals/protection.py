@@ -6,21 +6,18 @@ A rule names an environment, but protects the states of that environment's stack
     at the tip         live/dev/db2   in dev    s3:states/prod/db   still needs prod's approvers
 
 Each commit has its own `Protection`. An apply must satisfy that of the branch's tip, and that of
-each commit from `list_commits_before_merge`.
+each commit from `reader.list_commits_before_merge`.
 """
 
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from urllib.parse import unquote
 
 from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.model.inputs.approvers import ApproverRule
-from foretell.model.pull_request_history import MergedPullRequest, PullRequestCommit
-from foretell.system.git.changes import read_parents
 from foretell.terraform.graph.expressions import is_known, may_be_equal
 
 
@@ -84,31 +81,3 @@ def _simplify(address: str) -> str:
     """
     path = re.split("[?#]", address)[0]
     return posixpath.normpath(unquote(path).lower())
-
-
-async def list_commits_before_merge(
-    pull: MergedPullRequest,
-    commits: Sequence[PullRequestCommit],
-    all_pulls: Sequence[MergedPullRequest],
-    clone: Path,
-) -> list[str]:
-    """Return the commits that may have been the branch's tip just before a pull request's merge.
-
-    The parent of the merged commit isn't enough. After a rebase, it's the pull request's own
-    previous commit, which may have weakened the rules.
-    """
-    own_shas = {commit.sha for commit in commits}
-    if pull.commit in own_shas:  # a fast-forward
-        return sorted({parent for commit in commits for parent in commit.parents} - own_shas)
-
-    # A rebase looks like a squash, so go back by as many commits as it could have added.
-    earlier_merges = {other.commit for other in all_pulls}
-    candidates = []
-    sha = pull.commit
-    while parents := await read_parents(clone, sha):
-        sha = parents[0]
-        candidates.append(sha)
-        was_merge_commit = len(parents) > 1
-        if was_merge_commit or sha in earlier_merges or len(candidates) >= len(commits):
-            break
-    return candidates

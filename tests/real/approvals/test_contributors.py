@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.approvals.contributors import find_contributors
-from foretell.approvals.protection import list_commits_before_merge
+from foretell.approvals.reader import list_commits_before_merge
 from foretell.forges.gitea.ci import open_repository
 from foretell.system.settings import Settings
 from tests.support.forges.gitea_server import (

@@ -12,7 +12,7 @@ import pytest
 from foretell.approvals.comments import WaitingPlan, format_plan_comment, make_code
 from foretell.approvals.decisions import Approvals, Requirements, read_approvals
 from foretell.approvals.discussion import Discussion
-from foretell.approvals.finder import MergeFinder
+from foretell.approvals.reader import MergeReader
 from foretell.approvals.records import Approval, PlanRecord, RecordSigner
 from foretell.approvals.schedule import ShownPlan
 from foretell.forges.comment import CommentWriter
@@ -49,17 +49,14 @@ class Attack:
     async def decide(self) -> Approvals:
         unused: Any = None
         history, pull = self.client.history, MergedPullRequest(1, OWNER, self.head, "")
-        finder = MergeFinder(
-            history, unused, unused, unused, datetime.min.replace(tzinfo=UTC), print
-        )
         discussion = Discussion.read(pull, await history.list_comments(1), SIGNER, "main")
-        votes = await finder._read_votes(discussion)
+        votes = await MergeReader(history, unused, unused, unused, print)._read_votes(discussion)
         return read_approvals(
             discussion,
             votes,
             Requirements(rules={}),
             contributors=(),
-            cutoff=finder.cutoff,
+            cutoff=datetime.min.replace(tzinfo=UTC),
             unreviewable={},
         )
 

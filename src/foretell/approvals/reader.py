@@ -1,0 +1,175 @@
+"""Read one merged pull request: its place in the branch's history, and its approvals."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import partial
+from pathlib import Path
+
+from foretell.approvals.contributors import find_contributors
+from foretell.approvals.decisions import (
+    Approvals,
+    Requirements,
+    Votes,
+    read_approvals,
+    select_people,
+)
+from foretell.approvals.discussion import Discussion
+from foretell.approvals.protection import Protection
+from foretell.approvals.stacks import MergedRepository, MergedTarget
+from foretell.errors import Forbidden, InvalidRequest
+from foretell.forges.history import MergeHistory
+from foretell.forges.pipeline import retry_request
+from foretell.model.inputs.approvers import ApproverRule, TeamMembers
+from foretell.model.pull_request_history import (
+    CommentReaction,
+    MergedPullRequest,
+    PullRequestCommit,
+)
+from foretell.planning.approvers import check_environments
+from foretell.system.git.changes import read_parents
+
+
+@dataclass(frozen=True)
+class MergeReader:
+    """Reads the `pulls` that were merged up to the commit `tip`. Raises ForetellError."""
+
+    history: MergeHistory
+    repository: MergedRepository
+    tip: str
+    pulls: Sequence[MergedPullRequest]
+    log: Callable[[str], None]
+    _commits: dict[int, Sequence[PullRequestCommit]] = field(default_factory=dict)
+    _protections: dict[str, Protection] = field(default_factory=dict)
+
+    async def read_approvals(
+        self,
+        discussion: Discussion,
+        targets: Mapping[str, MergedTarget],
+        *,
+        cutoff: datetime,
+        unreviewable: Mapping[str, str],
+    ) -> Approvals:
+        """Return the decisions that count for the targets. See `decisions.read_approvals`."""
+        pull = discussion.pull
+        commits = await self._list_commits(pull)
+        before = await list_commits_before_merge(pull, commits, self.pulls, self.repository.root)
+        return read_approvals(
+            discussion,
+            await self._read_votes(discussion),
+            await self._read_requirements(targets, before),
+            contributors=await find_contributors(commits, self.repository.root),
+            cutoff=cutoff,
+            unreviewable=unreviewable,
+        )
+
+    async def _list_commits(self, pull: MergedPullRequest) -> Sequence[PullRequestCommit]:
+        if pull.number not in self._commits:
+            request = partial(self.history.list_commits, pull.number)
+            self._commits[pull.number] = await retry_request(request)
+        return self._commits[pull.number]
+
+    async def _read_votes(self, discussion: Discussion) -> Votes:
+        pull = discussion.pull
+        reviews = await retry_request(partial(self.history.list_reviews, pull.number, pull.head))
+        reactions: list[CommentReaction] = []
+        for comment_id in sorted({*discussion.posted_plans, *discussion.cancelable_comments}):
+            request = partial(self.history.list_reactions, pull.number, comment_id)
+            reactions += await retry_request(request)
+
+        people = select_people([*reviews, *reactions], discussion.comments)
+        writers = [
+            login
+            for login in sorted(people)
+            if await retry_request(partial(self.history.can_write, login, pull.number))
+        ]
+        return Votes(reviews, reactions, writers)
+
+    async def _read_requirements(
+        self, targets: Mapping[str, MergedTarget], before_merge: Sequence[str]
+    ) -> Requirements:
+        """Combine the approver rules at the tip with those of the commits before a merge.
+
+        A pull request could weaken the inventory's `approvers` along with the change that they
+        guard, so an apply must satisfy both.
+
+        Raises:
+            InvalidRequest: A rule at the tip matches no stack.
+        """
+        at_tip = await self._read_protection(self.tip)
+        check_environments(at_tip.rules, {stack.environment for stack in at_tip.stacks.values()})
+
+        earlier = [await self._read_earlier_protection(commit) for commit in before_merge]
+
+        rules: dict[str, set[ApproverRule]] = {name: set() for name in targets}
+        for name, target in targets.items():
+            for protection in (at_tip, *earlier):
+                rules[name].update(protection.select_rules(name, target.identity))
+
+        all_rules = set[ApproverRule]().union(*rules.values())
+        return Requirements(rules, await self._read_teams(all_rules))
+
+    async def _read_earlier_protection(self, commit: str) -> Protection:
+        """Return a commit's protection. If only its stacks are unreadable, its rules still count.
+
+        An invalid inventory is only a warning here, because the pull request may be its repair.
+        """
+        rules: Sequence[ApproverRule] = ()
+        try:
+            rules = await self.repository.read_approvers(commit)
+            return await self._read_protection(commit)
+        except InvalidRequest as error:
+            self.log(f"warning: the inventory before the merge is invalid: {error.message}")
+            return Protection(rules)
+
+    async def _read_protection(self, commit: str) -> Protection:
+        if commit not in self._protections:
+            rules = await self.repository.read_approvers(commit)
+            stacks = {}
+            if rules:
+                # Comparing a commit with itself lists its stacks.
+                compared = await self.repository.compare(commit, commit)
+                stacks = {name: target.identity for name, target in compared.targets.items()}
+            self._protections[commit] = Protection(rules, stacks)
+        return self._protections[commit]
+
+    async def _read_teams(self, rules: Iterable[ApproverRule]) -> TeamMembers:
+        """Return the members of the rules' teams. A team that the token can't read has none."""
+        members = {}
+        errors = {}
+        for team in sorted({team for rule in rules for team in rule.teams}):
+            try:
+                users = await retry_request(partial(self.history.list_team_members, team))
+            except Forbidden as error:
+                errors[team] = error.message
+            else:
+                members[team] = {user.lower() for user in users}
+        return TeamMembers(members, errors)
+
+
+async def list_commits_before_merge(
+    pull: MergedPullRequest,
+    commits: Sequence[PullRequestCommit],
+    all_pulls: Sequence[MergedPullRequest],
+    clone: Path,
+) -> list[str]:
+    """Return the commits that may have been the branch's tip just before a pull request's merge.
+
+    The parent of the merged commit isn't enough. After a rebase, it's the pull request's own
+    previous commit, which may have weakened the rules.
+    """
+    own_shas = {commit.sha for commit in commits}
+    if pull.commit in own_shas:  # a fast-forward
+        return sorted({parent for commit in commits for parent in commit.parents} - own_shas)
+
+    # A rebase looks like a squash, so go back by as many commits as it could have added.
+    earlier_merges = {other.commit for other in all_pulls}
+    candidates = []
+    sha = pull.commit
+    while parents := await read_parents(clone, sha):
+        sha = parents[0]
+        candidates.append(sha)
+        was_merge_commit = len(parents) > 1
+        if was_merge_commit or sha in earlier_merges or len(candidates) >= len(commits):
+            break
+    return candidates
