@@ -44,7 +44,6 @@ from foretell.system.git.changes import (
     find_merge_base,
     is_shallow,
     list_ancestors,
-    read_parents,
 )
 
 _APPLIED_STATES: Final = (StackState.APPLIED, StackState.UP_TO_DATE)
@@ -136,20 +135,15 @@ class MergeFinder:
         reader = MergeReader(self.history, self.repository, self.tip.commit, pulls, self.log)
 
         unfinished = select_unfinished(discussions)
-        bases = {
-            discussion.pull: await self._find_base(discussion, pulls) for discussion in unfinished
-        }
-        unrecorded = await self._summarize_unrecorded(unfinished, bases, pulls)
+        unrecorded = await self._summarize_unrecorded(reader, unfinished)
 
         merges = []
         claims: dict[str, int] = {}  # pull request numbers, by stack
         for discussion in discussions:
             pull = discussion.pull
             merge = None
-            if pull in bases and not unrecorded.rules_out(pull, claims):
-                merge = await self._read_merge(
-                    reader, discussion, bases[pull], claims=claims, discussions=discussions
-                )
+            if discussion in unfinished and not unrecorded.rules_out(pull, claims):
+                merge = await self._read_merge(reader, discussion, claims, discussions)
             if merge:
                 merges.append(merge)
 
@@ -218,41 +212,21 @@ class MergeFinder:
         comments = await retry_request(partial(self.history.list_comments, pull.number))
         return Discussion.read(pull, comments, self.make_signer(pull.number), self.tip.branch)
 
-    async def _find_base(self, discussion: Discussion, pulls: Sequence[MergedPullRequest]) -> str:
-        """Return the commit to compare with, to find the stacks that a pull request affects."""
-        pull = discussion.pull
-        parents = await read_parents(self.repository.root, pull.commit)
-        if len(parents) > 1:  # a merge commit
-            return parents[0]
-
-        # After a rebase, the parent already has all but the last of the pull request's commits.
-        # That is enough if a record lists the stacks, and none of them is removed.
-        parent = parents[0] if parents else pull.commit
-        if record := discussion.head_record:
-            return record.base or parent
-
-        for older in pulls[pulls.index(pull) :]:
-            if older.commit != pull.commit:
-                return older.commit
-        return parent
-
     async def _summarize_unrecorded(
-        self,
-        unfinished: Sequence[Discussion],
-        bases: Mapping[MergedPullRequest, str],
-        pulls: Sequence[MergedPullRequest],
+        self, reader: MergeReader, unfinished: Sequence[Discussion]
     ) -> _UnrecordedPulls:
         """Compare the oldest unrecorded pull request's base with the tip, to cover all of them."""
         unrecorded = [
             discussion.pull
             for discussion in unfinished
-            if discussion.pull != pulls[0] and not discussion.has_records
+            if discussion.pull != reader.pulls[0] and not discussion.has_records
         ]
         if not unrecorded:
             return _UnrecordedPulls()
 
+        base = await reader.find_base(unrecorded[-1])
         try:
-            compared = await self.repository.compare(bases[unrecorded[-1]], self.tip.commit)
+            compared = await self.repository.compare(base, self.tip.commit)
         except InvalidRequest:
             return _UnrecordedPulls()  # rules nothing out
 
@@ -277,13 +251,12 @@ class MergeFinder:
         self,
         reader: MergeReader,
         discussion: Discussion,
-        base: str,
-        *,
         claims: Mapping[str, int],
         discussions: Sequence[Discussion],
     ) -> Merge | None:
         """Return a pull request's stacks and approvals, or None if it affects no stack."""
         pull = discussion.pull
+        base = await reader.find_base(pull)
         # The merged commit determines which stacks are affected, and the tip what is applied.
         at_tip = await self._compare(base, self.tip.commit)
         at_merge = at_tip
@@ -294,10 +267,7 @@ class MergeFinder:
         if not names:
             return None
 
-        removals = await self._find_removals(discussion, base, at_merge)
-        finished = list_skipped(
-            names, removals=removals, at_merge=at_merge, at_tip=at_tip, claims=claims
-        )
+        finished = list_skipped(names, at_merge=at_merge, at_tip=at_tip, claims=claims)
         if discussion.progress:
             finished.update(discussion.progress.finished)
         targets = {name: at_tip.targets[name] for name in names - finished.keys()}
@@ -329,24 +299,6 @@ class MergeFinder:
             ranks=ranks,
             overtaken_by=find_overtakers(discussion, discussions),
         )
-
-    async def _find_removals(
-        self, discussion: Discussion, base: str, at_merge: ComparedStacks
-    ) -> dict[str, bool]:
-        """Return for each stack that a pull request removed whether it asked to destroy it.
-
-        `at_merge` compares it with `base`. If that isn't the merged commit's parent, other changes
-        may lie in between. So only the merged commit itself and the record count.
-        """
-        commit = discussion.pull.commit
-        parents = await read_parents(self.repository.root, commit)
-        if not at_merge.removals or parents[0] == base:
-            return at_merge.removals
-
-        record = discussion.head_record
-        proven = (await self._compare(parents[0], commit)).removals
-        proven.update(record.removals if record else {})
-        return {name: proven[name] for name in at_merge.removals if name in proven}
 
     async def _compare(self, base: str, head: str) -> ComparedStacks:
         """Compare two commits. If an inventory is invalid, return the tip's stacks as unchanged.

@@ -184,17 +184,13 @@ def _make_record(
     has_overrides = any(
         verdict.overridden_by for rollup in report.targets for verdict in rollup.verdicts
     )
-    removals = {name: stack.destroys for name, stack in stacks.items() if stack.is_removed}
     return PlanRecord(
         head=conversation.client.job.ref.sha,
         passed=passed,
         stacks=plans,
-        # Only a removal needs the base. Without it, the comment can stay when the base moves on.
-        base=report.base if removals else "",
         overridden=overridden,
         overridden_at=min(override_times, default=None),
         override_branch=conversation.target_branch if has_overrides else None,
-        removals=removals,
         shared_states=tuple(name for name, stack in stacks.items() if stack.may_share_state),
     )
 

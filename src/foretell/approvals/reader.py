@@ -1,4 +1,14 @@
-"""Read one merged pull request: its place in the branch's history, and its approvals."""
+"""Read one merged pull request: its place in the branch's history, and its approvals.
+
+The *base* of a pull request is the branch's tip just before the merge. Whatever differs between the
+base and the merged commit is that pull request's change. Not every forge reports the base, or the
+merge method, so both are inferred. With the commits `a` and `b`:
+
+    merge commit    base ─ merge      the first parent
+    squash          base ─ squash     the parent
+    rebase          base ─ a' ─ b'    the parent of the first copy. Copies keep their author dates
+    fast-forward    base ─ a ─ b      the newest ancestor that isn't the pull request's own
+"""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -27,12 +37,16 @@ from foretell.model.pull_request_history import (
     PullRequestCommit,
 )
 from foretell.planning.approvers import check_environments
-from foretell.system.git.changes import read_parents
+from foretell.system.git.changes import list_ancestors, read_author_time, read_parents
 
 
 @dataclass(frozen=True)
 class MergeReader:
-    """Reads the `pulls` that were merged up to the commit `tip`. Raises ForetellError."""
+    """Reads the `pulls` that were merged up to the commit `tip`. Raises ForetellError.
+
+    Attributes:
+        pulls: The last merged comes first.
+    """
 
     history: MergeHistory
     repository: MergedRepository
@@ -41,6 +55,12 @@ class MergeReader:
     log: Callable[[str], None]
     _commits: dict[int, Sequence[PullRequestCommit]] = field(default_factory=dict)
     _protections: dict[str, Protection] = field(default_factory=dict)
+
+    async def find_base(self, pull: MergedPullRequest) -> str:
+        """Return the branch's tip just before a pull request's merge."""
+        return await find_base(
+            pull, await self._list_commits(pull), self.pulls, self.repository.root
+        )
 
     async def read_approvals(
         self,
@@ -147,6 +167,32 @@ class MergeReader:
         return TeamMembers(members, errors)
 
 
+async def find_base(
+    pull: MergedPullRequest,
+    commits: Sequence[PullRequestCommit],
+    all_pulls: Sequence[MergedPullRequest],
+    clone: Path,
+) -> str:
+    """Return the likeliest commit of `list_commits_before_merge`, or else the merged commit."""
+    candidates = await list_commits_before_merge(pull, commits, all_pulls, clone)
+    if any(commit.sha == pull.commit for commit in commits):  # a fast-forward
+        ancestors = await list_ancestors(clone, pull.commit, len(commits) + 1)
+        return next((sha for sha in ancestors if sha in candidates), pull.commit)
+
+    author_dates = {commit.authored_at for commit in commits}
+
+    async def is_copy(sha: str) -> bool:
+        return await read_author_time(clone, sha) in author_dates
+
+    base = pull.commit
+    for parent in candidates:
+        is_rebased = await is_copy(base) and await is_copy(parent)
+        base = parent
+        if not is_rebased:
+            break
+    return base
+
+
 async def list_commits_before_merge(
     pull: MergedPullRequest,
     commits: Sequence[PullRequestCommit],
@@ -155,8 +201,8 @@ async def list_commits_before_merge(
 ) -> list[str]:
     """Return the commits that may have been the branch's tip just before a pull request's merge.
 
-    The parent of the merged commit isn't enough. After a rebase, it's the pull request's own
-    previous commit, which may have weakened the rules.
+    Approver rules come from all of them, because an author chooses the dates on which `find_base`
+    relies. After a rebase, the merged commit's parent may already have weakened the rules.
     """
     own_shas = {commit.sha for commit in commits}
     if pull.commit in own_shas:  # a fast-forward

@@ -53,14 +53,13 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
         head: The commit that was planned.
         passed: Whether the pull request's check passed.
         stacks: The plan of each affected stack, or None if it has no complete plan.
-        base: If a stack is removed, a commit that still has it. Otherwise "".
+        base, removals: No longer used. They keep the positions of the other fields.
         overridden: By stack, the digests of the policy denials that people have overridden.
         overridden_at: The time of the oldest of those overrides.
         shown_since: If earlier comments showed the same plans without interruption, the time at
             which the first was posted.
         earlier_heads: The commits of those comments.
         override_branch: The target branch for which overrides were given. None if there are none.
-        removals: For each stack that the pull request removes, whether it asks to destroy it.
         shared_states: The stacks whose state may be another one's. A review doesn't approve them.
     """
 

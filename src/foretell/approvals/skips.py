@@ -18,7 +18,6 @@ from foretell.approvals.stacks import ComparedStacks
 def list_skipped(
     names: Collection[str],
     *,
-    removals: Mapping[str, bool],
     at_merge: ComparedStacks,
     at_tip: ComparedStacks,
     claims: Mapping[str, int],
@@ -26,9 +25,10 @@ def list_skipped(
     """Return the stacks to skip, each with the reason.
 
     Args:
-        removals: For each stack that this pull request removed, whether it asked to destroy it.
+        at_merge, at_tip: Compare the pull request's base with its merged commit, and with the tip.
         claims: The newer pull request that decides about a stack instead.
     """
+    removals = at_merge.removals
     skipped = {}
     for name in sorted(names):
         if reason := _explain_skip(name, removals, at_tip, claims):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.approvals.contributors import find_contributors
-from foretell.approvals.reader import list_commits_before_merge
+from foretell.approvals.reader import find_base, list_commits_before_merge
 from foretell.forges.gitea.ci import open_repository
 from foretell.system.settings import Settings
 from tests.support.forges.gitea_server import (
@@ -74,16 +74,24 @@ async def test_only_work_of_their_own_disqualifies_a_reviewer(
     assert await find_contributors(commits, job.checkout) == expected
 
 
-@pytest.mark.parametrize("style", ["merge", "squash", "rebase", "fast-forward-only"])
+@pytest.mark.parametrize(
+    "style", ["merge", "squash", "rebase", "rebase-merge", "fast-forward-only"]
+)
 async def test_no_merge_style_hides_a_contributor_or_the_previous_tip(
     gitea: Gitea, tmp_path: Path, style: str
 ) -> None:
     repository = gitea.create_repository(tmp_path, {})
     gitea.call("PATCH", repository.path, has_pull_requests=True, allow_fast_forward_only_merge=True)
-    previous_tip = repository.git("rev-parse", "main")
     repository.push("feature", {"first.tf": LINES})
     commit(repository, "--amend", "--reset-author")
-    pull = repository.open_pull_request({"second.tf": LINES})
+    repository.push("feature", {"second.tf": LINES})
+    wait_for_next_second()
+    previous_tip = repository.push("main", {"pushed.tf": LINES})
+    wait_for_next_second()
+    if style == "fast-forward-only":
+        repository.git("switch", "feature")
+        repository.git("merge", "main")
+    pull = repository.open_pull_request({"third.tf": LINES})
     job = repository.take_job()
     pull.wait_until_mergeable()
 
@@ -96,3 +104,4 @@ async def test_no_merge_style_hides_a_contributor_or_the_previous_tip(
         commits = await client.history.list_commits(merged.number)
     assert await find_contributors(commits, job.checkout) == {OWNER, REVIEWER}
     assert previous_tip in await list_commits_before_merge(merged, commits, [merged], job.checkout)
+    assert await find_base(merged, commits, [merged], job.checkout) == previous_tip

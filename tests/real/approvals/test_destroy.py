@@ -296,7 +296,7 @@ def test_only_the_pull_request_with_the_request_destroys(team: Team) -> None:
     team.write("dns")
     team.deploy()
     team.remove("dns")
-    team.propose()  # its record has a base from before the next merge
+    team.propose()
     team.remove("db", request="live/dev/db")
     team.merge("--squash")
     team.github.merge(2, "--squash")
@@ -304,8 +304,28 @@ def test_only_the_pull_request_with_the_request_destroys(team: Team) -> None:
     team.shop.run("apply")
     team.approve_all()
 
-    assert "| db / dev | Skipped |" in team.read_report(2)
+    assert "db / dev" not in team.read_report(2)
     assert "| db / dev | ✅ Applied | 0 added, 0 changed, 1 destroyed" in team.read_report(3)
+
+
+@pytest.mark.parametrize("method", ["--squash", "--rebase"])
+def test_a_guard_that_is_merged_after_the_plan_stops_the_destruction(
+    team: Team, method: str
+) -> None:
+    def write_module(body: str) -> None:
+        team.stacks.write("modules/db/main.tf", resource("db", body))
+
+    write_module("")
+    team.write("db", 'module "db" { source = "../../../modules/db" }\n')
+    team.deploy()
+    team.remove("db", request="live/dev/db")
+    team.propose()
+    write_module("lifecycle { prevent_destroy = true }")
+    team.merge()
+    team.github.merge(2, method)
+
+    assert "cannot be destroyed" in team.approve_all() + team.read_report(2)
+    assert team.list_resources("db") == ["db"]
 
 
 def test_a_pushed_request_is_not_offered_on_the_next_pull_request(team: Team) -> None:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -14,9 +14,11 @@ from tests.support.forges.ci_jobs import (
     write_event,
 )
 from tests.support.services.github import FakeGithub
+from tests.support.services.github.models import Commit
 from tests.support.terraform.stack_repository import StackRepository
 
 KEY = "canary-plan-key-" + "k" * 16
+MERGE_METHODS = ("--no-ff", "--squash", "--rebase")
 
 
 @contextmanager
@@ -59,19 +61,35 @@ class GithubShop:
     fake: FakeGithub
     event: Path
 
-    def open(self, number: int, *, is_planned: bool = True, code: int | None = 0) -> None:
-        """Commit the work tree on a branch, plan it, and return to `main`."""
+    def open(
+        self,
+        number: int,
+        *,
+        is_planned: bool = True,
+        code: int | None = 0,
+        author: str = "octocat",
+        reviewer: str | None = "kim",
+    ) -> None:
+        """Commit the work tree on a branch, plan and review it, and return to `main`.
+
+        A second, empty commit follows, so that a rebase differs from a squash.
+        """
         stacks = self.shop.stacks
         stacks.git("switch", "-qc", f"pull-{number}")
-        stacks.commit()
-        # With the same message and time, a squashed commit would have the same id.
-        stacks.git("commit", "--amend", "--allow-empty", f"--message=Pull request {number}")
+        stacks.git("add", "--all")
+        for index in range(2):
+            # Tests make many commits in one second. People don't.
+            date = f"--date=@{1_000_000_000 + 2 * number + index}"
+            stacks.git("commit", "--allow-empty", date, f"--message=Pull request {number}")
         pull = self.fake.add_pull("acme/shop", number, stacks.git("rev-parse", "HEAD"))
+        pull.author = author
+        pull.commits = self._list_commits(number)
         write_event(self.event, pull.sha, number=number)
         if is_planned:
             self.shop.run("plan --local --comment", code)
-        later = self.fake.clock.now() + timedelta(seconds=1)
-        pull.reviews.append(("kim", "APPROVED", pull.sha, later))
+        if reviewer:
+            later = self.fake.clock.now() + timedelta(seconds=1)
+            pull.reviews.append((reviewer, "APPROVED", pull.sha, later))
         stacks.git("switch", "-qC", "main", "origin/main")
 
     def plan_again(self, number: int, edits: Mapping[str, str], code: int = 0) -> str:
@@ -81,19 +99,41 @@ class GithubShop:
         for name, text in edits.items():
             stacks.write(name, text)
         pull.sha = stacks.commit()
+        pull.commits = self._list_commits(number)
         write_event(self.event, pull.sha, number=number)
         self.shop.run("plan --local --comment", code)
         stacks.git("switch", "-q", "main")
         return "".join(self.read(number))
 
+    def _list_commits(self, number: int) -> list[Commit]:
+        log = self.shop.stacks.git(
+            "log", "--reverse", "--format=%H %aI %P", f"origin/main..pull-{number}"
+        )
+        return [
+            Commit(sha, parents, datetime.fromisoformat(date))
+            for sha, date, *parents in map(str.split, log.splitlines())
+        ]
+
     def merge(self, number: int, method: str = "--no-ff") -> str:
-        self.shop.stacks.git("merge", "--no-commit", method, f"pull-{number}")
+        """Merge with one of `MERGE_METHODS`, or with `--ff-only`, and return the new tip."""
+        stacks = self.shop.stacks
         pull = self.fake.pull(self.fake.repo("acme/shop"), number)
-        pull.state, pull.merged_at, pull.merge_sha = "closed", self.fake.clock.now(), self.push()
-        return pull.merge_sha
+        if method == "--rebase":
+            shas = (commit.sha for commit in pull.commits)
+            stacks.git("cherry-pick", "-x", "--allow-empty", "--keep-redundant-commits", *shas)
+        else:
+            stacks.git("merge", "--no-commit", method, f"pull-{number}")
+        tip = self._publish() if method in ("--rebase", "--ff-only") else self.push()
+        pull.state, pull.merged_at, pull.merge_sha = "closed", self.fake.clock.now(), tip
+        return tip
 
     def push(self) -> str:
-        commit = self.fake.repo("acme/shop").branches["main"] = self.shop.stacks.commit()
+        self.shop.stacks.commit()
+        return self._publish()
+
+    def _publish(self) -> str:
+        commit = self.shop.stacks.git("rev-parse", "HEAD")
+        self.fake.repo("acme/shop").branches["main"] = commit
         self.shop.stacks.git("update-ref", "refs/remotes/origin/main", commit)
         return commit
 
@@ -102,7 +142,7 @@ class GithubShop:
         assert "canary" not in "".join(bodies)
         return bodies
 
-    def react(self, number: int, content: str = "rocket") -> None:
+    def react(self, number: int, content: str = "rocket", person: str = "kim") -> None:
         """React to the comments of a pull request that nobody has reacted to."""
         for comment in self.fake.list_comments("acme/shop", number):
-            comment.reactions = comment.reactions or [("kim", content)]
+            comment.reactions = comment.reactions or [(person, content)]

@@ -178,6 +178,12 @@ async def read_commit_time(repository: Path, sha: str) -> datetime | None:
     return datetime.fromtimestamp(int(seconds), UTC)
 
 
+async def read_author_time(repository: Path, sha: str) -> datetime:
+    """Return a commit's author date, which a rebase keeps. Raises InvalidRequest."""
+    seconds = await _run_git(repository, "log", "-1", "--format=%at", "--end-of-options", sha, "--")
+    return datetime.fromtimestamp(int(seconds), UTC)
+
+
 async def merge_has_edits(repository: Path, sha: str) -> bool:
     """Return whether a merge commit differs from the automatic merge of its parents.
 

@@ -32,6 +32,15 @@ class Repo:
         return f"{self.owner}/{self.name}"
 
 
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """A commit of a pull request."""
+
+    sha: str
+    parents: Sequence[str]
+    authored_at: datetime
+
+
 @dataclass(slots=True)
 class Pull:
     """A pull request. `files` are paths. `head_repo` differs from its repository for a fork."""
@@ -60,6 +69,8 @@ class Pull:
     """The author, state, commit and time of each review."""
     head_author: str | None = None
     """The account that wrote the last commit, if it isn't `author`."""
+    commits: Sequence[Commit] = ()
+    """Oldest first. If this is empty, the head is the only commit."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from tests.support.services.github import shapes
-from tests.support.services.github.models import ApiError
+from tests.support.services.github.models import ApiError, Commit
 from tests.support.services.github.request import Request, Response, Route, paginate
 from tests.support.services.github.state import GithubState
 
@@ -104,17 +104,21 @@ def _list_reviews(github: GithubState, request: Request) -> Response:
 
 
 def _list_commits(github: GithubState, request: Request) -> Response:
-    """Return only the head, because the fake has no history."""
     pull = github.pull(request.repo(github), request.get_path_number("pull_number"))
-    author = shapes.user(pull.head_author or pull.author)
-    head = {
-        "sha": pull.sha,
-        "parents": [{"sha": pull.base_sha}],
-        "author": author,
-        "committer": author,
-        "commit": {"author": {"date": shapes.format_time(pull.created_at)}},
-    }
-    return paginate(request, [head], dict)
+
+    def describe(commit: Commit) -> dict[str, object]:
+        login = pull.head_author if commit.sha == pull.sha else None
+        author = shapes.user(login or pull.author)
+        return {
+            "sha": commit.sha,
+            "parents": [{"sha": parent} for parent in commit.parents],
+            "author": author,
+            "committer": author,
+            "commit": {"author": {"date": shapes.format_time(commit.authored_at)}},
+        }
+
+    commits = pull.commits or [Commit(pull.sha, [pull.base_sha], pull.created_at)]
+    return paginate(request, commits, describe)
 
 
 def _list_team_members(github: GithubState, request: Request) -> Response:
