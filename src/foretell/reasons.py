@@ -442,6 +442,15 @@ class Reason(StrEnum):
 
     Give each stack its own backend key or workspace. If the state does belong to this stack,
     [approve the plan after the merge](../guides/apply.md#approve-a-plan-after-the-merge)."""
+    UNPROVEN_DELETION = "unproven-deletion", Consequence.REVIEW | Consequence.WARNING
+    """A Terraform plan deletes or replaces an object, and your change may not be the cause. Either
+    the base's own plan changes that object too, or the base has no plan for the same state. The
+    object may belong to another stack, so a review doesn't approve the plan.
+
+    `this change may not be the reason why the plan deletes or replaces aws_db_instance.main`
+
+    Check that the object belongs to this stack, and that it should go. Then [approve the plan after
+    the merge](../guides/apply.md#when-a-review-isnt-enough)."""
     UNPINNED = "unpinned", Consequence.REVIEW | Consequence.INCOMPLETE_INPUT
     """Your change starts to use a version range, a tag or a branch. It can resolve to other content
     after the plan.

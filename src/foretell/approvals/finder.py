@@ -25,7 +25,7 @@ from foretell.approvals.decisions import (
 )
 from foretell.approvals.discussion import Discussion, find_overtakers, select_unfinished
 from foretell.approvals.reader import MergeReader
-from foretell.approvals.records import FailedApply, RecordSigner
+from foretell.approvals.records import FailedApply, PlanRecord, RecordSigner
 from foretell.approvals.schedule import (
     Graph,
     StackProgress,
@@ -275,7 +275,7 @@ class MergeFinder:
         for name in doubted & targets.keys():
             targets[name] = replace(targets[name], may_take_over=True)
 
-        unreviewable = _list_unreviewable(targets, doubted)
+        unreviewable = _list_unreviewable(targets, doubted, record)
         approvals = await reader.read_approvals(
             discussion, targets, cutoff=self.cutoff, unreviewable=unreviewable
         )
@@ -348,7 +348,7 @@ def _list_doubted_states(newest_first: Sequence[Discussion]) -> set[str]:
 
 
 def _list_unreviewable(
-    targets: Mapping[str, MergedTarget], doubted: Collection[str]
+    targets: Mapping[str, MergedTarget], doubted: Collection[str], record: PlanRecord | None
 ) -> dict[str, str]:
     """Return the stacks for which a review isn't enough, each with the reason."""
     reasons = {}
@@ -357,4 +357,9 @@ def _list_unreviewable(
             reasons[name] = "it was removed with a request in `destroy`, so this plan destroys it"
         elif target.shares_state_with or name in doubted:
             reasons[name] = "a review isn't enough, because its state may be another stack's"
+        elif record and name in record.unproven_deletions:
+            reasons[name] = (
+                "a review isn't enough, because the pull request may not be the reason for a "
+                "deletion"
+            )
     return reasons

@@ -64,6 +64,14 @@ _SHARED_STATE_STEP: Final = (
     "A review doesn't approve {stacks}, because of the warning about the state. After the merge, "
     f"a new comment shows the plan, and asks for a {Vote.APPROVE}."
 )
+_DELETION_STEP: Final = (
+    "A review doesn't approve {stacks}, because this change may not be the reason for a deletion. "
+    f"After the merge, a new comment shows the plan, and asks for a {Vote.APPROVE}."
+)
+_WARNING_STEPS: Final = {
+    Reason.SHARED_STATE: _SHARED_STATE_STEP,
+    Reason.UNPROVEN_DELETION: _DELETION_STEP,
+}
 _REPLANNED_STEP: Final = (
     "There is no plan to approve for {stacks} yet. If the apply job can plan changes there after "
     f"the merge, a new comment shows them, and asks for a {Vote.APPROVE}."
@@ -100,10 +108,6 @@ class _PlannedStack(Frozen):
     @property
     def reasons(self) -> set[Reason]:
         return {diagnostic.reason for diagnostic in self.invocation.evidence.diagnostics}
-
-    @property
-    def may_share_state(self) -> bool:
-        return Reason.SHARED_STATE in self.reasons
 
 
 async def sign_plans(
@@ -184,6 +188,10 @@ def _make_record(
     has_overrides = any(
         verdict.overridden_by for rollup in report.targets for verdict in rollup.verdicts
     )
+
+    def select(reason: Reason) -> tuple[str, ...]:
+        return tuple(name for name, stack in stacks.items() if reason in stack.reasons)
+
     return PlanRecord(
         head=conversation.client.job.ref.sha,
         passed=passed,
@@ -191,7 +199,8 @@ def _make_record(
         overridden=overridden,
         overridden_at=min(override_times, default=None),
         override_branch=conversation.target_branch if has_overrides else None,
-        shared_states=tuple(name for name, stack in stacks.items() if stack.may_share_state),
+        shared_states=select(Reason.SHARED_STATE),
+        unproven_deletions=select(Reason.UNPROVEN_DELETION),
     )
 
 
@@ -268,12 +277,13 @@ def _choose_step(stack: _PlannedStack, plan: PlanDigests | None) -> str | None:
         return None
     if stack.is_removed and not stack.destroys:
         return _SKIPPED_STEP
+
+    reasons = stack.reasons
     if plan is not None:
         if stack.destroys:
             return _DESTROY_STEP
-        return _SHARED_STATE_STEP if stack.may_share_state else None
+        return next((step for reason, step in _WARNING_STEPS.items() if reason in reasons), None)
 
-    reasons = stack.reasons
     if Reason.MISSING_SETTING in reasons:
         return _REFUSED_STEP
     if stack.destroys:

@@ -61,6 +61,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
         earlier_heads: The commits of those comments.
         override_branch: The target branch for which overrides were given. None if there are none.
         shared_states: The stacks whose state may be another one's. A review doesn't approve them.
+        unproven_deletions: Nor these stacks, which have a deletion that the change may not cause.
     """
 
     head: str
@@ -74,6 +75,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     override_branch: str | None = None
     removals: Mapping[str, bool] = {}
     shared_states: tuple[str, ...] = ()
+    unproven_deletions: tuple[str, ...] = ()
 
 
 class Approval(msgspec.Struct, frozen=True, array_like=True):

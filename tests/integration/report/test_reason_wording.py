@@ -464,6 +464,7 @@ WITHOUT_SCENARIO = {
     Reason.NOT_EVALUATED: "it needs helmfile, which the fast tests don't install",
     Reason.UNPINNED: "it needs a registry",
     Reason.SHARED_STATE: "it needs Terraform: see test_destroy.py",
+    Reason.UNPROVEN_DELETION: "it needs Terraform: see test_reviews.py",
     Reason.UNMANAGED: "it needs Terraform: see test_destroy.py",
     Reason.UNSEEN_EDIT: "it needs auto-detection: see test_unseen_edits.py",
     Reason.MISSING_VALUES: "it needs auto-detection: see test_unseen_edits.py",

@@ -1,6 +1,7 @@
 """A team that merges pull requests for small stacks, and approves their plans."""
 
 import json
+from typing import Any
 
 from tests.support.terraform.shop import GithubShop, Shop
 from tests.support.terraform.terragrunt_repository import INCLUDE
@@ -69,6 +70,12 @@ class Team:
         comment = self.propose()
         self.github.merge(self.number, method)
         return comment
+
+    def merge_unchecked(self, method: str = "--no-ff", **options: Any) -> None:
+        """Merge the work tree, whatever the check says. `GithubShop.open` has the options."""
+        self.number += 1
+        self.github.open(self.number, code=None, **options)
+        self.github.merge(self.number, method)
 
     def approve_all(self) -> str:
         """Run the apply job, approve whatever it offers, and run it again. Return both logs."""

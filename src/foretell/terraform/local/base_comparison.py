@@ -7,8 +7,9 @@ doesn't mention that a pull request:
 - removes `prevent_destroy` from a resource, or
 - changes how OpenTofu encrypts the state.
 
-It also doesn't show which changes are *pending*: the base's own plan has them too, so the pull
-request doesn't cause them.
+It also doesn't show whether the pull request causes a deletion. So the base is planned too, for the
+same state. A change is *pending* if both plans have it. The pull request is the proven cause of a
+deletion only if the base's plan leaves that object unchanged.
 
 Invariant: a base whose backend can't be read must not look like one with the same backend. The
 comparison is then `is_unreadable`. In a `DispatchContext`, `current` is the base and `proposed` is
@@ -47,6 +48,7 @@ from foretell.terraform.plan.stack_result import (
     BaseComparison,
     StackRun,
     destroys_objects,
+    list_changed_objects,
     list_common_changes,
 )
 from foretell.terraform.stack import Stack
@@ -97,19 +99,25 @@ class BaseComparer(Frozen):
 
         findings = await self._compare_states(context.current, head_run.installation.backend)
 
-        pending: frozenset[str] = frozenset()
+        comparison = replace(
+            findings.comparison,
+            changes_encryption=await changes_encryption(context, self.head_stack, self._tools),
+        )
+
+        isolation = self._tools.isolation
+        base_run = None
         # With uncertain settings, the base's plan could invent the deletion that the change causes.
         if context.mode is ComparisonMode.REVISIONS and not context.current.guesses.ambiguity:
             with suppress(AgentError, InvalidRequest):  # the change may repair a broken base
-                pending = await self._find_pending(
+                base_run = await self._plan_base(
                     context.current, head_run, has_new_outputs=has_new_outputs
                 )
-
-        comparison = replace(
-            findings.comparison,
-            pending=pending,
-            changes_encryption=await changes_encryption(context, self.head_stack, self._tools),
-        )
+        if base_run:
+            changed = await isolation.run(list_changed_objects, base_run.document)
+            comparison = replace(comparison, changed_objects=changed)
+        if base_run and base_run is not head_run:
+            pending = await isolation.run(list_common_changes, base_run.document, head_run.document)
+            comparison = replace(comparison, pending=pending)
         return replace(findings, comparison=comparison)
 
     async def _compare_states(self, base_side: Side, head_backend: StateBackend) -> BaseFindings:
@@ -199,33 +207,33 @@ class BaseComparer(Frozen):
                 secrets |= directory.unit.read_secrets()
         return backend, secrets
 
-    async def _find_pending(
+    async def _plan_base(
         self, base_side: Side, head_run: StackRun, *, has_new_outputs: bool
-    ) -> frozenset[str]:
-        """Plan the base, and return the addresses of the changes that both plans have."""
+    ) -> StackRun | None:
+        """Return the base's plan for the same state, or None if that is needless or impossible."""
         context = self.context
         isolation = self._tools.isolation
         # A second plan is slow, so it is only made to explain a deletion.
         if not await isolation.run(destroys_objects, head_run.document):
-            return frozenset()
+            return None
 
         prepared = await prepare_side(context, base_side, self._tools, Omit.PLAN_KEY | Omit.ENV)
         config = prepared.config
         base_stack = await check_out_stack(context, base_side, config, self._tools)
+        if base_stack.module != self.head_stack.module:
+            return None  # a move looks the same as unrelated code with a copied backend
 
         # The base is planned with the head's variables and tools, so it must need the same ones.
         has_same_env = base_side.agent_config.get("env") == context.side.agent_config.get("env")
         has_same_tools = bool(base_stack.unit) == bool(self.head_stack.unit)
         if not (has_same_env and has_same_tools):
-            return frozenset()
+            return None
         if not has_new_outputs and base_stack.scope == self.head_stack.scope:
-            return frozenset()  # the inputs are the same, so this would repeat the head's plan
+            return head_run  # the inputs are the same, so this would repeat the head's plan
 
         await isolation.run(require_content, base_stack)
         base_run = await self.planner.plan(context, config, base_stack, self.environment)
-        if base_run.installation.backend != head_run.installation.backend:
-            return frozenset()
-        return await isolation.run(list_common_changes, base_run.document, head_run.document)
+        return base_run if base_run.installation.backend == head_run.installation.backend else None
 
 
 async def changes_encryption(context: DispatchContext, stack: Stack, tools: AgentTools) -> bool:

@@ -43,6 +43,7 @@ from foretell.terraform.local.state_warnings import (
     describe_unmanaged,
     diagnose_shared_state,
     diagnose_takeover,
+    diagnose_unproven_deletions,
 )
 from foretell.terraform.local.target_stack import StateUser, TargetStack
 from foretell.terraform.plan.approval import builds_from_nothing
@@ -197,6 +198,9 @@ class StackSchedule:
         details = self._describe_outdated_reads(name, effect, facts.read_addresses)
         diagnostics = tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in details)
         warnings = await self._check_owner(name, run) if is_affected else ()
+        # With `--all`, a review also approves the plans of unaffected stacks.
+        if not warnings and (is_affected or self._tools.settings.in_pipeline):
+            warnings = await self._check_deletions(name, run)
         outcome = StackOutcome(run, effect.reasons, (*diagnostics, *warnings))
         if diagnostics:
             return _StackResult(outcome, _UNKNOWN_OUTPUTS)
@@ -216,6 +220,13 @@ class StackSchedule:
             warning = await self._tools.isolation.run(_diagnose_takeover, run.document)
             return (warning,) if warning else ()
         return ()
+
+    async def _check_deletions(self, name: str, run: StackRun) -> tuple[Diagnostic, ...]:
+        """Warn if the plan has a deletion that the change may not cause."""
+        if self.stacks.stacks[name].destroys:
+            return ()
+        warning = await self._tools.isolation.run(_diagnose_deletions, run)
+        return (warning,) if warning else ()
 
     async def _inspect(self, name: str, run: StackRun) -> _RunFacts:
         """Parse the plan, but only if the stack has readers or reads other states."""
@@ -340,6 +351,10 @@ def _has_no_state(document: bytes) -> bool:
 
 def _diagnose_takeover(document: bytes) -> Diagnostic | None:
     return diagnose_takeover(_parse(document))
+
+
+def _diagnose_deletions(run: StackRun) -> Diagnostic | None:
+    return diagnose_unproven_deletions(_parse(run.document), run.base)
 
 
 def _inspect_run(

@@ -1,4 +1,7 @@
-"""Warn about resources whose stack is in doubt. The plan job and the apply job share these."""
+"""Warn about resources that lose their stack, or may belong to another one.
+
+The plan job and the apply job share these warnings.
+"""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -9,7 +12,7 @@ from foretell.model.inputs.destroy import DestroyEntry
 from foretell.reasons import Reason
 from foretell.terraform.plan.configuration import is_data_source, remove_instance_keys
 from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.plan.stack_result import StackOutcome
+from foretell.terraform.plan.stack_result import BaseComparison, StackOutcome, list_deletions
 from foretell.text.wording import join_names
 
 _MAX_BLOCKS: Final = 20
@@ -64,3 +67,27 @@ def diagnose_takeover(plan: ParsedPlan) -> Diagnostic | None:
         "state already has. The state may be another stack's: check its key and workspace"
     )
     return Diagnostic(Reason.SHARED_STATE, detail)
+
+
+def diagnose_unproven_deletions(plan: ParsedPlan, base: BaseComparison) -> Diagnostic | None:
+    """Warn about each deletion unless the base's own plan leaves that object unchanged."""
+    deletions = list_deletions(plan)
+    if base.changed_objects is None:
+        evidence = "the base has no plan with the same directory, state and `env`"
+    else:
+        evidence = "a plan of the base already has a change for that"
+        deletions = [
+            change
+            for change in deletions
+            if change.state_address in base.changed_objects and not change.deposed
+        ]
+    if not deletions:
+        return None
+
+    # An instance key can be a secret, and this plan isn't masked.
+    blocks = dict.fromkeys(f"`{remove_instance_keys(change.address)}`" for change in deletions)
+    detail = (
+        f"this change may not be the reason why the plan deletes or replaces "
+        f"{join_names(list(blocks))}: {evidence}"
+    )
+    return Diagnostic(Reason.UNPROVEN_DELETION, detail)

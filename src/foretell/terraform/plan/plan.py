@@ -68,6 +68,11 @@ class Change:
         return f"Change({self.type or self.mode}, {'+'.join(self.actions)})"
 
     @property
+    def state_address(self) -> str:
+        """The object's address in the state that the plan starts from."""
+        return self.previous_address or self.address
+
+    @property
     def is_no_op(self) -> bool:
         return not self.actions or self.actions == NO_OP
 

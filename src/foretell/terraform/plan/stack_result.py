@@ -28,11 +28,12 @@ from foretell.terraform.plan.configuration import (
 )
 from foretell.terraform.plan.labels import format_address
 from foretell.terraform.plan.parse import parse
-from foretell.terraform.plan.plan import ParsedPlan
+from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import PlanResult
 from foretell.text.diff.unified import diff_texts
 from foretell.text.exact_json import dump_canonical
+from foretell.text.nested import find_scalars, get_field
 from foretell.text.wording import join_names
 
 _MAX_NAMES: Final = 5
@@ -62,6 +63,8 @@ class BaseComparison(Frozen):
         changes_encryption: The settings of OpenTofu's state encryption differ.
         unguarded: The resource blocks that have `prevent_destroy` only in the base.
         pending: The addresses of the changes that the base's own plan has too.
+        changed_objects: The `list_changed_objects` of the base's own plan. None if the base wasn't
+            planned for the same state.
     """
 
     backend: StateBackend | None = None
@@ -70,6 +73,7 @@ class BaseComparison(Frozen):
     changes_encryption: bool = False
     unguarded: frozenset[str] = frozenset()
     pending: NoRepr[frozenset[str]] = frozenset()
+    changed_objects: NoRepr[frozenset[str] | None] = None
 
 
 class ReadOutput(Frozen):
@@ -194,13 +198,37 @@ def add_encryption_change(plan: ParsedPlan) -> ParsedPlan:
     return parse({**plan.document, "resource_changes": entries})
 
 
+def list_deletions(plan: ParsedPlan) -> list[Change]:
+    """Return the deletions and replacements, except those that only publish a new version."""
+    return [change for change in plan.changes if change.is_destructive and not change.is_routine]
+
+
 def destroys_objects(document: bytes) -> bool:
-    """Return whether a plan deletes or replaces an object, other than to publish a new version."""
+    """Return whether a plan has any `list_deletions`."""
     if b'"delete"' not in document:  # much faster than parsing
         return False
-    return any(
-        change.is_destructive and not change.is_routine for change in parse(document).changes
+    return bool(list_deletions(parse(document)))
+
+
+def list_changed_objects(document: bytes) -> frozenset[str]:
+    """Return the `state_address` of each object that differs from a plan's code.
+
+    Some objects are replaced or deleted even by the code that has created them. Those don't count.
+    """
+    return frozenset(
+        change.state_address
+        for change in parse(document).changes
+        if not (change.is_no_op or change.deposed or _is_always_replaced(change))
     )
+
+
+def _is_always_replaced(change: Change) -> bool:
+    """Return whether an object is tainted, or may have a trigger such as `timestamp()`."""
+    if change.is_routine or change.reason == "replace_because_tainted":
+        return True
+    unknown = find_scalars(get_field(change.after_unknown, "triggers_replace"))
+    has_unknown_trigger = any(flag is True for _, flag in unknown)
+    return change.type == "terraform_data" and change.is_replace and has_unknown_trigger
 
 
 def list_common_changes(base: bytes, head: bytes) -> frozenset[str]:
