@@ -434,9 +434,10 @@ class Reason(StrEnum):
     them](../guides/terraform.md#destroy-a-stack), add the line from the message to the
     inventory."""
     SHARED_STATE = "shared-state", Consequence.REVIEW | Consequence.WARNING
-    """A Terraform stack has the same state as another one. Or the stack is new or may have a new
-    backend, and its plan updates, replaces or deletes resources that the state already has. The
-    plan may then change another stack's resources, so a review doesn't approve it.
+    """A Terraform plan may change another stack's resources, so a review doesn't approve it. Either
+    two stacks [have the same state](../guides/terraform.md#stacks-that-share-a-state), or they may
+    have and the plan deletes something. Or the stack is new or may have a new backend, and its plan
+    updates, replaces or deletes resources that the state already has.
 
     `this stack has the same state as live/prod/db in prod`
 

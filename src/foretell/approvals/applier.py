@@ -18,7 +18,6 @@ from foretell.approvals.stacks import MergedRepository, MergedTarget
 from foretell.engine.agent.errors import mask_errors
 from foretell.errors import AgentError, AgentRejected, ForetellError
 from foretell.frozen import Frozen, replace
-from foretell.model.diagnostic import Diagnostic
 from foretell.model.inputs.context import DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.results.result import Done, KindResult
@@ -36,9 +35,8 @@ from foretell.terraform.execution.review import UnapprovedPlan
 from foretell.terraform.execution.state import NO_STATE
 from foretell.terraform.execution.summary import describe_apply_counts
 from foretell.terraform.local.side import PreparedSide, prepare_side, reject_forge_tokens
-from foretell.terraform.local.state_warnings import diagnose_shared_state, diagnose_takeover
+from foretell.terraform.local.state_warnings import diagnose_state
 from foretell.terraform.plan.approval import StateBackend
-from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.stack_result import StackRun, add_stack_facts
@@ -82,7 +80,9 @@ class StackApplier(Frozen):
 
         if outcome.unapproved:
             shown = _show_plan(outcome.unapproved, rules, prepared.format_apply_command())
-            if warning := _diagnose_owner(target, outcome.unapproved.plan):
+            # Repeat the plan job's warning, for those who approve this plan.
+            plan = outcome.unapproved.plan
+            if warning := diagnose_state(plan, target.twins, may_take_over=target.may_take_over):
                 return replace(shown, notes=(warning.detail, *shown.notes))
             return shown
         progress = describe_result(outcome.result, outcome.completed)
@@ -161,13 +161,6 @@ def _make_masker(target: MergedTarget, prepared: PreparedSide, stack: Stack) -> 
     for name in stack.var_files:
         masker.add_input_file((stack.tree / name).read_text("utf-8", "replace"))
     return masker
-
-
-def _diagnose_owner(target: MergedTarget, plan: ParsedPlan) -> Diagnostic | None:
-    """Return the plan job's warning about the state again, for those who approve this plan."""
-    if target.shares_state_with:
-        return diagnose_shared_state(target.shares_state_with)
-    return diagnose_takeover(plan) if target.may_take_over else None
 
 
 def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules, apply_command: str) -> ShownPlan:

@@ -353,9 +353,11 @@ def _list_unreviewable(
     """Return the stacks for which a review isn't enough, each with the reason."""
     reasons = {}
     for name, target in targets.items():
+        deletes = record is not None and name in record.deleting
+        is_shared = target.twins is not None and (target.twins.is_certain or deletes)
         if target.destroys:
             reasons[name] = "it was removed with a request in `destroy`, so this plan destroys it"
-        elif target.shares_state_with or name in doubted:
+        elif is_shared or name in doubted:
             reasons[name] = "a review isn't enough, because its state may be another stack's"
         elif record and name in record.unproven_deletions:
             reasons[name] = (

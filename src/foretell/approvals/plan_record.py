@@ -40,6 +40,7 @@ from foretell.forges.pipeline import AttachRecord, FitComment, retry_request
 from foretell.frozen import Frozen
 from foretell.model.plan import ResultId, TargetId
 from foretell.model.pull_request_history import PullRequestComment, ReviewState, Vote
+from foretell.model.results.impact import is_destructive
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.state import InvocationState, TargetState
 from foretell.reasons import Reason
@@ -108,6 +109,11 @@ class _PlannedStack(Frozen):
     @property
     def reasons(self) -> set[Reason]:
         return {diagnostic.reason for diagnostic in self.invocation.evidence.diagnostics}
+
+    @property
+    def deletes_objects(self) -> bool:
+        results = self.invocation.results
+        return any(is_destructive(change) for result in results for change in result.resources)
 
 
 async def sign_plans(
@@ -201,6 +207,7 @@ def _make_record(
         override_branch=conversation.target_branch if has_overrides else None,
         shared_states=select(Reason.SHARED_STATE),
         unproven_deletions=select(Reason.UNPROVEN_DELETION),
+        deleting=tuple(name for name, stack in stacks.items() if stack.deletes_objects),
     )
 
 

@@ -62,6 +62,8 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
         override_branch: The target branch for which overrides were given. None if there are none.
         shared_states: The stacks whose state may be another one's. A review doesn't approve them.
         unproven_deletions: Nor these stacks, which have a deletion that the change may not cause.
+        deleting: All stacks that delete or replace an object. That matters if another stack, which
+            may have the same state, is merged after this plan.
     """
 
     head: str
@@ -76,6 +78,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     removals: Mapping[str, bool] = {}
     shared_states: tuple[str, ...] = ()
     unproven_deletions: tuple[str, ...] = ()
+    deleting: tuple[str, ...] = ()
 
 
 class Approval(msgspec.Struct, frozen=True, array_like=True):

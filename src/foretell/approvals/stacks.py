@@ -26,6 +26,7 @@ from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.stacks import RepositoryStacks, read_stacks
+from foretell.terraform.local.state_warnings import Twins
 from foretell.terraform.local.target_stack import StateUser
 from foretell.text.wording import join_names
 
@@ -41,7 +42,6 @@ class MergedTarget(Frozen):
         ambiguity_if_no_state: If auto-detection only guessed the stack, an explanation. The stack
             is then applied only if it already has a state.
         held_for: If other stacks still read one that is to be destroyed, a phrase that names them.
-        shares_state_with: The other stacks that certainly have the same state.
         may_take_over: It's new or may have a new address, and isn't a removed stack that has moved.
     """
 
@@ -52,7 +52,7 @@ class MergedTarget(Frozen):
     problems: Sequence[str] = ()
     ambiguity_if_no_state: str = ""
     held_for: str | None = None
-    shares_state_with: Sequence[str] = ()
+    twins: Twins | None = None
     may_take_over: bool = False
 
     @property
@@ -224,7 +224,7 @@ def _make_target(
         problems=stack.problems,
         ambiguity_if_no_state=stack.ambiguity_if_no_state,
         held_for=_describe_readers(readers, label) if readers else None,
-        shares_state_with=stacks.list_sharing(key),
+        twins=stacks.find_twins(key),
         may_take_over=stack.has_new_address and not stacks.is_moved(key),
     )
 

@@ -121,13 +121,8 @@ def test_an_older_pull_request_does_not_destroy_what_a_newer_one_removes(team: T
     assert team.list_resources("db") == ["db"]
 
 
-def use_unknown_key(team: Team, state: str) -> str:
-    key = f'config = {{ path = "${{get_env("PLACE", "{team.states}")}}/{state}" }}'
-    return re.sub(r"config .*", key, ROOT)
-
-
 def test_the_original_of_a_copy_with_an_unknown_address_is_not_destroyed(team: Team) -> None:
-    config = use_unknown_key(team, "db")
+    config = team.use_unknown_key("db")
     team.write_unit("db", config=config)
     team.deploy()
     team.write_unit("copy", resource("db"), config=config)
@@ -362,7 +357,7 @@ TAKEOVER = "The state may be another stack's"
 
 @pytest.mark.parametrize("code", [resource("cache"), resource("db", "input = 1")])
 def test_a_review_does_not_let_a_pasted_unit_take_over_a_state(team: Team, code: str) -> None:
-    config = use_unknown_key(team, "db")
+    config = team.use_unknown_key("db")
     team.write_unit("db", config=config)
     team.deploy()
     before = (team.states / "db").read_text()
@@ -381,7 +376,7 @@ def test_a_review_does_not_let_a_pasted_unit_take_over_a_state(team: Team, code:
 
 
 def test_a_later_review_does_not_cover_a_takeover_that_waits(team: Team) -> None:
-    config = use_unknown_key(team, "db")
+    config = team.use_unknown_key("db")
     team.write_unit("db", config=config)
     team.deploy()
     team.write_unit("cache", config=config)

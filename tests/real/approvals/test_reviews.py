@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.support.terraform.http_backend import serve_state
 from tests.support.terraform.team import LIST, Team, backend, resource
 
 UNPROVEN = "may not be the reason"
@@ -113,3 +114,90 @@ def test_a_plan_of_all_stacks_does_not_let_a_review_delete_more(team: Team) -> N
     team.stacks.git("switch", "-q", "pull-2")
 
     assert UNPROVEN in team.shop.run("plan --local --comment --all")
+
+
+# Stacks that may have one state
+
+TWO_RESOURCES = resource("db") + resource("cache")
+
+
+def deploy_twins(team: Team) -> str:
+    """Deploy `db`, merge the unit `copy` with the same key, and return their config."""
+    config = team.use_unknown_key("db")
+    team.write_unit("db", TWO_RESOURCES, config)
+    team.deploy()
+    team.write_unit("copy", TWO_RESOURCES, config)
+    team.merge()
+    team.shop.run("apply")
+    return config
+
+
+def test_a_twin_needs_a_reaction_only_for_deletions(team: Team) -> None:
+    config = deploy_twins(team)
+    team.write_unit("copy", TWO_RESOURCES + resource("more"), config)
+    team.merge()
+    assert "1 applied" in team.shop.run("apply")
+
+    team.write_unit("copy", resource("cache") + resource("more"), config)
+    comment = team.merge()
+
+    assert "this backend from that of live/dev/db in dev" in comment
+    assert_needs_reaction(team, comment, "db")
+    assert "this backend from that of live/dev/db in dev" in team.github.read(team.number)[-1]
+
+
+@pytest.mark.parametrize("removed", [["copy"], ["copy", "db"]], ids=" and ".join)
+def test_a_twin_is_not_destroyed(team: Team, removed: list[str]) -> None:
+    deploy_twins(team)
+
+    team.remove(*removed, request="live/dev/copy")
+    comment = team.merge()
+    team.approve_all()
+
+    assert "isn't destroyed, because its state may be that of live/dev/db" in comment
+    assert "The apply job will skip copy / dev" in comment
+    assert team.list_resources("db") == ["cache", "db"]
+
+
+def test_a_twin_that_is_merged_after_the_plan_holds_its_deletion(team: Team) -> None:
+    config = team.use_unknown_key("db")
+    team.write_unit("db", TWO_RESOURCES, config)
+    team.deploy()
+    team.write_unit("db", resource("db"), config)
+    team.propose()
+    team.write_unit("copy", TWO_RESOURCES, config)
+    team.merge()
+    team.github.merge(2)
+
+    assert "its state may be another stack's" in team.shop.run("apply", 2)
+    assert team.list_resources("db") == ["cache", "db"]
+
+
+def test_one_key_on_two_servers_is_not_shared(team: Team) -> None:
+    """The backend `http` has no key, so its stacks differ only in the server."""
+    with serve_state() as dev, serve_state() as prod:
+        env = [
+            {"name": "TF_HTTP_ADDRESS", "value": server.url, "environments": [name]}
+            for name, server in {"dev": dev, "prod": prod}.items()
+        ]
+        paths = {"live/dev/*": ["dev"], "live/prod/*": ["prod"]}
+        team.stacks.write(
+            "foretell.yaml", json.dumps({"discovery": {"stacks": {"env": env, "paths": paths}}})
+        )
+
+        def write(code: str) -> None:
+            for name in ("dev", "prod"):
+                team.stacks.write(
+                    f"live/{name}/db/main.tf", 'terraform {\nbackend "http" {}\n}\n' + code
+                )
+
+        write("")
+        team.github.push()
+        write(TWO_RESOURCES)
+        team.deploy()
+        write(resource("db"))
+        comment = team.merge()
+
+        assert "🚀" not in comment
+        assert "2 applied" in team.shop.run("apply")
+        assert b"cache" not in dev.state + prod.state

@@ -1,6 +1,7 @@
 """A team that merges pull requests for small stacks, and approves their plans."""
 
 import json
+import re
 from typing import Any
 
 from tests.support.terraform.shop import GithubShop, Shop
@@ -46,6 +47,11 @@ class Team:
         self.stacks.write("live/root.hcl", ROOT.replace("STATES", str(self.states)))
         self.stacks.write(f"live/dev/{name}/terragrunt.hcl", INCLUDE + config)
         self.stacks.write(f"live/dev/{name}/main.tf", code or resource(name))
+
+    def use_unknown_key(self, state: str) -> str:
+        """Return a unit's config for a state in a directory that Foretell can't evaluate."""
+        key = f'config = {{ path = "${{get_env("PLACE", "{self.states}")}}/{state}" }}'
+        return re.sub(r"config .*", key, ROOT)
 
     def remove(self, *names: str, request: str = "") -> None:
         self.stacks.git("rm", "-rq", *(f"live/dev/{name}" for name in names))

@@ -104,7 +104,7 @@ class Target:
     is_removed: bool = False
     destroys: bool = False
     held_for: str | None = None
-    shares_state_with: tuple[str, ...] = ()
+    twins: None = None
 
     @property
     def identity(self) -> StackIdentity:

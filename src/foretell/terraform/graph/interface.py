@@ -40,7 +40,7 @@ from foretell.terraform.graph.expressions import (
     is_known,
     list_items,
 )
-from foretell.terraform.graph.states import make_address, make_tree_path
+from foretell.terraform.graph.states import flatten_settings, make_address, make_tree_path
 from foretell.terraform.graph.syntax import HclBlock, get_text
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
 from foretell.terraform.plan.plan import REMOTE_STATE
@@ -100,6 +100,7 @@ class StackInterface:
         sensitive: The outputs that may be sensitive.
         backend_settings: An opaque text that changes with the backend's type, config or workspace,
             even if the address is unknown.
+        backend_config: The backend's `flatten_settings`, as far as they can be read.
     """
 
     address: str = field(default=UNKNOWN, repr=False)
@@ -107,6 +108,7 @@ class StackInterface:
     outputs: frozenset[str] | None = None
     sensitive: frozenset[str] = frozenset()
     backend_settings: str = field(default="", repr=False, compare=False)
+    backend_config: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
     def changes_state(self, base: "StackInterface") -> bool:
         """Return whether the address differs from the base's, or an unknown one is edited."""
@@ -186,6 +188,7 @@ class _StackReader:
                 if scope.evaluate(block.attributes.get("sensitive"))  # true or UNKNOWN
             ),
             backend_settings=repr((backend, config, inputs.workspace, code)),
+            backend_config=flatten_settings(config),
         )
 
     def load(self, directory: str) -> ParsedModule:

@@ -4,6 +4,9 @@ An *address* is a string that names the location of one state. A stack reads ano
 address of one of its `terraform_remote_state` blocks equals the address of the other's backend.
 Addresses may contain secrets, so messages never show them.
 
+An address omits the server, because a reader can reach the same one under another name. To compare
+the states of two stacks, use `StateLocation`, which has the server too.
+
 >>> make_address("s3", {"bucket": "acme", "key": "vpc"}, "prod", module="vpc")
 's3:acme/env:/prod/vpc'
 >>> make_address("local", {}, "default", module="vpc")
@@ -13,11 +16,21 @@ Addresses may contain secrets, so messages never show them.
 from collections.abc import Mapping
 from typing import Any, Final
 
-from foretell.terraform.graph.expressions import UNKNOWN, Evaluator, convert_to_text, may_be_equal
+from msgspec import field
+
+from foretell.frozen import Frozen, NoRepr
+from foretell.terraform.graph.expressions import (
+    UNKNOWN,
+    Evaluator,
+    convert_to_text,
+    is_known,
+    may_be_equal,
+)
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_expression
 from foretell.terraform.hcl import format_literal
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, LOCAL_BACKEND
 from foretell.terraform.plan.plan import REMOTE_STATE
+from foretell.text.nested import find_scalars
 
 TREE: Final = "/<repository>"
 """Stands for the top of the repository in absolute paths, which differs between checkouts."""
@@ -48,6 +61,101 @@ _LOCATIONS: Final = {
 They are in HCL because they are evaluated twice: by `make_address`, and by Terraform in the file
 from `format_override`. Source: Terraform's docs, "Backend block".
 """
+_SERVERS: Final = {
+    "s3": ["endpoints.s3 endpoint endpoints AWS_ENDPOINT_URL_S3 AWS_S3_ENDPOINT AWS_ENDPOINT_URL"],
+    "gcs": [
+        "storage_custom_endpoint GOOGLE_BACKEND_STORAGE_CUSTOM_ENDPOINT "
+        "GOOGLE_STORAGE_CUSTOM_ENDPOINT"
+    ],
+    "azurerm": ["environment ARM_ENVIRONMENT", "metadata_host ARM_METADATA_HOSTNAME"],
+    "consul": ["address CONSUL_HTTP_ADDR", "datacenter"],
+    "http": ["address TF_HTTP_ADDRESS"],
+    "pg": ["conn_str PG_CONN_STR", "schema_name PG_SCHEMA_NAME", "PGHOST", "PGPORT", "PGDATABASE"],
+    "kubernetes": [
+        "host KUBE_HOST",
+        "config_path KUBE_CONFIG_PATH KUBE_CONFIG_PATHS",
+        "config_context KUBE_CTX",
+        "namespace KUBE_NAMESPACE",
+    ],
+    "oss": ["endpoint ALICLOUD_OSS_ENDPOINT OSS_ENDPOINT"],
+    "cos": ["endpoint TENCENTCLOUD_ENDPOINT"],
+}
+"""The settings and environment variables that select a backend's server, or a part of it.
+
+Each string lists alternatives, of which the first that is set counts. Source: as for `_LOCATIONS`.
+"""
+
+
+class StateLocation(Frozen):
+    """Where a stack keeps its state.
+
+    Attributes:
+        selectors: The settings that can tell apart two states with this address, such as the
+            server. Their values may have unknown parts.
+    """
+
+    address: NoRepr[str] = UNKNOWN
+    selectors: NoRepr[Mapping[str, str]] = field(default_factory=dict)
+
+    def may_be(self, other: "StateLocation") -> bool:
+        """Return whether the addresses are the same text, and no selector that both have differs.
+
+        The unknown parts must be in the same places. Otherwise, one stack with an unknown address
+        would cast doubt on all others.
+        """
+        return self.address == other.address and all(
+            may_be_equal(self.selectors[name], other.selectors[name])
+            for name in self.selectors.keys() & other.selectors.keys()
+        )
+
+    def is_certainly(self, other: "StateLocation") -> bool:
+        """Return whether the known addresses are equal, and don't have different servers."""
+        return is_known(self.address) and self.may_be(other)
+
+
+def flatten_settings(config: Any) -> dict[str, str]:
+    """Return a backend's settings as texts, which may have unknown parts.
+
+    >>> flatten_settings({"endpoints": {"s3": "minio"}, "encrypt": True, "acl": None})
+    {'endpoints.s3': 'minio', 'encrypt': 'true'}
+    """
+    return {
+        ".".join(map(str, path)): convert_to_text(value)
+        for path, value in find_scalars(config)
+        if path and value is not None
+    }
+
+
+def select_server(
+    address: str, settings: Mapping[str, str], values: Mapping[str, str], sources: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the `StateLocation.selectors` of a backend.
+
+    Args:
+        settings: From `flatten_settings`.
+        values: The environment variables whose values are in the inventory.
+        sources: For each other variable, the job's variable that it's copied from. Not every job
+            has those values, so their names are compared instead.
+
+    >>> select_server("consul:db", {"address": "eu:8500"}, {"CONSUL_HTTP_ADDR": "us:8500"}, {})
+    {'address': 'eu:8500'}
+    >>> select_server(f"http:{UNKNOWN}", {}, {}, {"TF_HTTP_ADDRESS": "PROD_STATE"})
+    {'source of address': 'PROD_STATE'}
+    """
+    backend = address.partition(":")[0]
+    if backend not in _LOCATIONS:  # the address has none of the settings, so any may matter
+        return dict(settings)
+
+    selectors = {}
+    for names in map(str.split, _SERVERS.get(backend, ())):
+        for name in names:
+            if value := settings.get(name) or values.get(name):
+                selectors[names[0]] = value
+                break
+            if name in sources:
+                selectors[f"source of {names[0]}"] = sources[name]
+                break
+    return selectors
 
 
 def make_tree_path(path: str) -> str:

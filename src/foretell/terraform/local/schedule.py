@@ -40,9 +40,9 @@ from foretell.terraform.graph.states import make_address
 from foretell.terraform.local.commands import locate_planned_state
 from foretell.terraform.local.stacks import RepositoryStacks
 from foretell.terraform.local.state_warnings import (
+    Twins,
     describe_unmanaged,
-    diagnose_shared_state,
-    diagnose_takeover,
+    diagnose_state,
     diagnose_unproven_deletions,
 )
 from foretell.terraform.local.target_stack import StateUser, TargetStack
@@ -197,10 +197,7 @@ class StackSchedule:
         run = replace(run, secrets=run.secrets | facts.secrets)
         details = self._describe_outdated_reads(name, effect, facts.read_addresses)
         diagnostics = tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in details)
-        warnings = await self._check_owner(name, run) if is_affected else ()
-        # With `--all`, a review also approves the plans of unaffected stacks.
-        if not warnings and (is_affected or self._tools.settings.in_pipeline):
-            warnings = await self._check_deletions(name, run)
+        warnings = await self._check_owner(name, run, is_affected=is_affected)
         outcome = StackOutcome(run, effect.reasons, (*diagnostics, *warnings))
         if diagnostics:
             return _StackResult(outcome, _UNKNOWN_OUTPUTS)
@@ -208,24 +205,23 @@ class StackSchedule:
         # An unaffected stack isn't applied, so its drift doesn't reach its readers.
         return _StackResult(outcome, facts.outputs if is_affected else _UNCHANGED_OUTPUTS)
 
-    async def _check_owner(self, name: str, run: StackRun) -> tuple[Diagnostic, ...]:
-        """Warn if the state that a plan has used is another stack's too, or may be."""
-        if others := self.stacks.list_sharing(name):
-            return (diagnose_shared_state(others),)
-
+    async def _check_owner(
+        self, name: str, run: StackRun, *, is_affected: bool
+    ) -> tuple[Diagnostic, ...]:
+        """Warn if a plan may change objects of another stack, so that a review isn't enough."""
         stack = self.stacks.stacks[name]
+        # With `--all`, a pull request also signs the plans of unaffected stacks.
+        if stack.destroys or not (is_affected or self._tools.settings.in_pipeline):
+            return ()
+
         # If the files don't determine the address, only `init` shows that it changes.
         has_new_backend = run.may_have_new_backend and not is_known(stack.interface.address)
-        if (stack.has_new_address or has_new_backend) and not self.stacks.is_moved(name):
-            warning = await self._tools.isolation.run(_diagnose_takeover, run.document)
-            return (warning,) if warning else ()
-        return ()
-
-    async def _check_deletions(self, name: str, run: StackRun) -> tuple[Diagnostic, ...]:
-        """Warn if the plan has a deletion that the change may not cause."""
-        if self.stacks.stacks[name].destroys:
-            return ()
-        warning = await self._tools.isolation.run(_diagnose_deletions, run)
+        may_take_over = (stack.has_new_address or has_new_backend) and not self.stacks.is_moved(
+            name
+        )
+        warning = await self._tools.isolation.run(
+            _diagnose_owner, run, self.stacks.find_twins(name), may_take_over=may_take_over
+        )
         return (warning,) if warning else ()
 
     async def _inspect(self, name: str, run: StackRun) -> _RunFacts:
@@ -328,6 +324,13 @@ def _diagnose_before_plan(
         return (Diagnostic(Reason.UNSUPPORTED, stack.unit.problem),)
     if stack.problems:
         return tuple(Diagnostic(Reason.MISSING_SETTING, detail) for detail in stack.problems)
+    if heir and heir.is_twin:
+        detail = (
+            f"this stack isn't destroyed, because its state may be that of {heir.name}. If it "
+            "isn't, run `terraform destroy` yourself, and remove the stack without an entry in "
+            "`destroy`"
+        )
+        return (Diagnostic(Reason.OTHER_STACK, detail),)
     if heir:
         detail = (
             f"this stack is removed, and Foretell can't tell whether {heir.name} takes over this "
@@ -349,12 +352,12 @@ def _has_no_state(document: bytes) -> bool:
     return builds_from_nothing(_parse(document))
 
 
-def _diagnose_takeover(document: bytes) -> Diagnostic | None:
-    return diagnose_takeover(_parse(document))
-
-
-def _diagnose_deletions(run: StackRun) -> Diagnostic | None:
-    return diagnose_unproven_deletions(_parse(run.document), run.base)
+def _diagnose_owner(
+    run: StackRun, twins: Twins | None, *, may_take_over: bool
+) -> Diagnostic | None:
+    plan = _parse(run.document)
+    warning = diagnose_state(plan, twins, may_take_over=may_take_over)
+    return warning or diagnose_unproven_deletions(plan, run.base)
 
 
 def _inspect_run(

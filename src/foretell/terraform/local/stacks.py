@@ -5,7 +5,8 @@ Terragrunt `dependency`, or the config's `dependsOn`. An upstream doesn't have t
 this agent, so the repository is searched for other root modules if a target may read one.
 
 A stack is identified by the *address* of its state, which is derived from its backend's settings
-and its workspace. Parts of an address are UNKNOWN if they can't be evaluated.
+and its workspace. Parts of an address are UNKNOWN if they can't be evaluated. Two targets are
+*twins* if they may have one state, according to `StateLocation`.
 """
 
 import asyncio
@@ -28,6 +29,7 @@ from foretell.terraform.graph.expressions import UNKNOWN, is_known
 from foretell.terraform.graph.interface import StackInputs, StackInterface
 from foretell.terraform.graph.order import StackGraph, StackLink, StackNode
 from foretell.terraform.graph.states import may_take_over
+from foretell.terraform.local.state_warnings import Twins
 from foretell.terraform.local.target_stack import (
     StateUser,
     TargetStack,
@@ -59,16 +61,26 @@ class RepositoryStacks(Frozen):
         if not removed.is_removed:
             return None
 
-        address = removed.interface.address
         heirs = list(removed.unlisted_users)
         for candidate_name, candidate in self.stacks.items():
-            if not candidate.is_target or candidate.is_removed:
+            if not candidate.is_target or candidate is removed:
                 continue
             if candidate.context.hints.is_base_config and candidate.directory == removed.directory:
                 continue  # it's the removed stack itself
-            is_certain = candidate.interface.address == address and is_known(address)
-            if is_certain or _may_inherit_state(candidate, removed):
-                heirs.append(StateUser(candidate_name, is_certain, is_target=True))
+
+            stays = not candidate.is_removed
+            if stays and candidate.state.is_certainly(removed.state):
+                heirs.append(StateUser(candidate_name, is_certain=True, is_target=True))
+            elif (
+                removed.destroys
+                and not candidate.destroys
+                and candidate.state.may_be(removed.state)
+            ):
+                heirs.append(
+                    StateUser(candidate_name, is_certain=False, is_target=True, is_twin=True)
+                )
+            elif stays and _may_inherit_state(candidate, removed):
+                heirs.append(StateUser(candidate_name, is_certain=False, is_target=True))
         return max(heirs, key=lambda heir: (heir.is_certain, heir.is_target), default=None)
 
     def is_unmanaged(self, name: str) -> bool:
@@ -78,25 +90,23 @@ class RepositoryStacks(Frozen):
 
     def is_moved(self, name: str) -> bool:
         """Return whether a stack certainly continues the state of one that the change removes."""
-        return any(other.is_removed for other in self._list_with_same_state(name))
+        state = self.stacks[name].state
+        return any(one.is_removed and one.state.is_certainly(state) for one in self.stacks.values())
 
-    def list_sharing(self, name: str) -> list[str]:
-        """Name the other targets that certainly have a stack's state after the change."""
+    def find_twins(self, name: str) -> Twins | None:
+        """Return the other targets that may have a stack's state after the change, if any."""
 
         def counts(stack: TargetStack) -> bool:
             context = stack.context
-            has_reliable_address = not context.side.guesses.ambiguity
-            return stack.is_in_head and has_reliable_address and not context.hints.is_base_config
+            is_reliable = not (context.side.guesses.ambiguity or context.hints.is_base_config)
+            return stack.is_target and stack.is_in_head and is_reliable
 
-        others = self._list_with_same_state(name) if counts(self.stacks[name]) else []
-        return sorted(map(_describe_target, filter(counts, others)))
-
-    def _list_with_same_state(self, name: str) -> list[TargetStack]:
-        address = self.stacks[name].interface.address
-        others = (other for key, other in self.stacks.items() if key != name and other.is_target)
-        return [
-            other for other in others if is_known(address) and other.interface.address == address
-        ]
+        stack = self.stacks[name]
+        others = [one for one in self.stacks.values() if one.state.may_be(stack.state)]
+        names = sorted(_describe_target(one) for one in others if one is not stack and counts(one))
+        if not (names and counts(stack)):
+            return None
+        return Twins(names, is_certain=is_known(stack.state.address))
 
     def list_remaining_readers(self, name: str) -> list[StateUser]:
         """Return the head's root modules that read a stack, even through destroyed ones."""
@@ -191,12 +201,11 @@ def _check_state_is_unshared(stack: TargetStack, targets: Sequence[TargetStack])
     and delete the resources that only the other module declares. A stack whose code moves to an
     unlisted module with its backend would delete them too.
     """
-    address = stack.interface.address
-    if not ((stack.has_new_address or stack.loses_files) and is_known(address)):
+    if not ((stack.has_new_address or stack.loses_files) and is_known(stack.state.address)):
         return stack
 
     others = targets if stack.has_new_address else ()
-    sharing = [other for other in others if other.interface.address == address]
+    sharing = [other for other in others if other.state.is_certainly(stack.state)]
     users = [
         _describe_target(other)
         for other in sharing
@@ -217,12 +226,11 @@ def _check_state_is_unshared(stack: TargetStack, targets: Sequence[TargetStack])
 
 def _check_state_is_requested(stack: TargetStack, targets: Sequence[TargetStack]) -> TargetStack:
     """Return the stack, with a problem if destroying it would also empty another removed one."""
-    address = stack.interface.address
-    if not (stack.destroys and is_known(address)):
+    if not stack.destroys:
         return stack
 
     for other in targets:
-        if other.is_removed and not other.destroys and other.interface.address == address:
+        if other.is_removed and not other.destroys and other.state.is_certainly(stack.state):
             problem = (
                 f"this stack has the same state as {_describe_target(other)}, which the change "
                 "doesn't ask to destroy. Add both to `destroy`, or neither"

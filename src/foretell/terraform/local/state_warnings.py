@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
+from foretell.frozen import Frozen
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.inputs.destroy import DestroyEntry
 from foretell.reasons import Reason
@@ -47,26 +48,44 @@ def describe_unmanaged(addresses: Sequence[str] | None, entry: DestroyEntry) -> 
     return StackOutcome(diagnostics=(Diagnostic(Reason.UNMANAGED, detail),))
 
 
-def diagnose_shared_state(others: Sequence[str]) -> Diagnostic:
-    """Warn that a stack certainly has the same state as the named ones."""
-    detail = (
-        f"this stack has the same state as {join_names(others)}, so each can delete or overwrite "
-        "the other's resources. Give each its own backend key or workspace"
-    )
-    return Diagnostic(Reason.SHARED_STATE, detail)
+class Twins(Frozen):
+    """The other stacks that certainly have a stack's state, or else may have it."""
+
+    names: Sequence[str]
+    is_certain: bool
 
 
-def diagnose_takeover(plan: ParsedPlan) -> Diagnostic | None:
-    """For a stack that may have a new state, warn if the plan changes what that state has."""
-    existing = (one for one in plan.changes if one.mode == "managed" and not one.is_imported)
-    if not any("update" in change.actions or change.is_destructive for change in existing):
+def diagnose_state(
+    plan: ParsedPlan, twins: Twins | None, *, may_take_over: bool
+) -> Diagnostic | None:
+    """Warn if a plan may use the state of another stack.
+
+    Args:
+        may_take_over: The stack is new or may have a new backend, and isn't one that has moved.
+    """
+    if twins and twins.is_certain:
+        detail = (
+            f"this stack has the same state as {join_names(twins.names)}, so each can delete or "
+            "overwrite the other's resources. Give each its own backend key or workspace"
+        )
+    elif twins and list_deletions(plan):
+        detail = (
+            "this plan deletes or replaces resources. The state may be another stack's: Foretell "
+            f"can't tell this backend from that of {join_names(twins.names)}"
+        )
+    elif may_take_over and _changes_existing_objects(plan):
+        detail = (
+            "this stack is new or may have a new backend, but its plan changes resources that its "
+            "state already has. The state may be another stack's: check its key and workspace"
+        )
+    else:
         return None
-
-    detail = (
-        "this stack is new or may have a new backend, but its plan changes resources that its "
-        "state already has. The state may be another stack's: check its key and workspace"
-    )
     return Diagnostic(Reason.SHARED_STATE, detail)
+
+
+def _changes_existing_objects(plan: ParsedPlan) -> bool:
+    existing = (one for one in plan.changes if one.mode == "managed" and not one.is_imported)
+    return any("update" in change.actions or change.is_destructive for change in existing)
 
 
 def diagnose_unproven_deletions(plan: ParsedPlan, base: BaseComparison) -> Diagnostic | None:

@@ -31,7 +31,13 @@ from foretell.terraform.graph.configuration import (
 from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_known
 from foretell.terraform.graph.interface import StackInputs, StackInterface
 from foretell.terraform.graph.interface import read_interface as read_module_interface
-from foretell.terraform.graph.states import TREE, make_address
+from foretell.terraform.graph.states import (
+    TREE,
+    StateLocation,
+    flatten_settings,
+    make_address,
+    select_server,
+)
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
 from foretell.terraform.local.preflight import list_job_variables, run_preflight_checks
@@ -58,11 +64,13 @@ class StateUser(Frozen):
 
     Attributes:
         name: A target's name in the graph, or else the module's directory.
+        is_twin: It's a target whose `StateLocation` may be the same.
     """
 
     name: str
     is_certain: bool
     is_target: bool
+    is_twin: bool = False
 
 
 class TargetStack(Frozen):
@@ -91,6 +99,7 @@ class TargetStack(Frozen):
     context: DispatchContext
     directory: str | None = None
     interface: StackInterface = field(default_factory=StackInterface)
+    state: StateLocation = field(default_factory=StateLocation)
     depends_on: tuple[str, ...] = ()
     is_changed: bool = True
     changed_files: tuple[str, ...] | None = None
@@ -148,10 +157,12 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         return TargetStack(context)
 
     stack = planned.stack
+    interface = await tools.isolation.run(read_interface, stack, planned.inputs)
     target = TargetStack(
         context,
         directory=stack.module,
-        interface=await tools.isolation.run(read_interface, stack, planned.inputs),
+        interface=interface,
+        state=_locate_state(planned, interface, str(context.side.environment.get("name"))),
         depends_on=tuple(planned.config.depends_on),
         unit=stack.unit,
         inputs=planned.inputs,
@@ -172,6 +183,24 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
     files = await tools.isolation.run(_digest_inputs, stack, target.interface.address)
     changed = tuple(sorted(changes.files & set(files))) if is_in_compared_repository else None
     return replace(target, changed_files=changed, has_new_address=context.current is None)
+
+
+def _locate_state(side: _SideStack, interface: StackInterface, environment: str) -> StateLocation:
+    entries = side.config.list_variables(environment)
+    values = side.config.list_written_variables(environment)
+    sources = {entry.name: entry.source_name for entry in entries if entry.value is None}
+    settings = {**flatten_settings(side.inputs.backend_config), **interface.backend_config}
+    selectors = select_server(interface.address, settings, values, sources)
+    if not is_known(interface.address):
+        selectors["workspace"] = side.inputs.workspace
+
+    # Terragrunt computes the unknown parts, with `get_env` or with the credentials of an account.
+    unit = side.stack.unit
+    if unit and not is_known([interface.address, selectors]):
+        if is_known(interface.address):
+            entries = [entry for entry in entries if entry.name in unit.variables]
+        selectors["env"] = repr(sorted((one.name, one.source_name, one.value) for one in entries))
+    return StateLocation(interface.address, selectors)
 
 
 async def compare_inputs(context: DispatchContext, tools: AgentTools) -> Done | None:
@@ -302,10 +331,18 @@ def read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
 
     settings = {module.backend_settings for module in modules}
     settings.add(generated.backend_settings or generated_code)  # the text, if it can't be parsed
+
+    # Generated code with unknown parts can't be parsed, unless they're replaced by references.
+    parsable_code = generated_code.replace(UNKNOWN, "${unknown}")
+    backend_config: dict[str, str] = {}
+    for module in (*modules, read_module_interface(inputs, lambda _: {"a.tf": parsable_code})):
+        backend_config |= module.backend_config
+    backend_config |= flatten_settings(config)
     return StackInterface(
         address,
         tuple(read for module in modules for read in module.reads),
         backend_settings=repr((backend, config, inputs.workspace, sorted(settings))),
+        backend_config=backend_config,
     )
 
 
