@@ -11,6 +11,7 @@ To audit this, start reading at the top of this list:
     decisions     Which reviews and reactions approve which plan.
     finder        Apply job: find the unfinished pull requests (`MergeFinder.find`).
     reader        Apply job: read the commits and the approvals of one of them.
+    unapproved    Apply job: find other pull requests' changes that nobody has approved.
     run           Apply job: process their stacks in order (`ApplyRun.execute`).
     permits       Turn a stack's approvals into a permit, and use them up.
     applier       Pass the permit to `terraform.execution.approved`, which compares the plans.

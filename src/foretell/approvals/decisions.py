@@ -14,6 +14,7 @@ Both expire. Who can do what:
     bots, people who can't write      no        no                 no
     the author                        no        no                 yes
     writers with commits in it        no        yes                yes
+    writers barred from the stack     no        yes                yes
     other writers                     yes       yes                yes
 
 One approval is enough, unless the inventory's `approvers` require more. Reviews and reactions for
@@ -77,14 +78,38 @@ class Requirements(Frozen):
         return [shortfall for shortfall in shortfalls if shortfall]
 
 
+class UnapprovedChanges(Frozen):
+    """The changes of other pull requests that a stack's plan would also apply (see `unapproved`).
+
+    Attributes:
+        pulls: Their numbers. If there are any, a review isn't enough.
+        barred: The authors of those changes that nobody else has reviewed or approved.
+        may_take_over: One of them has added the stack, or may have given it another state.
+    """
+
+    pulls: tuple[int, ...] = ()
+    barred: frozenset[str] = frozenset()
+    may_take_over: bool = False
+
+
+class Restriction(Frozen):
+    """Why a review isn't enough for a stack's plan, and whose 🚀 doesn't count for it either."""
+
+    reason: str
+    barred: Collection[str] = ()
+
+
 class Approvals(Frozen):
     """The valid decisions of people about the stacks of a pull request.
 
     Attributes:
+        authors: The people who have opened it, or have commits in it.
+        is_reviewed: Whether a review counts. If there was no plan, whether somebody else has
+            approved its last commit.
         objection: Why no review counts, or "" if one does.
         reviewers: The people whose reviews count.
         reviewed: The plans that the `reviewers` have approved, by stack.
-        unreviewable: By stack, why a review isn't enough for its plan.
+        unreviewable: The stacks for which a review isn't enough.
         reaction_votes: The approvals that were given with 🚀.
         pending: The plans of each comment that can still get approvals.
         skipped: By stack, who chose not to apply it.
@@ -93,10 +118,12 @@ class Approvals(Frozen):
         requirements: The inventory's approver rules. Without any, one approval is enough.
     """
 
+    authors: frozenset[str]
+    is_reviewed: bool
     objection: str
     reviewers: Collection[str]
     reviewed: Mapping[str, PlanDigests]
-    unreviewable: Mapping[str, str]
+    unreviewable: Mapping[str, Restriction]
     reaction_votes: Sequence[PlanVote]
     pending: Sequence[Sequence[Approval]]
     skipped: Mapping[str, str]
@@ -154,7 +181,7 @@ class Approvals(Frozen):
         if approvals:
             return "an earlier run has used its approval"
         if needed.stack in self.unreviewable:
-            return self.unreviewable[needed.stack]
+            return self.unreviewable[needed.stack].reason
         return self.objection or "the pull request didn't show its whole plan"
 
 
@@ -165,14 +192,14 @@ def read_approvals(
     *,
     contributors: Collection[str],
     cutoff: datetime,
-    unreviewable: Mapping[str, str],
+    unreviewable: Mapping[str, Restriction],
 ) -> Approvals:
     """Return the decisions that count.
 
     Args:
         contributors: The people with commits in the pull request.
         cutoff: An approval or an override from before this time has expired.
-        unreviewable: By stack, why a review isn't enough for its plan.
+        unreviewable: The stacks for which a review isn't enough.
     """
     may_skip = set(votes.writers) - {discussion.pull.author}
     may_approve = may_skip.difference(contributors)
@@ -194,12 +221,18 @@ def read_approvals(
     if record and record.overridden_at and record.overridden_at >= cutoff:
         overridden = record.overridden
 
+    def is_barred(vote: PlanVote) -> bool:
+        restriction = unreviewable.get(vote.approval.stack)
+        return restriction is not None and vote.person in restriction.barred
+
     return Approvals(
+        authors=frozenset({discussion.pull.author, *contributors}),
+        is_reviewed=by_review.is_reviewed,
         objection=by_review.objection,
         reviewers=by_review.reviewers,
         reviewed=reviewed,
         unreviewable=unreviewable,
-        reaction_votes=by_reaction.votes,
+        reaction_votes=[vote for vote in by_reaction.votes if not is_barred(vote)],
         pending=by_reaction.pending,
         skipped=by_reaction.skipped,
         canceled_by=_find_canceler(discussion, votes),
@@ -213,6 +246,7 @@ class _ReviewResult(Frozen):
 
     reviewers: list[str] = field(default_factory=list)
     objection: str = ""
+    is_reviewed: bool = False
 
 
 def _evaluate_reviews(
@@ -221,10 +255,17 @@ def _evaluate_reviews(
     may_approve: Collection[str],
     cutoff: datetime,
 ) -> _ReviewResult:
+    approving = [
+        review
+        for review in list_effective_reviews(reviews, ReviewState.APPROVED)
+        if review.author in may_approve
+    ]
+
     record = discussion.head_record
     if record is None:
         return _ReviewResult(
-            objection="the pull request has no signed and unedited plan of its last commit"
+            objection="the pull request has no signed and unedited plan of its last commit",
+            is_reviewed=any(review.commit == discussion.pull.head for review in approving),
         )
     if not record.passed:
         return _ReviewResult(objection="the check of the pull request failed")
@@ -242,14 +283,14 @@ def _evaluate_reviews(
         "no other person with write access approved the pull request "
         "(people with commits in it don't count)"
     )
-    for review in list_effective_reviews(reviews, ReviewState.APPROVED):
-        if review.author not in may_approve:
-            continue
+    for review in approving:
         if reason := explain_void_review(review, record, posted_at, cutoff):
             objection = reason
         else:
             reviewers.append(review.author)
-    return _ReviewResult(reviewers) if reviewers else _ReviewResult(objection=objection)
+    if not reviewers:
+        return _ReviewResult(objection=objection)
+    return _ReviewResult(reviewers, is_reviewed=True)
 
 
 class _ReactionResult(Frozen):

@@ -21,6 +21,7 @@ from foretell.approvals.records import (
     PostedPlans,
     RecordSigner,
 )
+from foretell.approvals.schedule import StackState
 from foretell.frozen import Frozen
 from foretell.model.pull_request_history import MergedPullRequest, PullRequestComment
 
@@ -118,6 +119,11 @@ class Discussion(Frozen):
     def has_records(self) -> bool:
         """Whether a plan or an apply has found stacks in the pull request."""
         return bool(self.plan_comments or self.progress)
+
+    def has_applied(self, name: str) -> bool:
+        """Return whether its report has a stack as applied or up to date."""
+        outcome = self.progress.finished.get(name) if self.progress else None
+        return outcome is not None and outcome.state is not StackState.SKIPPED
 
 
 def select_unfinished(discussions: Sequence[Discussion]) -> list[Discussion]:

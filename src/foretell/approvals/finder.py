@@ -9,6 +9,8 @@ The newest pull request that affects a stack *claims* it, and only its approvals
     #12 (newest)   changes db        applies db, with the changes of both
     #11            changes db, app   applies app, and skips db
 
+If nobody approved the older change, a review of the newer one isn't enough (see `unapproved`).
+
 A *record* is the signed part of one of Foretell's comments, such as the plans from before the merge
 or the progress of the apply (see `discussion`). This module only reads. `run` applies the result.
 """
@@ -20,33 +22,25 @@ from datetime import datetime
 from functools import partial
 from typing import Final
 
-from foretell.approvals.decisions import (
-    Approvals,
-)
+from foretell.approvals.decisions import Approvals
 from foretell.approvals.discussion import Discussion, find_overtakers, select_unfinished
 from foretell.approvals.reader import MergeReader
-from foretell.approvals.records import FailedApply, PlanRecord, RecordSigner
+from foretell.approvals.records import FailedApply, RecordSigner
 from foretell.approvals.schedule import (
     Graph,
     StackProgress,
-    StackState,
     format_stack_name,
-    list_reachable,
 )
 from foretell.approvals.skips import list_skipped
 from foretell.approvals.stacks import ComparedStacks, MergedRepository, MergedTarget
+from foretell.approvals.unapproved import find_unapproved_changes
 from foretell.errors import InvalidRequest
 from foretell.forges.history import BranchTip, MergeHistory
 from foretell.forges.pipeline import retry_request
 from foretell.frozen import Frozen, replace
 from foretell.model.pull_request_history import MergedPullRequest
-from foretell.system.git.changes import (
-    find_merge_base,
-    is_shallow,
-    list_ancestors,
-)
+from foretell.system.git.changes import find_merge_base, is_shallow, list_ancestors
 
-_APPLIED_STATES: Final = (StackState.APPLIED, StackState.UP_TO_DATE)
 _WINDOW: Final = 30
 """A run stops looking back after this many pull requests in a row that have no recorded work left.
 
@@ -237,15 +231,9 @@ class MergeFinder:
         return _UnrecordedPulls(unrecorded, frozenset(names))
 
     def _select_affected(self, stacks: ComparedStacks, listed: Collection[str]) -> set[str]:
-        """Return the stacks that a record has `listed`, plus other changed ones and their readers.
-
-        A record lacks a stack if the plan was made before the branch got that stack. Stacks of
-        deployments that this job doesn't apply are left out.
-        """
-        unlisted = stacks.changed.difference(listed)
-        names = {*listed, *unlisted, *list_reachable(unlisted, stacks.readers)}
+        """Return the `list_affected` stacks of the deployments that this job applies."""
         prefix = f"{self.deployment} / " if self.deployment else ""
-        return {name for name in names if name.startswith(prefix)}
+        return {name for name in stacks.list_affected(listed) if name.startswith(prefix)}
 
     async def _read_merge(
         self,
@@ -271,14 +259,12 @@ class MergeFinder:
         if discussion.progress:
             finished.update(discussion.progress.finished)
         targets = {name: at_tip.targets[name] for name in names - finished.keys()}
-        doubted = _list_doubted_states(discussions[discussions.index(discussion) :])
-        for name in doubted & targets.keys():
-            targets[name] = replace(targets[name], may_take_over=True)
 
-        unreviewable = _list_unreviewable(targets, doubted, record)
-        approvals = await reader.read_approvals(
-            discussion, targets, cutoff=self.cutoff, unreviewable=unreviewable
-        )
+        unapproved = await find_unapproved_changes(reader, discussion, discussions, targets)
+        approvals = await reader.read_approvals(discussion, targets, unapproved, self.cutoff)
+        for name, target in targets.items():
+            if unapproved[name].may_take_over or (record and name in record.shared_states):
+                targets[name] = replace(target, may_take_over=True)
 
         signer = self.make_signer(pull.number)
         receipts = await retry_request(partial(self.history.list_receipts, pull.commit))
@@ -330,38 +316,3 @@ def _list_claimed(discussion: Discussion, merge: Merge | None) -> list[str]:
         finished = merge.finished
     claimed = (name for name, outcome in finished.items() if outcome.is_claimed)
     return [*claimed, *(merge.targets if merge else ())]
-
-
-def _list_doubted_states(newest_first: Sequence[Discussion]) -> set[str]:
-    """Return the stacks whose state a plan has doubted, and that weren't applied since.
-
-    Only the pull request that adds a stack gets the warning, but a later one may claim the stack.
-    """
-    doubted = set[str]()
-    for discussion in reversed(newest_first):
-        if record := discussion.head_record:
-            doubted.update(record.shared_states)
-        if progress := discussion.progress:
-            finished = progress.finished.items()
-            doubted -= {name for name, one in finished if one.state in _APPLIED_STATES}
-    return doubted
-
-
-def _list_unreviewable(
-    targets: Mapping[str, MergedTarget], doubted: Collection[str], record: PlanRecord | None
-) -> dict[str, str]:
-    """Return the stacks for which a review isn't enough, each with the reason."""
-    reasons = {}
-    for name, target in targets.items():
-        deletes = record is not None and name in record.deleting
-        is_shared = target.twins is not None and (target.twins.is_certain or deletes)
-        if target.destroys:
-            reasons[name] = "it was removed with a request in `destroy`, so this plan destroys it"
-        elif is_shared or name in doubted:
-            reasons[name] = "a review isn't enough, because its state may be another stack's"
-        elif record and name in record.unproven_deletions:
-            reasons[name] = (
-                "a review isn't enough, because the pull request may not be the reason for a "
-                "deletion"
-            )
-    return reasons

@@ -20,12 +20,15 @@ from foretell.approvals.contributors import find_contributors
 from foretell.approvals.decisions import (
     Approvals,
     Requirements,
+    Restriction,
+    UnapprovedChanges,
     Votes,
     read_approvals,
     select_people,
 )
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.protection import Protection
+from foretell.approvals.records import PlanRecord
 from foretell.approvals.stacks import MergedRepository, MergedTarget
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import MergeHistory
@@ -38,6 +41,7 @@ from foretell.model.pull_request_history import (
 )
 from foretell.planning.approvers import check_environments
 from foretell.system.git.changes import list_ancestors, read_author_time, read_parents
+from foretell.text.wording import join_names
 
 
 @dataclass(frozen=True)
@@ -66,11 +70,17 @@ class MergeReader:
         self,
         discussion: Discussion,
         targets: Mapping[str, MergedTarget],
-        *,
+        unapproved: Mapping[str, UnapprovedChanges],
         cutoff: datetime,
-        unreviewable: Mapping[str, str],
     ) -> Approvals:
-        """Return the decisions that count for the targets. See `decisions.read_approvals`."""
+        """Return the decisions that count for the targets. Those before `cutoff` have expired."""
+        unreviewable = {}
+        for name, target in targets.items():
+            if reason := _explain_unreviewable(
+                name, target, discussion.head_record, unapproved[name]
+            ):
+                unreviewable[name] = Restriction(reason, unapproved[name].barred)
+
         pull = discussion.pull
         commits = await self._list_commits(pull)
         before = await list_commits_before_merge(pull, commits, self.pulls, self.repository.root)
@@ -165,6 +175,27 @@ class MergeReader:
             else:
                 members[team] = {user.lower() for user in users}
         return TeamMembers(members, errors)
+
+
+def _explain_unreviewable(
+    name: str, target: MergedTarget, record: PlanRecord | None, unapproved: UnapprovedChanges
+) -> str | None:
+    """Return why a review isn't enough for a stack, or None if it is."""
+    if target.destroys:
+        return "it was removed with a request in `destroy`, so this plan destroys it"
+
+    record = record or PlanRecord("", passed=False, stacks={})
+    has_twin = target.twins and (target.twins.is_certain or name in record.deleting)
+    if has_twin or name in record.shared_states:
+        cause = "its state may be another stack's"
+    elif numbers := [str(number) for number in unapproved.pulls]:
+        pulls = "pull requests" if numbers[1:] else "pull request"
+        cause = f"it has unapproved changes from {pulls} {join_names(numbers)}"
+    elif name in record.unproven_deletions:
+        cause = "the pull request may not be the reason for a deletion"
+    else:
+        return None
+    return f"a review isn't enough, because {cause}"
 
 
 async def find_base(

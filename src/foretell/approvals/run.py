@@ -37,7 +37,7 @@ from foretell.forges.pipeline import RepositoryClient
 from foretell.frozen import Frozen
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.plan.fingerprint import PlanDigests
-from foretell.text.wording import join_names
+from foretell.text.wording import join_names, join_with_and
 
 _CUT_OFF: Final = (
     "an earlier apply was cut off. If it created resources of this plan, import them and run the "
@@ -282,6 +282,12 @@ def _explain_refusal(stack: GuardedStack, plan: PlanDigests) -> str:
     reasons = approvals.list_shortfalls(needed)
     if not approvals.list_people(needed):
         reasons.insert(0, _explain_missing_approval(stack, needed))
+    restriction = approvals.unreviewable.get(stack.name)
+    if restriction and (barred := sorted(restriction.barred)):
+        reasons.append(
+            f"{join_with_and(barred)} can't approve it, because nobody else has approved their "
+            "earlier change. If nobody can approve, apply the stack by its hash"
+        )
     return "; ".join(reasons)
 
 

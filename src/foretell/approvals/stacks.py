@@ -4,11 +4,17 @@ Start at `MergedRepository.compare`. A stack is identified by its name, such as 
 which the plan job derives in the same way (`name_stacks`).
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 
 from foretell.approvals.protection import StackIdentity
-from foretell.approvals.schedule import Graph, StackCoordinates, format_stack_name, name_stacks
+from foretell.approvals.schedule import (
+    Graph,
+    StackCoordinates,
+    format_stack_name,
+    list_reachable,
+    name_stacks,
+)
 from foretell.discovery.inventory_pair import RevisionInventories, rank_environment
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, load_revision, read_inventories
@@ -23,6 +29,7 @@ from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.planning.destroy import match_destroy_requests
 from foretell.system.planned_checkouts import PlannedCheckouts
+from foretell.terraform.graph.states import StateLocation
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.stacks import RepositoryStacks, read_stacks
@@ -48,6 +55,7 @@ class MergedTarget(Frozen):
     context: DispatchContext
     sensitive_outputs: frozenset[str]
     identity: StackIdentity
+    state: StateLocation
     rank: int | None = None
     problems: Sequence[str] = ()
     ambiguity_if_no_state: str = ""
@@ -91,6 +99,14 @@ class ComparedStacks(Frozen):
     def removals(self) -> dict[str, bool]:
         """For each removed stack, whether the head asks to destroy it."""
         return {name: target.destroys for name, target in self.targets.items() if target.is_removed}
+
+    def list_affected(self, listed: Collection[str]) -> set[str]:
+        """Return the stacks that a record has `listed`, plus other changed ones and their readers.
+
+        A record lacks a stack if the plan was made before the branch got that stack.
+        """
+        unlisted = self.changed.difference(listed)
+        return {*listed, *unlisted, *list_reachable(unlisted, self.readers)}
 
 
 class MergedRepository(Frozen):
@@ -220,6 +236,7 @@ def _make_target(
         stack.context,
         stacks.graph.list_sensitive_inputs(key),
         identity=StackIdentity(environment, interface.address, interface.backend_settings),
+        state=stack.state,
         rank=rank_environment(inventory, environment),
         problems=stack.problems,
         ambiguity_if_no_state=stack.ambiguity_if_no_state,

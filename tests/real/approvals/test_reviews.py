@@ -201,3 +201,55 @@ def test_one_key_on_two_servers_is_not_shared(team: Team) -> None:
         assert "🚀" not in comment
         assert "2 applied" in team.shop.run("apply")
         assert b"cache" not in dev.state + prod.state
+
+
+# Changes that nobody has approved
+
+
+@pytest.mark.parametrize("method", ["--squash", "--rebase"])
+def test_an_older_removal_does_not_take_over_an_unreviewed_change(team: Team, method: str) -> None:
+    team.write("db")
+    team.write("dns")
+    team.deploy()
+    team.remove("dns")
+    team.propose()
+    team.write("db", resource("db") + resource("backdoor"))
+    team.merge_unchecked(author="kim", reviewer=None)
+    team.github.merge(2, method)
+
+    team.approve_all()
+
+    assert "db / dev" not in team.read_report(2)
+    assert team.list_resources("db") == ["db"]
+
+
+def test_a_second_review_does_not_update_a_foreign_state(team: Team) -> None:
+    team.write("db")
+    team.deploy()
+    shutil.copy(team.states / "db", team.states / "foreign")
+    team.write("cache", resource("db", "input = 1"), state="foreign")
+    team.merge_unchecked(is_planned=False)
+
+    team.write("cache", resource("db", "input = 2"), state="foreign")
+    team.merge()
+    team.shop.run("apply", 2)
+
+    assert (team.states / "foreign").read_text() == (team.states / "db").read_text()
+    assert "unapproved changes from pull request 2" in team.github.read(3)[-1]
+    assert "The state may be another stack's" in team.github.read(3)[-1]
+
+
+def test_an_unreviewed_change_does_not_ride_along_with_a_rename(team: Team) -> None:
+    code = resource("db") + resource("backdoor")
+    team.write("db")
+    team.deploy()
+    team.write("db", code)
+    team.merge_unchecked(author="kim", reviewer=None)
+
+    team.remove("db")
+    team.write("orders", code + "# Renamed.\n", state="db")
+    team.merge()
+    team.approve_all()
+
+    assert "kim can't approve it" in team.read_report()
+    assert team.list_resources("db") == ["db"]

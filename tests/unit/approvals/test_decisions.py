@@ -16,6 +16,7 @@ from foretell.approvals.comments import (
 from foretell.approvals.decisions import (
     Approvals,
     Requirements,
+    Restriction,
     Votes,
     read_approvals,
     select_people,
@@ -113,7 +114,7 @@ def decide(
         Requirements(rules={}),
         contributors={"pusher"},
         cutoff=at(cutoff),
-        unreviewable=dict.fromkeys(unreviewable, "it's destroyed"),
+        unreviewable=dict.fromkeys(unreviewable, Restriction("it's destroyed")),
     )
 
 

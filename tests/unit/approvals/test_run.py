@@ -17,7 +17,7 @@ from msgspec import structs
 from foretell.approvals.applier import describe_result
 from foretell.approvals.finder import MergeFinder
 from foretell.approvals.protection import StackIdentity
-from foretell.approvals.records import PlanRecord, RecordSigner
+from foretell.approvals.records import NO_CHANGES, ApplyRecord, PlanRecord, RecordSigner
 from foretell.approvals.resume import identify_job
 from foretell.approvals.run import ApplyRun
 from foretell.approvals.schedule import (
@@ -53,6 +53,8 @@ from tests.support.git import run_git
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 APPLIED = StackProgress(StackState.APPLIED)
 FAILED = StackProgress(StackState.FAILED, "The cloud is down.", is_state_saved=True)
+PLAN = PlanDigests(b"")
+REVIEW = PullRequestReview("kim", ReviewState.APPROVED, "head", NOW)
 IDS = count()
 make_signer = partial(RecordSigner, b"k" * 32, "acme/shop")
 
@@ -105,6 +107,7 @@ class Target:
     destroys: bool = False
     held_for: str | None = None
     twins: None = None
+    may_take_over: bool = False
 
     @property
     def identity(self) -> StackIdentity:
@@ -128,6 +131,7 @@ class Project:
     pull_commits: list[PullRequestCommit] = field(default_factory=list)
     approvers: dict[int, ApproverRule] = field(default_factory=dict)
     """By the position of the commit that has the rule."""
+    reviews: dict[int, list[PullRequestReview]] = field(default_factory=dict)
     upstreams: dict[str, tuple[str, ...]] = field(default_factory=dict)
     invalid_commits: set[str] = field(default_factory=set)
     """The commits whose inventory is invalid."""
@@ -140,13 +144,21 @@ class Project:
     def history(self) -> "Project":
         return self
 
-    async def merge(self, *stacks: str, is_planned: bool = True) -> Thread:
+    async def merge(
+        self,
+        *stacks: str,
+        is_planned: bool = True,
+        author: str = "author",
+        reviewer: str = "kim",
+        plan: PlanDigests = PLAN,
+    ) -> Thread:
         number = len(self.changes)
         self.changes.append(stacks)
-        self.pulls.insert(0, MergedPullRequest(number, "author", "head", self.commits[number]))
+        self.pulls.insert(0, MergedPullRequest(number, author, "head", self.commits[number]))
+        self.reviews[number] = [replace(REVIEW, author=reviewer)] if reviewer else []
         thread = self.threads[number] = Thread()
         if stacks and is_planned:
-            record = PlanRecord("head", True, dict.fromkeys(stacks, PlanDigests(b"")))
+            record = PlanRecord("head", True, dict.fromkeys(stacks, plan))
             await thread.create(make_signer(number).attach(record, "the plan"))
         return thread
 
@@ -218,7 +230,7 @@ class Project:
         return self.pull_commits
 
     async def list_reviews(self, number: int, head: str) -> list[PullRequestReview]:
-        return [PullRequestReview("kim", ReviewState.APPROVED, "head", NOW)]
+        return self.reviews.get(number, [REVIEW])
 
     async def can_write(self, login: str, number: int) -> bool:
         return login != "reader"
@@ -242,7 +254,7 @@ async def test_a_backlog_of_more_than_thirty_pull_requests_is_applied(project: P
     for number in range(1, 62):
         await project.merge(*([f"stack {number}"] if number % 20 == 1 else []))
     assert await project.apply() == {number: ["Applied"] for number in (1, 21, 41, 61)}
-    assert project.comparisons < 10
+    assert project.comparisons <= 4 * 4, "only the pull requests with a stack are compared"
 
 
 async def test_comments_on_old_pull_requests_do_not_hide_a_new_one(project: Project) -> None:
@@ -704,3 +716,148 @@ async def test_stacks_with_the_same_state_never_run_at_once(project: Project) ->
     await project.run_job(apply_stack, concurrency=3)
 
     assert events.index("start dns") < events.index("end db") < events.index("start db copy")
+
+
+# Changes that nobody has approved
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fate", ["no job", "waits", "declined", "records deleted"])
+async def test_an_unreviewed_change_bars_its_author(project: Project, fate: str) -> None:
+    await project.merge("dns")
+    unreviewed = await project.merge("db", author="kim", reviewer="")
+    if fate != "no job":
+        await project.apply()
+    if fate == "declined":
+        unreviewed.reject("reacts", "lee")
+    if fate == "records deleted":
+        unreviewed.comments.clear()
+    await project.merge("dns")
+    await project.apply()
+
+    thread = await project.merge("db", "web")
+    assert (await project.apply())[4] == ["Needs approval", "Applied"]
+    request = thread.find("reacts").body
+    assert "unapproved changes from pull request 2; kim can't approve it" in request
+    assert "by its hash" in request
+
+    thread.confirm("kim")
+    assert await project.apply() == {4: ["Applied", "Needs approval"]}
+    thread.confirm("lee")
+    assert await project.apply() == {4: ["Applied", "Applied"]}
+
+    await project.merge("db")
+    assert await project.apply() == {5: ["Applied"]}
+
+
+@pytest.mark.slow
+async def test_a_committer_is_barred_too_but_only_from_that_stack(project: Project) -> None:
+    project.pull_commits = [PullRequestCommit("head", (project.commits[0],), "kim", "kim", NOW)]
+    await project.merge("db")
+    thread = await project.merge("db", "web", is_planned=False)
+
+    async def list_commits(number: int) -> list[PullRequestCommit]:
+        return project.pull_commits if number == 1 else []
+
+    project.list_commits = list_commits  # type: ignore[method-assign]
+    await project.apply()
+    thread.confirm("kim")
+
+    assert (await project.apply())[2] == ["Needs approval", "Applied"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cause", ["no plan", "another plan", "too few approvers"])
+async def test_a_reviewed_change_that_the_review_does_not_cover_bars_nobody(
+    project: Project, cause: str
+) -> None:
+    await project.merge("prod")
+    await project.apply()
+    if cause == "too few approvers":
+        project.approvers = {1: TWO_OF_SRE}
+    plan = PlanDigests(b"outdated") if cause == "another plan" else PLAN
+    await project.merge(
+        "prod", author="kim", reviewer="lee", is_planned=cause != "no plan", plan=plan
+    )
+    await project.apply()
+
+    thread = await project.merge("prod")
+    assert (await project.apply())[3] == ["Needs approval"]
+    thread.confirm("kim")
+    assert await project.apply() == {3: ["Applied"]}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "case", ["expired", "empty plan", "before Foretell", "reaction", "up to date", "merged with it"]
+)
+async def test_a_review_is_enough_if_no_earlier_change_lacks_an_approval(
+    project: Project, case: str
+) -> None:
+    older = await project.merge(
+        "db",
+        is_planned=case not in ("before Foretell", "merged with it"),
+        author="kim",
+        reviewer="lee" if case == "expired" else "",
+        plan=NO_CHANGES if case == "empty plan" else PLAN,
+    )
+    if case == "expired":
+        project.reviews[1] = [
+            replace(REVIEW, author="lee", submitted_at=NOW - timedelta(seconds=0.5))
+        ]
+        assert await project.apply() == {1: ["Needs approval"]}
+    if case == "reaction":
+        await project.apply()
+        older.confirm("lee")
+    if case == "up to date":
+        await project.apply(StackProgress(StackState.UP_TO_DATE))
+
+    await project.merge("db")
+    if case == "merged with it":
+        await older.create(make_signer(1).attach(PlanRecord("head", True, {"db": PLAN}), "plan"))
+        project.pulls[1] = replace(project.pulls[1], commit=project.commits[2])
+
+    assert (await project.apply())[2] == ["Applied"]
+
+
+@pytest.mark.slow
+async def test_a_reaction_covers_the_earlier_changes_too(project: Project) -> None:
+    await project.merge("db", reviewer="")
+    second = await project.merge("db")
+    await project.apply()
+    second.confirm("lee")
+
+    await project.merge("db")
+
+    assert (await project.apply())[3] == ["Applied"]
+
+
+@pytest.mark.slow
+async def test_a_hidden_newer_change_bars_its_author(project: Project) -> None:
+    older = await project.merge("db", is_planned=False)
+    await project.apply()
+    hidden = await project.merge("db", author="kim", reviewer="")
+    newest = await project.merge("dns")
+    progress = ApplyRecord({"dns": APPLIED}, True, {}, {})
+    await newest.create(make_signer(3).attach(progress, "Foretell Apply"))
+    hidden.comments.clear()
+
+    older.confirm("kim")
+
+    assert await project.apply() == {1: ["Needs approval"]}
+
+
+@pytest.mark.slow
+async def test_the_search_for_unapproved_changes_compares_few_commits(project: Project) -> None:
+    await project.merge("db")
+    await project.apply()
+    for number in range(25):
+        await project.merge(*(["db"] if number == 10 else []), reviewer="")
+    await project.merge("dns")
+    await project.apply()
+    project.comparisons = 0
+
+    await project.merge("db", "dns")
+
+    assert (await project.apply())[28] == ["Needs approval", "Applied"]
+    assert project.comparisons < 15

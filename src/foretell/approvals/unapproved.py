@@ -1,0 +1,166 @@
+"""Find the unapproved changes that applying a stack would carry out too.
+
+A run applies the branch's tip, and only the approvals of the newest pull request count for a stack.
+Its reviewer reads a plan that has all changes since the last apply, but reviews only its code:
+
+    #13   changes db   reviewed by alice   needs a 🚀, from somebody other than alice
+    #12   changes db   by alice, and merged without a review
+    #11   changes db   applied
+
+A change is *unapproved* if it got neither a review that covers it nor a 🚀. It stays so until the
+stack is applied, is found up to date, or gets a 🚀. A 👎 doesn't remove it from the branch. An
+approval that has expired still counts here, and an empty plan needs none.
+
+Anybody with write access can delete a pull request's records, so git determines which pull requests
+have changed a stack.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+from foretell.approvals.decisions import Approvals, UnapprovedChanges
+from foretell.approvals.discussion import Discussion
+from foretell.approvals.reader import MergeReader
+from foretell.approvals.records import NO_CHANGES
+from foretell.approvals.stacks import MergedTarget
+from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
+
+_NO_EXPIRY: Final = datetime.min.replace(tzinfo=UTC)
+
+
+class _Change(Frozen):
+    """A pull request that has changed some of the stacks.
+
+    Attributes:
+        names: The name that each of them had at its merge, by the name that it has now.
+        targets: The stacks at its merge, by their names at that time.
+    """
+
+    discussion: Discussion
+    names: Mapping[str, str]
+    targets: Mapping[str, MergedTarget]
+
+
+async def find_unapproved_changes(
+    reader: MergeReader,
+    discussion: Discussion,
+    discussions: Sequence[Discussion],
+    targets: Mapping[str, MergedTarget],
+) -> dict[str, UnapprovedChanges]:
+    """Return an entry for each of a pull request's targets. `discussions` are newest first."""
+    position = discussions.index(discussion)
+    first_record = max((i for i, one in enumerate(discussions) if one.has_records), default=0)
+    # A pull request with the same merged commit was a part of this one.
+    older = [
+        other
+        for other in discussions[position + 1 : first_record + 1]
+        if other.pull.commit != discussion.pull.commit
+    ]
+    # A newer pull request that changes a stack claims it, unless its records were deleted.
+    newer = [other for other in discussions[:position] if not other.has_records]
+
+    targets_by_last_apply = defaultdict[int, dict[str, MergedTarget]](dict)
+    for name, target in targets.items():
+        applies = (index for index, other in enumerate(older) if other.has_applied(name))
+        targets_by_last_apply[next(applies, len(older))][name] = target
+
+    changes = []
+    for last_apply, group in targets_by_last_apply.items():
+        changes += await _list_changes(reader, older[:last_apply], group)
+    changes += await _list_changes(reader, newer, targets)
+
+    unapproved = dict.fromkeys(targets, UnapprovedChanges())
+    for change in changes:
+        earlier = {old_name: unapproved[name] for name, old_name in change.names.items()}
+        approvals = await reader.read_approvals(
+            change.discussion, change.targets, earlier, _NO_EXPIRY
+        )
+        for name, old_name in change.names.items():
+            unapproved[name] = _add_change(unapproved[name], change, old_name, approvals)
+    return unapproved
+
+
+async def _list_changes(
+    reader: MergeReader, discussions: Sequence[Discussion], targets: Mapping[str, MergedTarget]
+) -> list[_Change]:
+    """Return those of the pull requests that change any of the targets, the oldest first.
+
+    A comparison is slow, and usually finds nothing. So this compares all of them at once, and then
+    bisects.
+    """
+    if not (discussions and targets):
+        return []
+
+    newest, *others = discussions
+    record = None if others else newest.head_record
+    listed = record.stacks if record else ()
+    base = await reader.find_base(discussions[-1].pull)
+    try:
+        compared = await reader.repository.compare(base, newest.pull.commit)
+    except InvalidRequest:  # an inventory is invalid, so only a record can rule out a stack
+        names = {name: name for name in targets if not record or name in listed}
+        old_targets = targets
+    else:
+        affected = compared.list_affected(listed)
+        old_targets = compared.targets
+        old_names = {name: _find_old_name(name, targets[name], old_targets) for name in targets}
+        names = {name: old for name, old in old_names.items() if old and old in affected}
+
+    if others:
+        middle = len(discussions) // 2
+        changed = {name: targets[name] for name in names}
+        older = await _list_changes(reader, discussions[middle:], changed)
+        return older + await _list_changes(reader, discussions[:middle], changed)
+
+    # If a removed stack is back, nothing is left of its removal.
+    names = {name: old for name, old in names.items() if not old_targets[old].is_removed}
+    change = _Change(newest, names, {old: old_targets[old] for old in names.values()})
+    return [change] if names else []
+
+
+def _find_old_name(
+    name: str, target: MergedTarget, old_targets: Mapping[str, MergedTarget]
+) -> str | None:
+    """Return the name of a stack at an earlier commit. A renamed one is found by its state."""
+    if name in old_targets:
+        return name
+    same_state = [old for old in old_targets if old_targets[old].state.is_certainly(target.state)]
+    return min(same_state, key=lambda old: old_targets[old].is_removed, default=None)
+
+
+def _add_change(
+    earlier: UnapprovedChanges, change: _Change, name: str, approvals: Approvals
+) -> UnapprovedChanges:
+    """Return the unapproved changes of the stack `name` after one more pull request."""
+    discussion = change.discussion
+    approved = approvals.select(name)
+    if discussion.has_applied(name) or any(
+        plan in approvals.approved_by_reaction for plan in approved
+    ):
+        return UnapprovedChanges()
+
+    record = discussion.head_record
+    before_merge = record.stacks.get(name) if record else None
+    reviewed_digest = before_merge.approval if before_merge else None
+    # If the apply job has asked for another plan before it applied any, the review didn't cover it.
+    has_new_plan = any(
+        plan.stack == name and plan.receipts == 0 and plan.plan.approval != reviewed_digest
+        for plans in discussion.posted_plans.values()
+        for plan in plans
+    )
+    if (approved or before_merge == NO_CHANGES) and not has_new_plan:
+        return earlier
+
+    has_reaction = any(plan.stack == name for plan in approvals.approved_by_reaction)
+    barred = frozenset[str]() if approvals.is_reviewed or has_reaction else approvals.authors
+    may_take_over = change.targets[name].may_take_over or bool(
+        record and name in record.shared_states
+    )
+    return UnapprovedChanges(
+        pulls=(*earlier.pulls, discussion.pull.number),
+        barred=earlier.barred | barred,
+        may_take_over=earlier.may_take_over or may_take_over,
+    )
