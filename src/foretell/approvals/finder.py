@@ -56,6 +56,7 @@ class Merge(Frozen):
         receipts: How often each stack's approvals had been used up when the run started.
         targets: The stacks that are left to apply.
         finished: The stacks that an earlier run has finished, or that have to be skipped.
+        to_destroy: The stacks that it asks to destroy, including the finished ones.
         graph: The dependencies between the stacks at the branch's tip.
         ranks: The position of each stack's environment in the order of environments. Includes the
             stacks that a newer pull request has claimed.
@@ -68,6 +69,7 @@ class Merge(Frozen):
     receipts: Mapping[str, int]
     targets: Mapping[str, MergedTarget]
     finished: Mapping[str, StackProgress]
+    to_destroy: frozenset[str]
     graph: Graph
     ranks: Mapping[str, int]
     overtaken_by: Mapping[str, int]
@@ -281,6 +283,9 @@ class MergeFinder:
             receipts=counts,
             targets=targets,
             finished=finished,
+            to_destroy=frozenset(
+                name for name, is_requested in at_merge.removals.items() if is_requested
+            ),
             graph=at_tip.order,
             ranks=ranks,
             overtaken_by=find_overtakers(discussion, discussions),

@@ -129,9 +129,10 @@ class ApplyRun:
             # Stacks with the same state take turns, because not every backend has locks.
             address = merge.targets[name].identity.address
             async with state_locks[address if is_known(address) else name], slots:
-                canceled_predecessors = sorted(canceled & predecessors)
-                if canceled_predecessors and name not in canceled:
-                    await self._hold_after_cancellation(name, merge, canceled_predecessors)
+                detail = self._explain_revocation(name, merge, predecessors, canceled)
+                if detail and name not in canceled:
+                    await discard_approvals(name, merge, self.client.history)
+                    self._state.outcomes[name] = StackProgress(StackState.HELD, detail)
                 elif not self.stopping.is_set():
                     blocking_stacks = find_blocking_stacks(name, graph, self._state.outcomes)
                     await self._process(name, merge, blocking_stacks)
@@ -144,18 +145,35 @@ class ApplyRun:
         for task in tasks.values():
             task.result()
 
-    async def _hold_after_cancellation(
-        self, name: str, merge: Merge, canceled: Sequence[str]
-    ) -> None:
-        """Revoke the approvals of a stack that comes after another pull request's `canceled` ones.
+    def _explain_revocation(
+        self, name: str, merge: Merge, predecessors: set[str], canceled: set[str]
+    ) -> str | None:
+        """Return why a stack loses its approvals, although the stacks before it are finished.
 
-        Canceled stacks count as finished. So without this, canceling a failed fix for staging
-        would release the original change to production.
+        Skipped stacks count as finished. So without this, canceling a failed fix for staging would
+        release the original change to production, and keeping a stack wouldn't keep its upstream.
         """
-        await discard_approvals(name, merge, self.client.history)
-        labels = join_names([merge.format_name(other) for other in canceled])
-        detail = f"for a new approval, because the apply of {labels} was canceled"
-        self._state.outcomes[name] = StackProgress(StackState.HELD, detail)
+
+        def describe(names: set[str]) -> str:
+            return join_names([merge.format_name(other) for other in sorted(names)])
+
+        if names := predecessors & canceled:
+            return f"for a new approval, because the apply of {describe(names)} was canceled"
+
+        if not merge.is_removed(name) or name in merge.approvals.skipped:
+            return None
+        kept = {
+            reader
+            for other in self.merges
+            for reader, outcome in self._state.list_outcomes(other).items()
+            if reader in other.to_destroy and outcome.state is StackState.SKIPPED
+        }
+        if names := predecessors & kept:
+            return (
+                f"for the destruction of {describe(names)}, which is skipped. To keep this stack "
+                "too, remove its entry in `destroy`"
+            )
+        return None
 
     async def _process(self, name: str, merge: Merge, blocking_stacks: Sequence[str]) -> None:
         """Handle one stack, and record its outcome. `blocking_stacks` must be finished first."""

@@ -203,6 +203,30 @@ def test_dependent_units_are_destroyed_in_reverse_order(team: Team) -> None:
     assert re.findall(r"(\w+): Destruction complete", team.approve_all()) == ["db", "network"]
 
 
+@pytest.mark.parametrize("pulls", [1, 2])
+def test_keeping_a_reader_keeps_its_upstream(team: Team, pulls: int) -> None:
+    team.write("db", resource("db") + OUTPUT)
+    team.write("app", read_state(team.states / "db"))
+    team.deploy()
+    if pulls == 2:
+        team.remove("app", request="live/dev/app")
+        team.merge()
+        team.stacks.write("foretell.yaml", LIST)
+    team.remove(*("db", "app")[: 3 - pulls], request="live/dev/app, live/dev/db")
+    team.merge()
+    team.shop.run("apply", 2)
+
+    for number in range(2, team.number + 1):
+        for comment in team.github.fake.list_comments("acme/shop", number):
+            if "reacts to this comment" in comment.body:
+                comment.reactions = [("kim", "-1" if "**app" in comment.body else "rocket")]
+    team.shop.run("apply", 2)
+    assert "| db / dev | Waiting | for the destruction of app / dev" in team.read_report()
+    team.shop.run("apply", 2)
+
+    assert list(map(team.list_resources, ("app", "db"))) == [["app"], ["db"]]
+
+
 @pytest.mark.parametrize("is_listed", [True, False], ids=["listed", "unlisted"])
 def test_a_late_reader_holds_the_destruction(team: Team, is_listed: bool) -> None:
     team.write("db", resource("db") + OUTPUT)
