@@ -248,14 +248,17 @@ class MergeFinder:
         pull = discussion.pull
         base = await reader.find_base(pull)
         # The merged commit determines which stacks are affected, and the tip what is applied.
-        at_tip = await self._compare(base, self.tip.commit)
-        at_merge = at_tip
-        if pull.commit != self.tip.commit:
-            at_merge = await self._compare(base, pull.commit)
+        at_merge = await self._compare(base, pull.commit)
         record = discussion.head_record
         names = self._select_affected(at_merge, listed=record.stacks if record else ())
         if not names:
             return None
+
+        to_destroy = frozenset(name for name, target in at_merge.targets.items() if target.destroys)
+        at_tip = at_merge
+        if pull.commit != self.tip.commit:
+            directories = {at_merge.targets[name].directory for name in to_destroy}
+            at_tip = await self._compare(base, self.tip.commit, deleted=directories)
 
         finished = list_skipped(names, at_merge=at_merge, at_tip=at_tip, claims=claims)
         if discussion.progress:
@@ -283,21 +286,19 @@ class MergeFinder:
             receipts=counts,
             targets=targets,
             finished=finished,
-            to_destroy=frozenset(
-                name for name, is_requested in at_merge.removals.items() if is_requested
-            ),
+            to_destroy=to_destroy,
             graph=at_tip.order,
             ranks=ranks,
             overtaken_by=find_overtakers(discussion, discussions),
         )
 
-    async def _compare(self, base: str, head: str) -> ComparedStacks:
+    async def _compare(self, base: str, head: str, deleted: Collection[str] = ()) -> ComparedStacks:
         """Compare two commits. If an inventory is invalid, return the tip's stacks as unchanged.
 
         Otherwise, an invalid inventory would block all applies even after it has been repaired.
         """
         try:
-            return await self.repository.compare(base, head)
+            return await self.repository.compare(base, head, deleted)
         except InvalidRequest as error:
             stacks = await self.repository.compare(self.tip.commit, self.tip.commit)
             self.log(f"warning: applying only the stacks that a plan listed: {error.message}")

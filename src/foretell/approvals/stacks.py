@@ -5,6 +5,7 @@ which the plan job derives in the same way (`name_stacks`).
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 from foretell.approvals.protection import StackIdentity
@@ -53,6 +54,7 @@ class MergedTarget(Frozen):
     """
 
     context: DispatchContext
+    directory: str
     sensitive_outputs: frozenset[str]
     identity: StackIdentity
     state: StateLocation
@@ -135,9 +137,13 @@ class MergedRepository(Frozen):
         """Return the approver rules of a commit. Raises ForetellError."""
         return load_revision(await self._check_out(commit)).approvers
 
-    async def compare(self, base: str, head: str) -> ComparedStacks:
-        """Return the stacks of both commits, without running Terraform. Raises ForetellError."""
-        contexts, inventory = await self._list_contexts(base, head)
+    async def compare(self, base: str, head: str, deleted: Collection[str] = ()) -> ComparedStacks:
+        """Return the stacks of both commits, without running Terraform. Raises ForetellError.
+
+        Args:
+            deleted: See `discover_repository`.
+        """
+        contexts, inventory = await self._list_contexts(base, head, deleted)
         stacks = await read_stacks(contexts, self.stack_runner.tools)
         graph = stacks.graph.select(set(stacks.names.values()))  # only targets are applied
 
@@ -173,19 +179,20 @@ class MergedRepository(Frozen):
         )
 
     async def _list_contexts(
-        self, base: str, head: str
+        self, base: str, head: str, deleted: Collection[str]
     ) -> tuple[list[DispatchContext], LoadedInventory]:
         """Return the context of each stack of either commit, and the inventory of `head`."""
         base_revision = await self._check_out(base)
         head_revision = await self._check_out(head)
-        inventories = read_inventories(base_revision, head_revision, self.origin, trusts_head=True)
+        read = partial(read_inventories, base_revision, head_revision, self.origin, deleted=deleted)
+        inventories = read(trusts_head=True)
         contexts = await self._list_terraform_contexts(inventories, base, head)
 
         # The head may have removed a stack together with the `discovery` setting that enabled it.
         # Only the base's settings find such a stack.
         if inventories.base.discovery != inventories.head.discovery:
             known = set(map(_locate, contexts))
-            with_base_settings = read_inventories(base_revision, head_revision, self.origin)
+            with_base_settings = read(trusts_head=False)
             for context in await self._list_terraform_contexts(with_base_settings, base, head):
                 if not context.proposed and _locate(context) not in known:
                     contexts.append(context)
@@ -234,6 +241,7 @@ def _make_target(
     interface = stack.interface
     return MergedTarget(
         stack.context,
+        stack.location.directory,
         stacks.graph.list_sensitive_inputs(key),
         identity=StackIdentity(environment, interface.address, interface.backend_settings),
         state=stack.state,

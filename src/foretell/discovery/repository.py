@@ -10,7 +10,7 @@ as deleted and created again.
 
 import posixpath
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.guess.environments import PathTargetBuilder, build_graph
@@ -70,6 +70,8 @@ def discover_repository(
     origin: RepositoryOrigin,
     settings: DiscoveryModel,
     revision_settings: Sequence[DiscoveryModel] = (),
+    *,
+    deleted: Collection[str] = (),
 ) -> "DiscoveredRepository":
     """Find the targets in all revisions of `files`. Raises InvalidRequest for invalid settings.
 
@@ -78,6 +80,8 @@ def discover_repository(
         revision_settings: The settings in each revision's own inventory. They only let a change
             edit the list of Terraform stacks, and give an edited `settings.apps` its baseline.
             Credentials never come from them.
+        deleted: Directories that a commit between the revisions has deleted. They haven't moved,
+            even if a later commit has added the same files elsewhere.
     """
     graph, aliases = build_graph(files, origin.url, settings)
     stack_lists = _choose_stack_lists(files, settings, revision_settings)
@@ -93,7 +97,8 @@ def discover_repository(
         ambiguities = list(guessed.ambiguities)
 
     # Steps that compare the names in paths must precede `_assign_unique_names`, which changes them.
-    unnamed = _keep_names_of_moved_targets([*app_targets, *_build_stack_targets(stacks)], graph)
+    unnamed = [*app_targets, *_build_stack_targets(stacks)]
+    unnamed = _keep_names_of_moved_targets(unnamed, graph, deleted)
     unnamed = share_cluster_secrets(unnamed, graph)
     targets = _assign_unique_names(unnamed, origin.name)
     if not settings.app_list:
@@ -207,12 +212,14 @@ def _build_stack_targets(finder: RepositoryStackFinder) -> Iterator[DiscoveredTa
 
 
 def _keep_names_of_moved_targets(
-    targets: Sequence[DiscoveredTarget], graph: SourceGraph
+    targets: Sequence[DiscoveredTarget], graph: SourceGraph, deleted: Collection[str]
 ) -> list[DiscoveredTarget]:
     """Give a target whose files were moved, but not edited, its new names in the base too."""
     files = graph.layout.files
     unpaired = [target for target in targets if len(files.list_revisions(target.path)) == 1]
-    removed = {target for target in unpaired if target.revision == BASE}
+    removed = {
+        target for target in unpaired if target.revision == BASE and target.path not in deleted
+    }
     added = [target for target in unpaired if target.revision == HEAD]
     if not (removed and added):
         return list(targets)

@@ -11,7 +11,7 @@ Nothing here runs a tool, or opens a file outside the two checkouts and their in
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from foretell.discovery.inventory_pair import RevisionInventories, add_discovered, review_list
@@ -48,6 +48,7 @@ def read_inventories(
     *,
     agents: InstalledAgents | None = None,
     trusts_head: bool = False,
+    deleted: Collection[str] = (),
 ) -> RevisionInventories:
     """Return the inventories of both revisions. Raises InvalidRequest if one is invalid.
 
@@ -55,6 +56,7 @@ def read_inventories(
         agents: If given, the head's agent configs are validated against them.
         trusts_head: Use the head's `discovery` settings, and give credentials to its new Terraform
             stacks, as for uncommitted local edits. A base without an inventory has the same effect.
+        deleted: See `discover_repository`.
     """
     new = load_revision(head, agents)
     is_first_inventory = base.inventory is None and head.inventory is not None
@@ -76,7 +78,7 @@ def read_inventories(
 
     files = open_checkouts(base.directory, head.directory)
     own_settings = (DiscoveryModel() if is_first_inventory else old.discovery, new.discovery)
-    edited = discover_repository(files, origin, settings, own_settings)
+    edited = discover_repository(files, origin, settings, own_settings, deleted=deleted)
     original = edited
     if differ_in_apps(old.discovery, settings):
         original = discover_repository(files, origin, old.discovery, own_settings)

@@ -310,6 +310,20 @@ def test_a_destruction_is_skipped_if_the_tip_lacks_the_entry(team: Team) -> None
     assert team.list_resources("db") == ["db"]
 
 
+def test_a_later_unit_with_the_same_files_does_not_stop_a_destruction(team: Team) -> None:
+    team.write_unit("db")
+    team.deploy()
+    team.remove("db", request="live/dev/db")
+    team.merge()
+    team.shop.run("apply", 2)
+
+    team.write_unit("orders", resource("db"))
+    team.merge()
+    team.approve_all()
+
+    assert list(map(team.list_resources, ("db", "orders"))) == [[], ["db"]]
+
+
 def test_only_the_pull_request_with_the_request_destroys(team: Team) -> None:
     team.write("db")
     team.write("dns")

@@ -188,7 +188,7 @@ class Project:
         reports = await run.execute()
         return {n: [item.state for item in report.values()] for n, report in reports.items()}
 
-    async def compare(self, base: str, head: str) -> ComparedStacks:
+    async def compare(self, base: str, head: str, deleted: Collection[str] = ()) -> ComparedStacks:
         if self.invalid_commits & {base, head}:
             raise InvalidRequest("the inventory is invalid")
 
