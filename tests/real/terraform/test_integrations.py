@@ -273,6 +273,11 @@ def test_a_saved_plan_lacks_the_outputs_of_other_states(
     outputs = {
         "network": {"value": "the-shared-network", "type": "string"},
         "unused": {"value": "canary plain words", "type": "string", "sensitive": True},
+        "users": {
+            "value": {"canary": ["a"]},
+            "type": ["map", ["list", "string"]],
+            "sensitive": True,
+        },
     }
     state = tmp_path / "other.tfstate"
     state.write_text(json.dumps({"version": 4, "serial": 1, "lineage": "a", "outputs": outputs}))
@@ -344,3 +349,30 @@ def test_a_generated_provider_is_masked_without_blinding_checkov(
     assert providers["aws"]["expressions"]["region"] == {"constant_value": "us-east-1"}
     assert providers["aws.other"]["expressions"]["retry_mode"] == {"constant_value": "adaptive"}
     assert "CKV_AWS_24" in scan(saved, real_tool("checkov")).stdout
+
+
+@pytest.mark.usefixtures("tool")
+def test_a_provider_that_is_generated_into_a_child_module_is_masked_with_its_keys(
+    shop: StackRepository, plan: Plan, saved: Path, real_tool: RealTool, monkeypatch
+) -> None:
+    monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
+    monkeypatch.setenv("TF_CLI_CONFIG_FILE", str(install_providers(["aws"])))
+    config = GENERATED_PROVIDER.replace('"provider.tf"', '"child/provider.tf"')
+    tags = 'default_tags { tags = { "${local.id}" = 1 } }\n  ignore_tags'
+    shop.write("foretell.yaml", STACKS % ("TF_CLI_CONFIG_FILE", "prod"))
+    shop.write("infra/terragrunt.hcl", config.replace("ignore_tags", tags))
+    shop.write("infra/setup.tf", format_backend(shop) + 'module "child" { source = "./child" }')
+    shop.write("infra/child/main.tf", format_requirements(["aws"]) + 'data "aws_partition" "a" {}')
+    shop.commit()
+    shop.write("infra/main.tf", 'resource "terraform_data" "a" {}')
+
+    plan("--terraform-json", str(saved))
+
+    text = (saved / "infra+prod+infra.foretell.json").read_text()
+    assert_absent("canary", text)
+    (provider,) = (
+        provider
+        for key, provider in json.loads(text)["configuration"]["provider_config"].items()
+        if "aws" in key
+    )
+    assert provider["expressions"]["region"] == {"constant_value": "us-east-1"}

@@ -86,7 +86,7 @@ class StackPlanner(Frozen):
             run = replace(run, notes=tuple(notes))
             if unit:
                 await isolation.run(unit.check_paths, run.document)
-                providers = await isolation.run(unit.list_generated_providers, stack.tree)
+                providers = await isolation.run(unit.list_generated_providers, stack)
                 run = replace(run, secrets=unit.read_secrets(), generated_providers=providers)
         return run
 

@@ -44,7 +44,7 @@ from foretell.terraform.plan.sensitive_flags import PlanFlagsBuilder
 from foretell.text.nested import (
     MISSING,
     FieldPath,
-    find_scalars,
+    find_by_name,
     find_strings,
     get_at,
     get_map,
@@ -276,12 +276,16 @@ def _select_other_sections(document: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _find_read_outputs(document: Mapping[str, Any]) -> Iterator[FieldPath]:
-    """Yield where a plan has the outputs of other states, which lose their marks there."""
+    """Yield where a plan has the outputs of other states, which lose their marks there.
+
+    The flags for sensitive values are included, because they repeat the keys of each map.
+    """
 
     def search_module(module: FieldPath) -> Iterator[FieldPath]:
         for resource in _find_items(document, (*module, "resources")):
             if get_at(document, (*resource, "type")) == REMOTE_STATE:
                 yield *resource, "values", "outputs"
+                yield *resource, "sensitive_values", "outputs"
         for child in _find_items(document, (*module, "child_modules")):
             yield from search_module(child)
 
@@ -291,7 +295,8 @@ def _find_read_outputs(document: Mapping[str, Any]) -> Iterator[FieldPath]:
     yield from search_module(("planned_values", "root_module"))
     for change in _find_items(document, ("resource_changes",)):
         if get_at(document, (*change, "type")) == REMOTE_STATE:
-            yield from ((*change, "change", side, "outputs") for side in ("before", "after"))
+            for part in ("before", "after", "before_sensitive", "after_sensitive"):
+                yield *change, "change", part, "outputs"
 
 
 def _find_items(document: Mapping[str, Any], path: FieldPath) -> list[FieldPath]:
@@ -303,14 +308,18 @@ def _find_items(document: Mapping[str, Any], path: FieldPath) -> list[FieldPath]
 def _find_provider_constants(
     document: Mapping[str, Any], patterns: Collection[str]
 ) -> Iterator[FieldPath]:
-    """Yield the string constants in the blocks of some providers, except for the region."""
+    """Yield the constants in the blocks of some providers, except for the region.
+
+    Numbers and booleans stay readable. A map is yielded as a whole, because a key can be a secret.
+    """
     section = "configuration", "provider_config"
     for key, provider in get_map(document, *section).items():
         name = key.rpartition(":")[2]  # a key in a module is `module.a:aws.replica`
         if not any(fnmatchcase(name, pattern) for pattern in patterns):
             continue
-        for path, value in find_scalars(get_map(provider, "expressions")):
-            if isinstance(value, str) and "constant_value" in path and path[0] != "region":
+        expressions = get_map(provider, "expressions")
+        for path in find_by_name(expressions, frozenset({"constant_value"})):
+            if path[0] != "region" and isinstance(get_at(expressions, path), str | list | dict):
                 yield *section, key, "expressions", *path
 
 

@@ -42,7 +42,7 @@ from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_file
 from foretell.terraform.graph.unit_dependencies import find_read_outputs
 from foretell.terraform.graph.units import UNIT_FILE, Unit
-from foretell.terraform.installation import LOCK_FILE
+from foretell.terraform.installation import LOCK_FILE, list_module_directories
 from foretell.terraform.plan.approval import LOCAL_BACKEND, StackSetup, StateBackend
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.stack import DATA_DIR, Stack, digest_directory, read_module_files
@@ -211,19 +211,23 @@ class UnitCopy(Frozen):
                     secrets.update(find_strings([value]))
         return frozenset(secrets - {""})
 
-    def list_generated_providers(self, checkout: Path) -> tuple[str, ...]:
-        """Return a glob for each `provider` block that isn't from a file in `checkout`.
+    def list_generated_providers(self, stack: Stack) -> tuple[str, ...]:
+        """Return a glob for each `provider` block that isn't from one of the stack's files.
 
         Call this after `init`. It compares texts, because a config can generate files in many ways.
         """
         committed: set[str] = set()
-        for directory in (self.unit.directory, *self.unit.sources):
-            committed.update(read_module_files(checkout, directory).values())
+        for directory in set(map(posixpath.dirname, stack.files)):
+            committed.update(read_module_files(stack.tree, directory).values())
 
+        data_dir = self.module / DATA_DIR
         providers: set[str] = set()
-        for name, text in read_module_files(self.tree, str(self.module)).items():
-            if text not in committed and name.endswith(CONFIGURATION_SUFFIXES):
-                providers.update(_list_providers(name, text))
+        for module in list_module_directories(self.module, data_dir, top=Path("/")):
+            if module.is_relative_to(data_dir):  # `init` has downloaded it
+                continue
+            for name, text in read_module_files(self.tree, str(module)).items():
+                if text not in committed and name.endswith(CONFIGURATION_SUFFIXES):
+                    providers.update(_list_providers(name, text))
         return tuple(sorted(providers))
 
     def locate_backend(self, backend: StateBackend) -> StateBackend:
