@@ -228,8 +228,7 @@ def format_plan_comment(
     """Return the signed comment that asks to approve one of the groups of `group_plans`."""
     record = PostedPlans(tuple(waiting.approval for waiting in plans))
 
-    title = f"{len(plans)} plans" if len(plans) > 1 else f"plan {plans[0].code}"
-    heading = f"### Foretell: {title} to approve\n"
+    heading = f"### Foretell: {_format_title(plans)}\n"
     steps = _list_approval_steps(plans, job_url)
     ending = "\n" + format_next_steps(steps, _INSTRUCTIONS_LENGTH - len(heading))
 
@@ -241,6 +240,14 @@ def format_plan_comment(
         f"*Read the whole plan in the {log}.*",
     )
     return signer.attach(record, abbreviate_plan_hashes(text + ending))
+
+
+def _format_title(plans: Sequence[WaitingPlan]) -> str:
+    first, *others = plans
+    if others:
+        return f"{len(plans)} plans to approve"
+    action = f"destroy {escape_inline(first.label)}" if first.is_removed else "approve"
+    return f"plan {first.code} to {action}"
 
 
 def _list_approval_steps(plans: Sequence[WaitingPlan], job_url: str) -> list[str]:

@@ -154,6 +154,8 @@ def test_the_line_of_the_warning_destroys_the_stack(team: Team, inventory: str) 
     assert team.list_resources("db") == ["db"], "a review isn't enough"
     team.approve_all()
 
+    assert "### Foretell: db is destroyed\n" in comment
+    assert re.match(r"### Foretell: plan \w+ to destroy db / dev\n", team.github.read(2)[-1])
     assert "A review isn't enough to destroy db / dev" in comment
     assert "the inventory or its rules change" not in comment
     assert team.list_resources("db") == []
@@ -198,7 +200,7 @@ def test_dependent_units_are_destroyed_in_reverse_order(team: Team) -> None:
     write_dependent_units(team)
 
     team.remove("network", "db", request="live/dev/network, live/dev/db")
-    team.merge()
+    assert "### Foretell: db and network: 2 to destroy" in team.merge()
 
     assert re.findall(r"(\w+): Destruction complete", team.approve_all()) == ["db", "network"]
 

@@ -263,8 +263,15 @@ def _describe_entry(
     name, *others = set(map(destinations.name_application, targets))
     if others or not (name and is_whole) or any(obj.verb is not verb for obj in objects):
         return None
+    if all(map(_is_destroyed, targets)):
+        return Clause(f"{name} is destroyed", targets=targets)
     needs_pruning = any(obj.changes[0].needs_pruning for obj in objects)
     return _state_presence([name], verb, Clause("", targets=targets, needs_pruning=needs_pruning))
+
+
+def _is_destroyed(rollup: TargetRollup) -> bool:
+    """Return whether a target with changes is a stack that is removed on request."""
+    return is_stack(rollup) and rollup.target.change == "removed"
 
 
 def _state_presence(names: Sequence[str], verb: Verb, claim: Clause) -> Clause:
@@ -274,10 +281,14 @@ def _state_presence(names: Sequence[str], verb: Verb, claim: Clause) -> Clause:
 
 
 def _describe_stacks(objects: Sequence[_Object], destinations: Destinations) -> Clause | None:
-    """Return Terraform's own summary, if more than two resources change and nothing else does."""
+    """Return Terraform's own summary, if only stacks change, and naming the objects won't do.
+
+    That is so for more than two resources, and for a stack that is destroyed.
+    """
     by_id = {rollup.target.id: rollup for obj in objects for rollup in obj.targets}
     stacks = list(by_id.values())
-    if len(objects) <= _MAX_NAMED or not all(map(is_stack, stacks)) or not _summarize(stacks):
+    names_objects = len(objects) <= _MAX_NAMED and not any(map(_is_destroyed, stacks))
+    if names_objects or not all(map(is_stack, stacks)) or not _summarize(stacks):
         return None
 
     (names, _), *others = destinations.group_applications(stacks)
