@@ -138,7 +138,7 @@ chaos: setup ## kill servers, workers and connections, and check that nothing is
 
 fuzz: setup ## send random requests to the whole API, and try new examples in the property tests
 	$(PYTEST) -m hypothesis --hypothesis-profile=fuzz tests/unit tests/integration/server/test_event_order.py
-	FLEET_SEEDS=$$(date +%s)000:500 TEST_FLEETS=30 HISTORY_SEEDS=$$(date +%s)000:30 \
+	FLEET_SEEDS=$$(date +%s)000:500 TEST_FLEETS=30 HISTORY_SEEDS=$$(date +%s)000:10 \
 		$(PYTEST) --install-tools --hypothesis-profile=fuzz \
 		tests/real/discovery/test_generated_fleets.py tests/real/*/test_*_property.py
 	$(BIN)/python -m tests.fuzz

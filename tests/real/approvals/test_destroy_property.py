@@ -1,56 +1,122 @@
-"""Whatever a team merges and approves, a state is emptied only on a request for its stack.
+"""These invariants hold, whatever a team merges and approves, and in whichever order.
+
+- A state is emptied only on a request for its stack.
+- No change is applied that only its author has approved.
+- The outcome is the same with every merge method.
 
 Set HISTORY_SEEDS to `FIRST:COUNT` to try other histories.
 """
 
 import os
 import random
+import re
 import shutil
+import subprocess
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 import yaml
 
+from tests.support.terraform.shop import MERGE_METHODS
 from tests.support.terraform.team import Team, resource
 
 FIRST_SEED, SEED_COUNT = map(int, os.environ.get("HISTORY_SEEDS", "0:3").split(":"))
 STEPS = 7
+PEOPLE = ("kim", "lee")
 
 
 class History:
-    """Random pull requests. All stacks have the same resource, so only a destruction deletes it.
+    """Random pull requests. All stacks have the resource `db`, so only a destruction deletes it.
 
     Attributes:
         requested: The state of each stack that a pull request has removed and requested.
+        unapproved: The author of each added resource that nobody else has approved.
+        outcomes: After each round of approvals, the jobs' summaries and the states' resources.
     """
 
-    def __init__(self, team: Team, seed: int) -> None:
+    def __init__(self, team: Team, seed: int, method: str) -> None:
         self.team = team
         self.random = random.Random(seed)
-        self.requested: set[str] = set()
-        self.log: list[str] = []
+        self.method = method
         self.root = team.stacks.directory
+        self.open_pulls: list[int] = []
+        self.previous_tip = ""
+        self.requested: set[str] = set()
+        self.unapproved: dict[str, str] = {}
+        self.outcomes: list[object] = []
+        self.log: list[str] = [method]
 
-    def step(self) -> None:
-        edits: list[Callable[[str], None]] = [self.rename, self.copy, self.unlist, self.revert]
-        edit = self.random.choice([*edits, self.delete, self.delete, self.delete_on_request])
-        before = self.read_states()
-        name = self.random.choice(sorted(before) or ["none"])
-        if not before:
-            edit = self.revert
+    def play(self) -> list[object]:
+        self.team.stacks.write("foretell.yaml", "{discovery: {stacks: {paths: {}}}, destroy: []}")
+        for name in ("a", "b", "c"):
+            self.team.write(name, resource("db"))
+            self.edit_inventory(add=name)
+        self.team.deploy()
 
-        old_entries = self.read_inventory()["destroy"]
-        edit(name)
-        self.log.append(f"{edit.__name__} {name}")
-        requests = set(self.read_inventory()["destroy"]).difference(old_entries)
-        removed = before.keys() - self.read_states().keys()
-        self.requested |= {before[name] for name in removed if f"live/dev/{name}" in requests}
+        for _ in range(STEPS):
+            self.open()
+            # A pull request that stays open is merged into a branch that has moved.
+            while self.open_pulls and self.random.random() < 0.7:
+                self.merge(self.open_pulls.pop(self.random.randrange(len(self.open_pulls))))
+            if self.random.random() < 0.3:
+                self.approve_and_check()
 
+        while self.open_pulls:
+            self.merge(self.open_pulls.pop())
+        self.approve_and_check()
+        return self.outcomes
+
+    def open(self) -> None:
         team = self.team
         team.number += 1
-        team.github.open(team.number, is_planned=self.random.random() < 0.7, code=None)
-        team.github.merge(team.number, self.random.choice(["--no-ff", "--squash"]))
+        edits: list[Callable[[str], None]] = [self.rename, self.copy, self.unlist, self.revert]
+        edits += [self.delete, self.delete_on_request, *[self.add_resource] * 4]
+        edit = self.random.choice(edits)
+        if names := sorted(self.read_states()):
+            name = self.random.choice(names)
+            edit(name)
+            self.log.append(f"{team.number}: {edit.__name__} {name}")
+        else:
+            self.revert("")
+
+        author, other = self.random.sample(PEOPLE, 2)
+        team.github.open(
+            team.number,
+            is_planned=self.random.random() < 0.7,
+            code=None,
+            author=author,
+            reviewer=other if self.random.random() < 0.6 else None,
+        )
+        self.open_pulls.append(team.number)
+
+    def merge(self, number: int) -> None:
+        """Merge a pull request, unless it has a conflict."""
+        command = ["git", "merge-tree", "--write-tree", "main", f"pull-{number}"]
+        if subprocess.run(command, cwd=self.root, capture_output=True).returncode:
+            return
+
+        old_states = self.read_states()
+        old_entries = self.read_inventory()["destroy"]
+        old_files = set(self.root.glob("live/dev/*/r*.tf"))
+        self.previous_tip = self.team.stacks.git("rev-parse", "HEAD")
+        self.team.github.merge(number, self.method)
+        self.log.append(f"merge {number}")
+
+        requests = set(self.read_inventory()["destroy"]).difference(old_entries)
+        removed = old_states.keys() - self.read_states().keys()
+        self.requested |= {old_states[name] for name in removed if f"live/dev/{name}" in requests}
+
+        pull = self.get_pull(number)
+        for file in set(self.root.glob("live/dev/*/r*.tf")) - old_files:
+            self.unapproved.pop(file.stem, None)
+            if not pull.reviews:
+                self.unapproved[file.stem] = pull.author
+
+    def add_resource(self, name: str) -> None:
+        label = f"r{self.team.number}"
+        if f"live/dev/{name}" in self.read_inventory()["discovery"]["stacks"]["paths"]:
+            self.team.stacks.write(f"live/dev/{name}/{label}.tf", resource(label))
 
     def rename(self, name: str) -> None:
         self.copy(name)
@@ -84,8 +150,12 @@ class History:
         self.edit_inventory(request=name)
 
     def revert(self, _: str) -> None:
-        if self.log:
-            self.team.stacks.git("read-tree", "--reset", "-u", "HEAD^")
+        if self.previous_tip:
+            self.team.stacks.git("read-tree", "--reset", "-u", self.previous_tip)
+
+    def get_pull(self, number: int) -> Any:
+        fake = self.team.github.fake
+        return fake.pull(fake.repo("acme/shop"), number)
 
     def read_states(self) -> dict[str, str]:
         """Return the name of each stack's state file."""
@@ -93,6 +163,10 @@ class History:
         return {
             file.parent.name: os.path.basename(file.read_text().split('"')[3]) for file in files
         }
+
+    def read_resources(self) -> dict[str, list[str]]:
+        states = sorted(path.name for path in self.team.states.iterdir() if not path.suffix)
+        return {state: self.team.list_resources(state) for state in states}
 
     def read_inventory(self) -> dict[str, Any]:
         return dict(yaml.safe_load((self.root / "foretell.yaml").read_text()))
@@ -108,26 +182,56 @@ class History:
         self.team.stacks.write("foretell.yaml", yaml.safe_dump(inventory))
 
     def approve_and_check(self) -> None:
-        states = (path.name for path in self.team.states.iterdir() if not path.suffix)
-        filled = list(filter(self.team.list_resources, states))
-        self.team.approve_all()
-        self.log.append("approve")
+        """Run the job before and after one person has approved every plan that it offers."""
+        person = self.random.choice(PEOPLE)
+        self.log.append(f"{person} approves")
+        before = self.read_resources()
+        log = self.team.shop.run("apply", None)
+        for number in range(1, self.team.number + 1):
+            self.react(number, person)
+        log += self.team.shop.run("apply", None)
+        after = self.read_resources()
 
-        emptied = {state for state in filled if not self.team.list_resources(state)}
+        emptied = {state for state in before if before[state] and not after[state]}
         assert emptied <= self.requested, ", ".join(self.log)
+        created = {
+            name for state in after for name in after[state] if name not in before.get(state, ())
+        }
+        assert not created & self.unapproved.keys(), ", ".join(self.log)
+        self.outcomes.append((re.findall(r"^Pull request .*", log, re.MULTILINE), after))
+
+    def react(self, number: int, person: str) -> None:
+        for comment in self.team.github.fake.list_comments("acme/shop", number):
+            if "reacts to this comment" not in comment.body:
+                continue
+            comment.reactions = [*comment.reactions, (person, "rocket")]
+            for name in re.findall(r"terraform_data\.(r\d+) will be created", comment.body):
+                if person not in (self.get_pull(number).author, self.unapproved.get(name)):
+                    self.unapproved.pop(name, None)
+
+
+def reset(team: Team, commit: str) -> None:
+    """Undo a history: its commits, pull requests and states."""
+    fake = team.github.fake
+    branches = team.stacks.git("branch", "--list", "pull-*", "--format=%(refname:short)").split()
+    team.stacks.git("reset", "--hard", commit)
+    team.stacks.git("branch", "--delete", "--force", *branches)
+    fake.pulls.clear()
+    fake.comments.clear()
+    fake.statuses.clear()
+    shutil.rmtree(team.states)
+    team.states.mkdir()
+    team.number = 0
 
 
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEED_COUNT))
-def test_a_state_is_emptied_only_on_request(team: Team, seed: int) -> None:
-    history = History(team, seed)
-    team.stacks.write("foretell.yaml", "{discovery: {stacks: {paths: {}}}, destroy: []}")
-    for name in ("a", "b", "c"):
-        team.write(name, resource("db"))
-        history.edit_inventory(add=name)
-    team.deploy()
+def test_random_histories_keep_the_invariants(team: Team, seed: int) -> None:
+    team.github.fake.repo("acme/shop").permissions["lee"] = "write"
+    start = team.stacks.git("rev-parse", "HEAD")
 
-    for _ in range(STEPS):
-        history.step()
-        if history.random.random() < 0.3:
-            history.approve_and_check()
-    history.approve_and_check()
+    outcomes = {}
+    for method in MERGE_METHODS:
+        outcomes[method] = History(team, seed, method).play()
+        reset(team, start)
+
+    assert outcomes == dict.fromkeys(MERGE_METHODS, outcomes["--no-ff"])
