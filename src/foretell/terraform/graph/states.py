@@ -70,11 +70,13 @@ _SERVERS: Final = {
     "azurerm": ["environment ARM_ENVIRONMENT", "metadata_host ARM_METADATA_HOSTNAME"],
     "consul": ["address CONSUL_HTTP_ADDR", "datacenter"],
     "http": ["address TF_HTTP_ADDRESS"],
-    "pg": ["conn_str PG_CONN_STR", "schema_name PG_SCHEMA_NAME", "PGHOST", "PGPORT", "PGDATABASE"],
+    "pg": [
+        *("conn_str PG_CONN_STR", "conn_str PGHOST", "conn_str PGPORT", "conn_str PGDATABASE"),
+        "schema_name PG_SCHEMA_NAME",
+    ],
     "kubernetes": [
-        "host KUBE_HOST",
-        "config_path KUBE_CONFIG_PATH KUBE_CONFIG_PATHS",
-        "config_context KUBE_CTX",
+        "host KUBE_HOST config_path KUBE_CONFIG_PATH KUBE_CONFIG_PATHS",
+        "host KUBE_HOST config_context KUBE_CTX",
         "namespace KUBE_NAMESPACE",
     ],
     "oss": ["endpoint ALICLOUD_OSS_ENDPOINT OSS_ENDPOINT"],
@@ -138,9 +140,9 @@ def select_server(
             has those values, so their names are compared instead.
 
     >>> select_server("consul:db", {"address": "eu:8500"}, {"CONSUL_HTTP_ADDR": "us:8500"}, {})
-    {'address': 'eu:8500'}
+    {'CONSUL_HTTP_ADDR': 'eu:8500'}
     >>> select_server(f"http:{UNKNOWN}", {}, {}, {"TF_HTTP_ADDRESS": "PROD_STATE"})
-    {'source of address': 'PROD_STATE'}
+    {'source of TF_HTTP_ADDRESS': 'PROD_STATE'}
     """
     backend = address.partition(":")[0]
     if backend not in _LOCATIONS:  # the address has none of the settings, so any may matter
@@ -150,10 +152,10 @@ def select_server(
     for names in map(str.split, _SERVERS.get(backend, ())):
         for name in names:
             if value := settings.get(name) or values.get(name):
-                selectors[names[0]] = value
+                selectors[names[-1]] = value
                 break
             if name in sources:
-                selectors[f"source of {names[0]}"] = sources[name]
+                selectors[f"source of {names[-1]}"] = sources[name]
                 break
     return selectors
 

@@ -216,9 +216,8 @@ class StackSchedule:
 
         # If the files don't determine the address, only `init` shows that it changes.
         has_new_backend = run.may_have_new_backend and not is_known(stack.interface.address)
-        may_take_over = (stack.has_new_address or has_new_backend) and not self.stacks.is_moved(
-            name
-        )
+        has_new_state = stack.has_new_address or has_new_backend
+        may_take_over = has_new_state and not self.stacks.is_moved(name)
         warning = await self._tools.isolation.run(
             _diagnose_owner, run, self.stacks.find_twins(name), may_take_over=may_take_over
         )

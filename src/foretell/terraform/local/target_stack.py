@@ -193,13 +193,10 @@ def _locate_state(side: _SideStack, interface: StackInterface, environment: str)
     selectors = select_server(interface.address, settings, values, sources)
     if not is_known(interface.address):
         selectors["workspace"] = side.inputs.workspace
-
-    # Terragrunt computes the unknown parts, with `get_env` or with the credentials of an account.
-    unit = side.stack.unit
-    if unit and not is_known([interface.address, selectors]):
-        if is_known(interface.address):
-            entries = [entry for entry in entries if entry.name in unit.variables]
-        selectors["env"] = repr(sorted((one.name, one.source_name, one.value) for one in entries))
+        if side.stack.unit:  # it computes the unknown parts with `get_env`, or with credentials
+            selectors["env"] = repr(
+                sorted((one.name, one.source_name, one.value) for one in entries)
+            )
     return StateLocation(interface.address, selectors)
 
 

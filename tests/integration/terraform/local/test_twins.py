@@ -115,10 +115,10 @@ PAIRS: dict[str, tuple[Stack, Stack, str]] = {
         unit("consul", UNKNOWN_SERVER, env=value("OTHER", "b")),
         CERTAIN,
     ),
-    "two unknown servers": (
-        unit("consul", UNKNOWN_SERVER, env=copied("SERVER", "A")),
-        unit("consul", UNKNOWN_SERVER, env=copied("SERVER", "B")),
-        SEPARATE,
+    "one cluster in two contexts": (
+        module("kubernetes", 'host = "a"\nsecret_suffix = "db"\nconfig_context = "a"'),
+        module("kubernetes", 'host = "a"\nsecret_suffix = "db"\nconfig_context = "b"'),
+        CERTAIN,
     ),
     "one generated key": (generating_unit("a"), generating_unit("a"), POSSIBLE),
     "two generated keys": (generating_unit("a"), generating_unit("b"), SEPARATE),
