@@ -120,6 +120,18 @@ class Discussion(Frozen):
         """Whether a plan or an apply has found stacks in the pull request."""
         return bool(self.plan_comments or self.progress)
 
+    def list_recorded_stacks(self) -> set[str]:
+        """Return the stacks that had a plan before or after the merge."""
+        posted = (plan.stack for plans in self.posted_plans.values() for plan in plans)
+        return {*(name for plan in self.plan_comments for name in plan.record.stacks), *posted}
+
+    @property
+    def has_skipped_plan(self) -> bool:
+        """Whether a stack whose plan was posted after the merge has been skipped."""
+        finished = self.progress.finished if self.progress else {}
+        posted = (plan.stack for plans in self.posted_plans.values() for plan in plans)
+        return any(name in finished and not self.has_applied(name) for name in posted)
+
     def has_applied(self, name: str) -> bool:
         """Return whether its report has a stack as applied or up to date."""
         outcome = self.progress.finished.get(name) if self.progress else None

@@ -133,13 +133,17 @@ class MergeFinder:
         unfinished = select_unfinished(discussions)
         unrecorded = await self._summarize_unrecorded(reader, unfinished)
 
-        merges = []
+        merges: list[Merge] = []
         claims: dict[str, int] = {}  # pull request numbers, by stack
         for discussion in discussions:
             pull = discussion.pull
             merge = None
             if discussion in unfinished and not unrecorded.rules_out(pull, claims):
                 merge = await self._read_merge(reader, discussion, claims, discussions)
+            elif discussion.has_skipped_plan and any(newer.to_destroy for newer in merges):
+                # It may have kept a stack that reads one of those, so `run` has to see it.
+                merge = await self._read_merge(reader, discussion, claims, discussions)
+                merge = merge if merge and merge.to_destroy else None
             if merge:
                 merges.append(merge)
 

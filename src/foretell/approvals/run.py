@@ -170,8 +170,8 @@ class ApplyRun:
         }
         if names := predecessors & kept:
             return (
-                f"for the destruction of {describe(names)}, which is skipped. To keep this stack "
-                "too, remove its entry in `destroy`"
+                f"for {describe(names)}, whose destruction is skipped. To keep this stack too, "
+                "remove its entry in `destroy`"
             )
         return None
 
@@ -303,8 +303,8 @@ def _explain_refusal(stack: GuardedStack, plan: PlanDigests) -> str:
     restriction = approvals.unreviewable.get(stack.name)
     if restriction and (barred := sorted(restriction.barred)):
         reasons.append(
-            f"{join_with_and(barred)} can't approve it, because nobody else has approved their "
-            "earlier change. If nobody can approve, apply the stack by its hash"
+            f"{join_with_and(barred)} can't approve it, because their earlier change has no "
+            "approval that counts. If nobody can approve, apply the stack by its hash"
         )
     return "; ".join(reasons)
 

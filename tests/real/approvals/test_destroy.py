@@ -223,9 +223,9 @@ def test_keeping_a_reader_keeps_its_upstream(team: Team, pulls: int) -> None:
             if "reacts to this comment" in comment.body:
                 comment.reactions = [("kim", "-1" if "**app" in comment.body else "rocket")]
     team.shop.run("apply", 2)
-    assert "| db / dev | Waiting | for the destruction of app / dev" in team.read_report()
-    team.shop.run("apply", 2)
+    team.approve_all()
 
+    assert "| db / dev | Waiting | for app / dev, whose destruction" in team.read_report()
     assert list(map(team.list_resources, ("app", "db"))) == [["app"], ["db"]]
 
 
