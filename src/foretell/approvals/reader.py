@@ -62,7 +62,7 @@ class MergeReader:
 
     async def find_base(self, pull: MergedPullRequest) -> str:
         """Return the branch's tip just before a pull request's merge."""
-        return await find_base(
+        return await infer_base(
             pull, await self._list_commits(pull), self.pulls, self.repository.root
         )
 
@@ -184,21 +184,21 @@ def _explain_unreviewable(
     if target.destroys:
         return "it was removed with a request in `destroy`, so this plan destroys it"
 
-    record = record or PlanRecord("", passed=False, stacks={})
-    has_twin = target.twins and (target.twins.is_certain or name in record.deleting)
-    if has_twin or name in record.shared_states:
+    deletes = record is not None and name in record.deleting
+    has_twin = target.twins is not None and (target.twins.is_certain or deletes)
+    if has_twin or (record and name in record.shared_states):
         cause = "its state may be another stack's"
     elif numbers := [str(number) for number in unapproved.pulls]:
         pulls = "pull requests" if numbers[1:] else "pull request"
         cause = f"it has unapproved changes from {pulls} {join_names(numbers)}"
-    elif name in record.unproven_deletions:
+    elif record and name in record.unproven_deletions:
         cause = "the pull request may not be the reason for a deletion"
     else:
         return None
     return f"a review isn't enough, because {cause}"
 
 
-async def find_base(
+async def infer_base(
     pull: MergedPullRequest,
     commits: Sequence[PullRequestCommit],
     all_pulls: Sequence[MergedPullRequest],
@@ -232,7 +232,7 @@ async def list_commits_before_merge(
 ) -> list[str]:
     """Return the commits that may have been the branch's tip just before a pull request's merge.
 
-    Approver rules come from all of them, because an author chooses the dates on which `find_base`
+    Approver rules come from all of them, because an author chooses the dates on which `infer_base`
     relies. After a rebase, the merged commit's parent may already have weakened the rules.
     """
     own_shas = {commit.sha for commit in commits}

@@ -16,7 +16,8 @@ have changed a stack.
 """
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
@@ -24,7 +25,7 @@ from foretell.approvals.decisions import Approvals, UnapprovedChanges
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.reader import MergeReader
 from foretell.approvals.records import NO_CHANGES
-from foretell.approvals.stacks import MergedTarget
+from foretell.approvals.stacks import ComparedStacks, MergedTarget
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 
@@ -59,8 +60,6 @@ async def find_unapproved_changes(
         for other in discussions[position + 1 : first_record + 1]
         if other.pull.commit != discussion.pull.commit
     ]
-    # A newer pull request that changes a stack claims it, unless its records were deleted.
-    newer = [other for other in discussions[:position] if not other.has_records]
 
     targets_by_last_apply = defaultdict[int, dict[str, MergedTarget]](dict)
     for name, target in targets.items():
@@ -68,9 +67,14 @@ async def find_unapproved_changes(
         targets_by_last_apply[next(applies, len(older))][name] = target
 
     changes = []
+    base = await reader.find_base(discussion.pull)
     for last_apply, group in targets_by_last_apply.items():
-        changes += await _list_changes(reader, older[:last_apply], group)
-    changes += await _list_changes(reader, newer, targets)
+        start = older[last_apply].pull.commit if older[last_apply:] else None
+        changes += await _list_changes(reader, older[:last_apply], group, (start, base))
+
+    # A newer pull request claims the stacks that it changes, but only if the job can find them.
+    newer = discussions[:position]
+    changes += await _list_changes(reader, newer, targets, (discussion.pull.commit, reader.tip))
 
     unapproved = dict.fromkeys(targets, UnapprovedChanges())
     for change in changes:
@@ -84,41 +88,67 @@ async def find_unapproved_changes(
 
 
 async def _list_changes(
-    reader: MergeReader, discussions: Sequence[Discussion], targets: Mapping[str, MergedTarget]
+    reader: MergeReader,
+    discussions: Sequence[Discussion],
+    targets: Mapping[str, MergedTarget],
+    span: tuple[str | None, str],
 ) -> list[_Change]:
     """Return those of the pull requests that change any of the targets, the oldest first.
 
-    A comparison is slow, and usually finds nothing. So this compares all of them at once, and then
-    bisects.
+    A comparison is slow, and usually finds nothing. So this compares the whole `span`, and then
+    bisects it.
+
+    Args:
+        span: A commit before the pull requests, or None for the base of the oldest, and one after.
     """
     if not (discussions and targets):
         return []
 
-    newest, *others = discussions
-    record = None if others else newest.head_record
-    listed = record.stacks if record else ()
-    base = await reader.find_base(discussions[-1].pull)
+    start, end = span
+    start = start or await reader.find_base(discussions[-1].pull)
+    # A change and its revert cancel out, although a failed apply may have carried out the first.
+    recorded = {name for discussion in discussions for name in discussion.list_recorded_stacks()}
+    with suppress(InvalidRequest):  # with an invalid inventory, nothing can be ruled out
+        compared = await reader.repository.compare(start, end)
+        changed = _find_old_names(targets, compared, listed=())
+        targets = {name: targets[name] for name in targets if name in changed or name in recorded}
+
+    if len(discussions) == 1:
+        return await _read_change(reader, discussions[0], targets) if targets else []
+    middle = len(discussions) // 2
+    commit = discussions[middle].pull.commit
+    older = await _list_changes(reader, discussions[middle:], targets, (start, commit))
+    return older + await _list_changes(reader, discussions[:middle], targets, (commit, end))
+
+
+async def _read_change(
+    reader: MergeReader, discussion: Discussion, targets: Mapping[str, MergedTarget]
+) -> list[_Change]:
+    """Return a pull request's change of the targets, or an empty list if it has none."""
+    pull = discussion.pull
+    record = discussion.head_record
     try:
-        compared = await reader.repository.compare(base, newest.pull.commit)
+        compared = await reader.repository.compare(await reader.find_base(pull), pull.commit)
     except InvalidRequest:  # an inventory is invalid, so only a record can rule out a stack
-        names = {name: name for name in targets if not record or name in listed}
+        names = {name: name for name in targets if not record or name in record.stacks}
         old_targets = targets
     else:
-        affected = compared.list_affected(listed)
+        names = _find_old_names(targets, compared, listed=record.stacks if record else ())
         old_targets = compared.targets
-        old_names = {name: _find_old_name(name, targets[name], old_targets) for name in targets}
-        names = {name: old for name, old in old_names.items() if old and old in affected}
-
-    if others:
-        middle = len(discussions) // 2
-        changed = {name: targets[name] for name in names}
-        older = await _list_changes(reader, discussions[middle:], changed)
-        return older + await _list_changes(reader, discussions[:middle], changed)
 
     # If a removed stack is back, nothing is left of its removal.
     names = {name: old for name, old in names.items() if not old_targets[old].is_removed}
-    change = _Change(newest, names, {old: old_targets[old] for old in names.values()})
+    change = _Change(discussion, names, {old: old_targets[old] for old in names.values()})
     return [change] if names else []
+
+
+def _find_old_names(
+    targets: Mapping[str, MergedTarget], compared: ComparedStacks, listed: Collection[str]
+) -> dict[str, str]:
+    """Return the name that each affected target has in a comparison of earlier commits."""
+    affected = compared.list_affected(listed)
+    names = {name: _find_old_name(name, targets[name], compared.targets) for name in targets}
+    return {name: old for name, old in names.items() if old and old in affected}
 
 
 def _find_old_name(
@@ -145,7 +175,7 @@ def _add_change(
     record = discussion.head_record
     before_merge = record.stacks.get(name) if record else None
     reviewed_digest = before_merge.approval if before_merge else None
-    # If the apply job has asked for another plan before it applied any, the review didn't cover it.
+    # The review didn't cover the change if the plan was different at the first attempt to apply it.
     has_new_plan = any(
         plan.stack == name and plan.receipts == 0 and plan.plan.approval != reviewed_digest
         for plans in discussion.posted_plans.values()

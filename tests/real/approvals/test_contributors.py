@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from foretell.approvals.contributors import find_contributors
-from foretell.approvals.reader import find_base, list_commits_before_merge
+from foretell.approvals.reader import infer_base, list_commits_before_merge
 from foretell.forges.gitea.ci import open_repository
 from foretell.system.settings import Settings
 from tests.support.forges.gitea_server import (
@@ -104,4 +104,4 @@ async def test_no_merge_style_hides_a_contributor_or_the_previous_tip(
         commits = await client.history.list_commits(merged.number)
     assert await find_contributors(commits, job.checkout) == {OWNER, REVIEWER}
     assert previous_tip in await list_commits_before_merge(merged, commits, [merged], job.checkout)
-    assert await find_base(merged, commits, [merged], job.checkout) == previous_tip
+    assert await infer_base(merged, commits, [merged], job.checkout) == previous_tip

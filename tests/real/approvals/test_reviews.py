@@ -253,3 +253,22 @@ def test_an_unreviewed_change_does_not_ride_along_with_a_rename(team: Team) -> N
 
     assert "kim can't approve it" in team.read_report()
     assert team.list_resources("db") == ["db"]
+
+
+def test_an_unreviewed_revert_of_a_partly_applied_change_does_not_ride_along(team: Team) -> None:
+    check = 'condition = terraform_data.db.output == ""\nerror_message = "Down."'
+    failing = f"lifecycle {{\nprecondition {{\n{check}\n}}\n}}"
+    team.write("db", resource("db", 'input = "open"'))
+    team.deploy()
+    team.write("db", resource("db", 'input = "closed"') + resource("more", failing))
+    team.merge()
+    team.shop.run("apply", 1)
+    team.write("db", resource("db", 'input = "open"'))
+    team.merge_unchecked(author="kim", reviewer=None)
+
+    team.shop.append("live/dev/db/main.tf", resource("cache"))
+    team.merge()
+    team.approve_all()
+
+    assert "kim can't approve it" in team.read_report()
+    assert "closed" in (team.states / "db").read_text()

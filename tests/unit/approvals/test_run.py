@@ -860,4 +860,31 @@ async def test_the_search_for_unapproved_changes_compares_few_commits(project: P
     await project.merge("db", "dns")
 
     assert (await project.apply())[28] == ["Needs approval", "Applied"]
-    assert project.comparisons < 15
+    assert project.comparisons < 20
+
+
+@pytest.mark.slow
+async def test_a_newer_change_with_an_invalid_inventory_bars_its_author(project: Project) -> None:
+    older = await project.merge("db", is_planned=False)
+    await project.apply()
+    broken = await project.merge("db", author="kim", reviewer="", is_planned=False)
+    await broken.create(make_signer(2).attach(PlanRecord("earlier", True, {}), "the plan"))
+    project.invalid_commits = {project.commits[2]}
+    await project.merge()
+
+    older.confirm("kim")
+
+    assert await project.apply() == {1: ["Needs approval"]}
+
+
+@pytest.mark.slow
+async def test_the_repair_of_an_inventory_changes_no_stack(project: Project) -> None:
+    await project.merge("db")
+    await project.apply()
+    project.changes.append(())  # a typo is pushed
+    project.invalid_commits = {project.commits[2]}
+    await project.merge(reviewer="")
+
+    await project.merge("db")
+
+    assert await project.apply() == {4: ["Applied"]}

@@ -223,7 +223,7 @@ def list_changed_objects(document: bytes) -> frozenset[str]:
 
 
 def _is_always_replaced(change: Change) -> bool:
-    """Return whether an object is tainted, or may have a trigger such as `timestamp()`."""
+    """Return whether an object is tainted, gets a new version, or has a trigger such as a time."""
     if change.is_routine or change.reason == "replace_because_tainted":
         return True
     unknown = find_scalars(get_field(change.after_unknown, "triggers_replace"))
