@@ -20,17 +20,10 @@ class MemoryCache:
 
     `max_results` limits the number of cached results. For example, the current and the proposed
     render of 20 charts are 40 results. `max_bytes` limits their total size when pickled.
-    With `cancels_unused`, a call stops when its last caller is canceled.
+    A call stops when its last caller is canceled.
     """
 
-    def __init__(
-        self,
-        max_results: int = 256,
-        max_bytes: int = 128 * 1024**2,
-        *,
-        cancels_unused: bool = False,
-    ) -> None:
-        self._cancels_unused = cancels_unused
+    def __init__(self, max_results: int = 256, max_bytes: int = 128 * 1024**2) -> None:
         self._max_results = max_results
         self._max_bytes = max_bytes
 
@@ -58,8 +51,7 @@ class MemoryCache:
             self._caller_counts[task] -= 1
             if self._caller_counts[task] == 0:
                 del self._caller_counts[task]
-                if self._cancels_unused:
-                    await self._cancel_if_running(key, task)
+                await self._cancel_if_running(key, task)
 
     def find(self, key: str) -> Any:
         """Return the result for `key`, or None unless it's ready."""

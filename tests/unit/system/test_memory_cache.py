@@ -104,7 +104,7 @@ async def test_large_results_replace_older_ones() -> None:
 
 
 async def test_an_unused_call_stops_with_its_last_caller() -> None:
-    cache, renderer = MemoryCache(cancels_unused=True), FakeRenderer()
+    cache, renderer = MemoryCache(), FakeRenderer()
     others = asyncio.all_tasks()
     callers = [asyncio.create_task(cache.get_or_create("k", renderer)) for _ in range(2)]
     await asyncio.sleep(0)

@@ -201,7 +201,7 @@ class AgentTools:
         api_servers: Private Kubernetes API servers for validation, or None if that is turned off.
         downloads: Separate from `cache`, so that renders can't evict a resolved version range.
         plan_cache: For results whose key includes a plan's id. In `cache`, they would evict those
-            that later plans can use. A call stops when its last caller is canceled.
+            that later plans can use.
         command_id: Identifies a local command, whose deployments each have their own `plan_id`, but
             read the same files. None on a server.
     """
@@ -217,9 +217,7 @@ class AgentTools:
     settings: AgentSettings
     api_servers: ApiServers | None = None
     downloads: MemoryCache = field(default_factory=lambda: MemoryCache(10_000, 256 * 1024**2))
-    plan_cache: MemoryCache = field(
-        default_factory=lambda: MemoryCache(2000, 32 * 1024**2, cancels_unused=True)
-    )
+    plan_cache: MemoryCache = field(default_factory=lambda: MemoryCache(2000, 32 * 1024**2))
     command_id: str | None = None
 
     async def aclose(self) -> None:

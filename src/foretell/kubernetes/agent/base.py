@@ -86,7 +86,7 @@ class KubernetesAgent(Agent, Generic[C]):
         if self.unrecorded_keys is None and not self.connection_keys:
             self.unrecorded_keys = frozenset()  # it gets only placeholders, and no credential
         self.checkouts = CheckoutProvider(tools.settings)
-        self._diffs = MemoryCache(max_bytes=_MAX_SHARED_DIFF_BYTES, cancels_unused=True)
+        self._diffs = MemoryCache(max_bytes=_MAX_SHARED_DIFF_BYTES)
 
     @abstractmethod
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:

@@ -42,9 +42,7 @@ class SharedRenderState(Frozen):
     renderers: Sequence[_Renderer]
     fetches: MemoryCache = field(default_factory=lambda: MemoryCache(_MAX_CACHED_FETCHES))
     renders: MemoryCache = field(
-        default_factory=lambda: MemoryCache(
-            _MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES, cancels_unused=True
-        )
+        default_factory=lambda: MemoryCache(_MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES)
     )
     helm: HelmRunner = field(default_factory=HelmRunner)
     tool_semaphore: asyncio.Semaphore = field(

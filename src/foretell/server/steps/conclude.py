@@ -10,13 +10,13 @@ The later rounds run in memory, with no transaction open, and one transaction sa
 If the worker dies, the next one starts again.
 """
 
-import asyncio
 from datetime import datetime
 
 from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.frozen import replace
 from foretell.model.plan import Plan, PlanId, PlanStatus, UnreadFile
 from foretell.server.plans.completion import give_up_at_deadline, save_completed_plan
+from foretell.server.plans.interruption import PlanEnded, interrupt_when_ended
 from foretell.server.plans.outages import fail_plan
 from foretell.server.plans.outdated import lock_refreshed_plans
 from foretell.server.plans.repository_plan import split_by_deployment
@@ -26,8 +26,6 @@ from foretell.server.plans.waits import COMPLETION, report_waits
 from foretell.server.store.postgres import Store, Tx
 from foretell.system.clock import Clock
 from foretell.text.wording import join_names
-
-_STATUS_POLL_SECONDS = 2
 
 
 async def conclude(
@@ -50,12 +48,17 @@ async def conclude(
         failure = None
         unread_files: tuple[UnreadFile, ...] = ()
         try:
-            async with report_waits(store, clock, plan_id, COMPLETION):
+            async with (
+                report_waits(store, clock, plan_id, COMPLETION),
+                interrupt_when_ended(store, plan_id),
+            ):
                 if first_round:
                     assert repository, "it has planned the first round"
-                    concluded = await _conclude_unless_stopped(store, repository, first_round)
+                    concluded = await repository.conclude(first_round)
                 else:
                     unread_files = await files.find(plan)
+        except PlanEnded:
+            return
         except (InvalidRequest, AgentRejected, MachineFailure) as error:
             failure = error
 
@@ -87,28 +90,6 @@ async def _load_first_round(tx: Tx, plan: Plan) -> FirstRound | None:
     # The stored plan is still computing, but its first round is complete.
     reports = split_by_deployment(replace(report, status=PlanStatus.COMPLETED), record)
     return FirstRound(plan, await tx.get_plan_inputs(plan), record, reports)
-
-
-async def _conclude_unless_stopped(
-    store: Store, repository: RepositoryPlanner, first_round: FirstRound
-) -> ConcludedCommit | None:
-    """Run the later rounds. If the plan ends meanwhile, cancel them and return None.
-
-    Canceling frees the worker, so that a newer push doesn't wait for outdated renders.
-    """
-    task = asyncio.create_task(repository.conclude(first_round))
-    try:
-        while True:
-            await asyncio.wait({task}, timeout=_STATUS_POLL_SECONDS)
-            if task.done():
-                return task.result()
-            async with store.begin() as tx:
-                plan = await tx.get_plan(first_round.plan.id)
-            if plan is None or plan.status is not PlanStatus.COMPUTING:
-                return None
-    finally:
-        task.cancel()
-        await asyncio.wait({task})
 
 
 async def _save(tx: Tx, first_round: FirstRound, concluded: ConcludedCommit, now: datetime) -> None:

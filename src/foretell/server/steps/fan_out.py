@@ -26,6 +26,7 @@ from foretell.inventory.selectors import Selectors
 from foretell.model.inputs.context import TargetBranch, make_version
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanRequest, PlanStatus
 from foretell.model.status.commit_report import RepositoryRecord
+from foretell.server.plans.interruption import PlanEnded, interrupt_when_ended
 from foretell.server.plans.observations import save_repository_targets
 from foretell.server.plans.other_versions import are_all_head, attach, list_other_revisions
 from foretell.server.plans.outages import fail_plan
@@ -69,12 +70,17 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
 
     # Hold no lock or connection here: the sandbox may be busy, and selectors may be slow.
     try:
-        async with report_waits(store, clock, plan.id, SELECTION):
+        async with (
+            report_waits(store, clock, plan.id, SELECTION),
+            interrupt_when_ended(store, plan.id),
+        ):
             inputs = replace(inputs, target_branch=await _find_target_branch(forge, plan.request))
             targets, record = await _select_targets(
                 plan, inputs, agents, selectors, repository=repository
             )
             is_head = await _verify_version(plan, targets, record, agents=agents, forge=forge)
+    except PlanEnded:
+        return
     except (InvalidRequest, AgentRejected, MachineFailure) as error:
         # `str` appends the individual problems, such as the invalid fields of an inventory file.
         message = str(error) if inputs.deployment.repository else error.message

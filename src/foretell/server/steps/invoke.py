@@ -7,6 +7,7 @@ saved state. If two workers finish the same invocation, the store accepts only t
 """
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 from datetime import datetime
 from functools import partial
 
@@ -27,9 +28,10 @@ from foretell.errors import AgentUnavailable
 from foretell.frozen import replace
 from foretell.model.inputs.inventory import Policy
 from foretell.model.invocation import Invocation, Status
-from foretell.model.plan import InvocationId
+from foretell.model.plan import InvocationId, PlanStatus
 from foretell.model.results.result import Done
 from foretell.model.status.wait import WaitKind
+from foretell.server.plans.interruption import PlanEnded, interrupt_when_ended
 from foretell.server.plans.waits import report_waits
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, Step
@@ -45,9 +47,19 @@ async def invoke(
     if invocation is None:  # already finished, or deleted
         return
 
+    plan_id = invocation.plan_id
     usual = WaitKind.RENDER if invocation.state is None else WaitKind.REMOTE_RUN
-    async with report_waits(store, clock, invocation.plan_id, invocation.id, usual=usual):
-        outcome = await _plan_and_evaluate(store, agents, gate, clock, invocation=invocation)
+    is_cleanup = invocation.plan_status is not PlanStatus.COMPUTING
+    try:
+        async with (
+            report_waits(store, clock, plan_id, invocation.id, usual=usual),
+            nullcontext() if is_cleanup else interrupt_when_ended(store, plan_id),
+        ):
+            outcome = await _plan_and_evaluate(store, agents, gate, clock, invocation=invocation)
+    except PlanEnded:
+        # Another job saves the status, but only this worker knows what the call has created.
+        await abandon_invocation(agents, invocation)
+        return
 
     async with store.begin() as tx:
         if isinstance(outcome, Requeue):

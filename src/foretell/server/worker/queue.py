@@ -28,6 +28,7 @@ from foretell.frozen import Frozen
 from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueue, PostgresQueueDriver
 from foretell.server.worker.groups import GroupQueueManager
+from foretell.system.cancellation import run_to_completion
 
 Handler = Callable[[str], Awaitable[None]]
 """Runs a step for the id of a plan, an invocation or a pull request."""
@@ -239,7 +240,7 @@ class _Session:
         self._manager.shutdown.set()
         for task in self._handler_tasks:
             task.cancel()
-        await _wait_until_done(self.manager_task)
+        await run_to_completion(asyncio.wait({self.manager_task}))
 
         # Without a connection, `Queue` requeues the jobs after it has reconnected.
         if not self._driver.connection_lost.is_set():
@@ -300,15 +301,3 @@ async def _wait_for_first(*events: asyncio.Event, tasks: Set[asyncio.Task[None]]
     finally:
         for task in event_tasks:
             task.cancel()
-
-
-async def _wait_until_done(task: asyncio.Task[None]) -> None:
-    """Wait until `task` is done. A cancellation is deferred until then."""
-    cancellation: asyncio.CancelledError | None = None
-    while not task.done():
-        try:
-            await asyncio.wait({task})
-        except asyncio.CancelledError as error:
-            cancellation = error
-    if cancellation:
-        raise cancellation

@@ -36,12 +36,14 @@ from typing import Final
 from foretell.errors import AgentRejected, RevisionNotFound
 from foretell.system import tree
 from foretell.system.cache import MIN_EVICTION_AGE, NO_CACHE_LIMIT, CacheLimit
+from foretell.system.cancellation import run_to_completion
 from foretell.system.git.command import make_repository_with_alternates, run_git
 from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
 from foretell.system.git.mirrors import Mirrors, make_directory_name
 from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.isolation.scratch import make_staging_dir
+from foretell.system.memory_cache import MemoryCache
 from foretell.system.net.allowed_servers import UNRESTRICTED, Network
 from foretell.system.output import tail
 from foretell.system.tree import is_inside_any, publish_read_only, safe_join_tree
@@ -94,7 +96,7 @@ class Checkouts:
         self._mirrors = Mirrors(cache_root / "mirrors", env=env, network=network, limit=limit)
         self._checkouts_dir = cache_root / "trees"
         self._env = env
-        self._extractions: dict[tuple[UrlOrPath, str], asyncio.Task[None]] = {}
+        self._extractions = MemoryCache(max_bytes=0)  # only running ones: checkouts get pruned
         self._next_prune_at = 0.0
 
     @classmethod
@@ -138,7 +140,8 @@ class Checkouts:
 
         directory = self._get_checkout_path(repository, sha)
         if not _mark_used_if_exists(directory):
-            await self._extract_once(repository, sha, directory)
+            extract = partial(self._extract, repository, sha, directory)
+            await self._extractions.get_or_create(str(directory), extract)
         return directory
 
     async def check_out_merge(
@@ -259,21 +262,6 @@ class Checkouts:
             await self._find_objects_dir(repository)
         return await self._open(repository).resolve_commit(revision)
 
-    async def _extract_once(self, repository: UrlOrPath, sha: str, directory: Path) -> None:
-        """Check out a commit once for all concurrent callers, even if some are canceled."""
-        key = (repository, sha)
-        task = self._extractions.get(key)
-        if task is None:
-            task = asyncio.create_task(self._extract(repository, sha, directory))
-            task.add_done_callback(partial(self._finish_extraction, key))
-            self._extractions[key] = task
-        await asyncio.shield(task)
-
-    def _finish_extraction(self, key: tuple[UrlOrPath, str], task: asyncio.Task[None]) -> None:
-        del self._extractions[key]
-        if not task.cancelled():
-            task.exception()  # otherwise asyncio logs an unretrieved exception
-
     async def _extract(self, repository: UrlOrPath, sha: str, directory: Path) -> None:
         if isinstance(repository, Path):
             objects_dir = await self._find_objects_dir(repository)
@@ -344,7 +332,8 @@ async def _extract_commit(
             if completed.returncode != 0:
                 raise AgentRejected(f"cannot check out {commit_name}: {tail(completed.stderr)}")
 
-        await asyncio.to_thread(publish_read_only, content, directory)
+        # Otherwise, the thread could publish a tree whose deletion has begun.
+        await run_to_completion(asyncio.to_thread(publish_read_only, content, directory))
 
 
 def _check_tree_listing(listing: bytes, commit_name: str) -> None:

@@ -22,6 +22,7 @@ from typing import IO, Final
 from foretell.errors import AgentRejected
 from foretell.system import tree
 from foretell.system.cache import CacheLimit
+from foretell.system.cancellation import run_to_completion
 from foretell.system.git.command import (
     MAX_FETCH_BYTES,
     REMOTE,
@@ -115,14 +116,17 @@ class Mirrors:
         path = self.get_path(url)
         with wait_for_git(), open(path.with_suffix(".lock"), "w") as lock:
             await _acquire_lock(lock)
-            if _must_recreate_mirror(path):
-                await asyncio.to_thread(tree.remove_read_only, path)
-            if not (path / "HEAD").exists():
-                await run_git("init", "--quiet", "--bare", "--template=", str(path), env=self._env)
+            if _must_recreate_mirror(path) or not (path / "HEAD").exists():
+                await run_to_completion(self._create_empty(path))
 
             os.utime(path)  # marks it as recently used
             remote = Remote(url, self._network)
             yield _LockedMirror(path, remote, env=self._env, limit=self._cache_limit)
+
+    async def _create_empty(self, path: Path) -> None:
+        if path.exists():
+            await asyncio.to_thread(tree.remove_read_only, path)
+        await run_git("init", "--quiet", "--bare", "--template=", str(path), env=self._env)
 
 
 class _LockedMirror:

@@ -16,6 +16,7 @@ from typing import Any, Final
 from foretell.errors import AgentRejected, AgentUnavailable
 from foretell.frozen import replace
 from foretell.model.results.result import Pending
+from foretell.system.cancellation import run_to_completion
 from foretell.terraform.cloud.client import CloudWorkspace, TooManyRequests
 from foretell.terraform.cloud.follow_run import cancel_run, describe_cancellation
 from foretell.terraform.cloud.invocation import CloudInvocation
@@ -108,13 +109,14 @@ async def _create_run_from_upload(invocation: CloudInvocation, progress: Progres
     except AgentUnavailable as error:
         return _retry_later(invocation, progress, error)
 
-    return await _request_run(invocation, progress)
+    # If this were interrupted, the server could create the run after `abandon` has searched for it.
+    return await run_to_completion(_request_run(invocation, progress))
 
 
 async def _request_run(invocation: CloudInvocation, progress: Progress) -> Pending:
     """Create the run. If the server makes it one that can be applied, cancel it and raise."""
     body = _make_run_body(invocation, progress)
-    # Record this first, so that `abandon` searches for the run if the request is interrupted.
+    # Record this first, so that `abandon` searches for the run if the response is lost.
     invocation.created_runs.record_attempt(invocation.id)
     try:
         run = await invocation.client.create_run(body)

@@ -12,6 +12,8 @@ from foretell.model.invocation import Status
 from foretell.model.plan import CommitRef, JsonObject, PlanRequest, PlanStatus
 from foretell.model.verdict import Rule, Verdict
 from foretell.server.store.queue import Step
+from foretell.terraform.cloud.client import CloudClient
+from foretell.terraform.cloud.run import Run
 from tests.support.engine.fakes import FakeAgents, ScriptedValidator
 from tests.support.engine.harness import EngineHarness, make_policy, make_resources
 from tests.support.services.terraform_cloud.state import Script
@@ -22,6 +24,7 @@ from tests.support.terraform.cloud_harness import (
     TerraformCloudHarness,
     open_terraform_cloud,
 )
+from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
 
@@ -89,6 +92,36 @@ async def test_a_stopped_plan_cancels_its_runs(
     await harness.drain()
     assert (await harness.get_plan(plan.id)).reason == reason
     assert [run.ended_as for run in cloud.fake.runs[:2]] == ["canceled", "canceled"]
+
+
+async def test_an_interrupted_request_leaves_no_run(
+    harness: EngineHarness, cloud: TerraformCloudHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("foretell.server.plans.interruption.POLL_SECONDS", 0.01)
+    await set_up_targets(harness, cloud)
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    (invoke,) = await harness.take_jobs(Step.INVOKE)
+    step = asyncio.create_task(harness.tasks.invoke(invoke.id))
+    create_run = CloudClient.create_run
+    handled = asyncio.Event()
+
+    async def create_late(client: CloudClient, body: JsonObject) -> Run:
+        """The cleanup job finds no run yet, and the server goes on if the client hangs up."""
+        await harness.cancel(plan)
+        await harness.run_jobs(Step.INVOKE)
+        while not (step.cancelling() or step.done()):
+            await asyncio.sleep(0.01)
+        await asyncio.wait({step}, timeout=0.5)
+        try:
+            return await create_run(client, body)
+        finally:
+            handled.set()
+
+    monkeypatch.setattr(CloudClient, "create_run", lambda *args: asyncio.shield(create_late(*args)))
+    await asyncio.wait_for(asyncio.gather(step, handled.wait()), TIMEOUT)
+
+    assert [run.ended_as for run in cloud.fake.runs] == ["canceled"]
 
 
 async def test_a_waiting_target_shows_its_position_in_the_queue(

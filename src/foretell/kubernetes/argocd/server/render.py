@@ -16,6 +16,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from prometheus_client import Counter as Metric
@@ -85,11 +86,11 @@ class ServerRenderer:
     async def render(self, server: ArgoCdServer, query: ManifestQuery) -> RenderedApplication:
         """Return the manifests.
 
-        The render continues if the caller is canceled, because other invocations may share it.
+        The render continues if the caller is canceled. Otherwise, the server could create the
+        temporary Application after its deletion.
         """
-        return await self._cache.get_or_create(
-            query.key, lambda: self._render(server.client, query)
-        )
+        render = partial(self._render, server.client, query)
+        return await asyncio.shield(self._cache.get_or_create(query.key, render))
 
     async def detect_type(self, target: ApplicationTarget, index: int) -> str:
         """Return the type that the server detects for a source of the desired Application."""
