@@ -175,20 +175,24 @@ def _add_change(
     record = discussion.head_record
     before_merge = record.stacks.get(name) if record else None
     reviewed_digest = before_merge.approval if before_merge else None
+    posted = [
+        plan for plans in discussion.posted_plans.values() for plan in plans if plan.stack == name
+    ]
     # The review didn't cover the change if the plan was different at the first attempt to apply it.
     has_new_plan = any(
-        plan.stack == name and plan.receipts == 0 and plan.plan.approval != reviewed_digest
-        for plans in discussion.posted_plans.values()
-        for plan in plans
+        plan.receipts == 0 and plan.plan.approval != reviewed_digest for plan in posted
     )
     if (approved or before_merge == NO_CHANGES) and not has_new_plan:
         return earlier
 
-    has_reaction = any(plan.stack == name for plan in approvals.approved_by_reaction)
-    barred = frozenset[str]() if approvals.is_reviewed or has_reaction else approvals.authors
     may_take_over = change.targets[name].may_take_over or bool(
         record and name in record.shared_states
     )
+    if approvals.is_reviewed and not (before_merge or posted or may_take_over):
+        return earlier  # there was no plan to approve
+
+    has_reaction = any(plan.stack == name for plan in approvals.approved_by_reaction)
+    barred = frozenset[str]() if approvals.is_reviewed or has_reaction else approvals.authors
     return UnapprovedChanges(
         pulls=(*earlier.pulls, discussion.pull.number),
         barred=earlier.barred | barred,
