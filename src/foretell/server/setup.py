@@ -8,6 +8,7 @@ import asyncio
 import gc
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
@@ -21,7 +22,7 @@ from foretell.forges.github.client import Github
 from foretell.forges.github.connection import find_github_host, open_github
 from foretell.forges.github.forge import GithubForge
 from foretell.forges.github.redelivery import keep_redelivering
-from foretell.frozen import Frozen, replace
+from foretell.frozen import Frozen
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
 from foretell.model.digest import digest_with_key
@@ -61,8 +62,8 @@ class Backend(Frozen):
 
     Attributes:
         dsn: The connection string of the database, which may be the embedded one.
-        request_isolation: The API's sandbox, for inventories and selectors. The queue's steps have
-            a separate sandbox, so that API requests don't wait for them.
+        request_isolation: The sandbox for the inventories and selectors of API requests and webhook
+            events. Plans have a separate sandbox, so that these don't wait for renders.
         github: None if GitHub isn't configured.
     """
 
@@ -116,13 +117,13 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
             open_github(settings, store.rate_limiter, store.clock, record_github_failure) as github,
         ):
             validator = Opa(tools.toolchain, has_plugins=has_plugin_agents())
-            runner = make_runner(settings, tools, agents, validator)
             tasks = Tasks(
                 store=store,
                 agents=agents,
                 validator=validator,
                 reporter=make_reporter(settings, store, github, key),
                 selectors=Selectors(isolation),
+                request_selectors=Selectors(request_isolation),
                 secrets=tools.secrets,
                 clock=store.clock,
                 forge=GithubForge(github) if github else None,
@@ -132,7 +133,9 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 templates=templates,
                 isolation=isolation,
                 repository_owners=settings.github_repositories,
-                repository_planner=RepositoryPlanner(tools, runner),
+                repository_planner=RepositoryPlanner(
+                    tools, partial(make_runner, settings, tools, agents, validator)
+                ),
             )
 
             yield Backend(
@@ -188,7 +191,7 @@ def _make_services(backend: Backend, store: Store) -> "Services":
         limits=backend.tasks.limits,
         agents=backend.agents,
         webhook_secret=secret.get_secret_value().encode() if secret else None,
-        repositories=replace(backend.tasks.repositories, selectors=selectors),
+        repositories=backend.tasks.repositories,
         isolation=backend.request_isolation,
         public_url=backend.settings.public_url,
         github_host=find_github_host(backend.settings),

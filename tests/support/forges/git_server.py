@@ -1,14 +1,17 @@
 """Serve repositories over HTTP with git's own server."""
 
+import asyncio
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from email.parser import BytesParser
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
+from typing import Self
 
 from tests.support.git import copy_environment
+from tests.support.waiting import TIMEOUT
 
 
 @contextmanager
@@ -68,3 +71,34 @@ def serve_git(
         finally:
             server.shutdown()
             thread.join()
+
+
+class SilentHost:
+    """A git host that accepts connections, and never answers."""
+
+    def __init__(self) -> None:
+        self.url = ""
+        self.connection_count = 0
+
+    async def wait_for_connections(self, count: int) -> None:
+        """Wait until exactly this many are open."""
+        async with asyncio.timeout(TIMEOUT / 2):  # git itself gives up after five minutes
+            while self.connection_count != count:
+                await asyncio.sleep(0.05)
+
+    async def _hold(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.connection_count += 1
+        try:
+            with suppress(ConnectionError):
+                await reader.read()
+        finally:
+            self.connection_count -= 1
+            writer.close()
+
+    async def __aenter__(self) -> Self:
+        self._server = await asyncio.start_server(self._hold, "127.0.0.1")
+        self.url = f"http://127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._server.close()

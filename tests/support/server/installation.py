@@ -190,6 +190,13 @@ def make_inventory(delay: float = 0, targets: int = 4, **config: Any) -> dict[st
     }
 
 
+def make_git_inventory(workspace: str, host: str, targets: int) -> dict[str, Any]:
+    """Return an inventory whose targets each read their own repository on the git host."""
+    config = {"repoURL": f"{host}/{workspace}-{{{{ resource.name }}}}.git", "path": "app"}
+    agent = {"name": "yaml", "type": "manifests", "config": config}
+    return make_inventory(targets=targets) | {"workspace": workspace, "jobAgents": [agent]}
+
+
 PLAN = "/v1/workspaces/shop/deployments/web/plan"
 
 

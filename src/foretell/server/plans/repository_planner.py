@@ -8,7 +8,7 @@ The workspace's config is trusted, and has one deployment, the *owner*, that sta
 repository. The deployments that the repository defines are untrusted.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -92,9 +92,10 @@ class RepositoryPlanner:
     The methods raise InvalidRequest or AgentRejected if trying again doesn't help.
     """
 
-    def __init__(self, tools: AgentTools, runner: PlanRunner) -> None:
+    def __init__(self, tools: AgentTools, make_runner: Callable[[], PlanRunner]) -> None:
         self._tools = tools
-        self._runner = runner
+        # Each plan gets its own runner, or one that's stuck would use up the `concurrency` of all.
+        self._make_runner = make_runner
         self._checkouts = CheckoutProvider(tools.settings)
 
     async def read_deployments(
@@ -133,7 +134,7 @@ class RepositoryPlanner:
         change = replace(change, policies=policies, ambiguities=ambiguities)
 
         planner = _StoredPlanPlanner(
-            self._runner,
+            self._make_runner(),
             change.workspace,
             plan.request,
             policies,

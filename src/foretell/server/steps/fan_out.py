@@ -37,7 +37,7 @@ from foretell.server.plans.repository_planner import RepositoryPlanner
 from foretell.server.plans.retry import keep_costly_results, reuse_results
 from foretell.server.plans.waits import SELECTION, report_waits
 from foretell.server.store.postgres import Store, Tx
-from foretell.server.store.queue import Job, Step
+from foretell.server.store.queue import Job, JobOwners, Step
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
 from foretell.system.tool_log import wait_for_git
@@ -117,7 +117,9 @@ async def _start(store: Store, plan_id: PlanId) -> tuple[Plan, PlanInputs, Seque
         replaced = await lock_refreshed_plans(tx, plan)
         if any(older.status is PlanStatus.COMPUTING for older in replaced):
             # A refresh needs the results of their Terraform runs.
-            await tx.enqueue([Job(Step.FAN_OUT, plan.id, _REFRESH_POLL_INTERVAL)])
+            await tx.enqueue(
+                [Job(Step.FAN_OUT, plan.id, _REFRESH_POLL_INTERVAL, owners=JobOwners.of(plan))]
+            )
             return None
         return plan, await tx.get_plan_inputs(plan), replaced
 
@@ -215,8 +217,9 @@ def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:
     to the plan's deadline at the latest, so that a large plan isn't starved.
     """
     limit = (plan.deadline_at - plan.created_at) / 2
+    owners = JobOwners.of(plan)
     return [
-        replace(job, slack=plan.slack + min(rank * _SLACK_PER_JOB, limit))
+        replace(job, slack=plan.slack + min(rank * _SLACK_PER_JOB, limit), owners=owners)
         for rank, job in enumerate(jobs)
     ]
 

@@ -34,7 +34,7 @@ from foretell.model.status.wait import WaitKind
 from foretell.server.plans.interruption import PlanEnded, interrupt_when_ended
 from foretell.server.plans.waits import report_waits
 from foretell.server.store.postgres import Store, Tx
-from foretell.server.store.queue import Job, Step
+from foretell.server.store.queue import Job, JobOwners, Step
 from foretell.system.clock import Clock
 
 
@@ -122,7 +122,8 @@ async def _save_requeue(tx: Tx, invocation: Invocation, requeue: Requeue, now: d
     if is_saved:
         kind = WaitKind.REMOTE_RUN if requeue.pending else WaitKind.RETRY
         await tx.save_wait(invocation.plan_id, invocation.id, kind, now)
-        await tx.enqueue([Job(Step.INVOKE, invocation.id, requeue.delay)])
+        owners = JobOwners(invocation.plan_id, invocation.context.workspace_id)
+        await tx.enqueue([Job(Step.INVOKE, invocation.id, requeue.delay, owners=owners)])
     return is_saved
 
 

@@ -9,7 +9,7 @@ from foretell.model.plan import PlanId, PlanStatus
 from foretell.server.plans.completion import give_up_at_deadline, save_completed_plan
 from foretell.server.plans.progress import make_progress_job
 from foretell.server.store.postgres import Store
-from foretell.server.store.queue import Job, Step
+from foretell.server.store.queue import Job, JobOwners, Step
 from foretell.system.clock import Clock
 
 
@@ -37,4 +37,4 @@ async def settle(store: Store, clock: Clock, plan_id: PlanId) -> None:
         if not has_changed_files and await tx.get_repository_record(plan_id) is None:
             await save_completed_plan(tx, plan.complete(clock.now()))
         elif await tx.end_first_round(plan_id):  # true only for the first job that gets here
-            await tx.enqueue([Job(Step.CONCLUDE, plan_id)])
+            await tx.enqueue([Job(Step.CONCLUDE, plan_id, owners=JobOwners.of(plan))])

@@ -34,7 +34,7 @@ from foretell.model.plan import (
 )
 from foretell.server.plans.progress import make_first_report_job
 from foretell.server.store.postgres import Store, Tx
-from foretell.server.store.queue import Job, Step
+from foretell.server.store.queue import Job, JobOwners, Step
 from foretell.system.clock import Clock
 
 _RATE_LIMIT_WINDOW = timedelta(minutes=1)
@@ -113,7 +113,7 @@ async def _save_plan(store: Store, limits: PlanLimits, submission: Submission, p
         await tx.insert_plan(
             plan, idempotency_key=submission.idempotency_key, body_digest=body_digest
         )
-        fan_out = Job(Step.FAN_OUT, plan.id, slack=plan.slack)
+        fan_out = Job(Step.FAN_OUT, plan.id, slack=plan.slack, owners=JobOwners.of(plan))
         await tx.enqueue([fan_out, *make_first_report_job(plan)])
     return plan
 

@@ -8,7 +8,7 @@ from datetime import timedelta
 
 from foretell.frozen import Frozen
 from foretell.model.plan import PlanId
-from foretell.server.store.queue import Job, Step
+from foretell.server.store.queue import Job, JobOwners, Step
 from foretell.server.store.session import Session
 
 
@@ -28,8 +28,13 @@ class QueuedJobs(Session):
 
     async def enqueue_unsettled_invocations(self, plan_id: PlanId) -> None:
         """Enqueue all unsettled invocations of the plan."""
-        jobs = await self._fetch_jobs("unsettled_invocation_jobs", {"plan_id": plan_id})
-        await self.enqueue(jobs)
+        rows = await self.fetch_rows("unsettled_invocation_jobs", {"plan_id": plan_id})
+        await self.enqueue(
+            [
+                Job(Step.INVOKE, row["id"], owners=JobOwners(plan_id, row["workspace_id"]))
+                for row in rows
+            ]
+        )
 
     async def enqueue_missing_jobs(self) -> int:
         """Enqueue a job for each unfinished invocation, plan or pull request event that lacks one.
@@ -38,14 +43,11 @@ class QueuedJobs(Session):
         """
         # Insert this transaction's jobs first, or `stalled_jobs` would report them as missing.
         await self.flush_jobs()
-        jobs = await self._fetch_jobs("stalled_jobs", {})
+        rows = await self.fetch_rows("stalled_jobs", {})
+        jobs = [Job(Step(row["step"]), row["id"]) for row in rows]
         await self.enqueue(jobs)
         return len(jobs)
 
     async def get_queue_state(self) -> QueueState:
         (row,) = await self.fetch_rows("queue_state", {})
         return QueueState(**row)
-
-    async def _fetch_jobs(self, statement_name: str, params: dict[str, str]) -> list[Job]:
-        rows = await self.fetch_rows(statement_name, params)
-        return [Job(Step(row["step"]), row["id"]) for row in rows]

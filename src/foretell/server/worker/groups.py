@@ -8,47 +8,35 @@ claims the others, its *followers*. Those wait until the leader has ended and fi
     follower                       |- diff -|
     follower                       |- diff -|
 
-A worker can thus hold more jobs than it may run at once, and there are two limits:
+A worker can thus hold more jobs than it has slots. Followers take no slot while their leader runs,
+so that it can render for several groups at once. Nor does a follower keep out a job with a higher
+priority, so that a large plan doesn't hold up small ones.
 
-- `fetch_jobs` limits the jobs that the worker dequeues. Waiting followers don't count, so that it
-  can render for several groups at once. Nor does a follower keep out a job with a higher priority,
-  so that a large plan doesn't hold up small ones.
-- `take_turn` limits the jobs that run, and starts them in the order of their priority.
+Slow and short steps have separate slots, so that a webhook event never waits behind renders.
 """
 
 import asyncio
-import heapq
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from uuid import UUID
 
-from msgspec import field
 from pgqueuer.core.qm import QueueManager
 from pgqueuer.domain.models import Job as DequeuedJob
-from pgqueuer.domain.types import QueueEntrypoint, QueueManagerId
+from pgqueuer.domain.types import QueueManagerId
 from pgqueuer.ports.repository import EntrypointExecutionParameter
 
-from foretell.frozen import Frozen
+from foretell.server.store.queue import Step
 from foretell.server.store.queue.driver import PostgresQueueDriver
+from foretell.server.worker.slots import Slots
 
 _PAUSE_SECONDS_PER_JOB = 0.002
 """How long a worker pauses for each claimed follower, so that other workers get the next groups.
 
 The worker loses no time, because no job runs faster than this.
 """
-
-
-class _Group(Frozen):
-    """The followers of one leader."""
-
-    follower_count: int
-    leader_ended: asyncio.Event = field(default_factory=asyncio.Event)
-
-
-class _Follower(Frozen):
-    priority: int
-    group: _Group
+_POLL_SECONDS_IN_PAUSE = 0.05
+"""A pause doesn't apply to short steps, or to a job that outranks the followers."""
 
 
 class GroupQueueManager(QueueManager):
@@ -59,94 +47,93 @@ class GroupQueueManager(QueueManager):
         super().__init__(queries, channel=queries.qbe.settings.channel)
         self.queue_manager_id = QueueManagerId(worker_id)
         self._driver = driver
-        self._slots = _Slots(concurrency)
+        self._short_slots = Slots(concurrency)
+        self._slow_slots = Slots(concurrency)
         # Both are keyed by job id. `take_turn` removes a job's entry when that job ends.
-        self._groups_by_leader: dict[int, _Group] = {}
-        self._followers: dict[int, _Follower] = {}
+        self._admissions: dict[int, asyncio.Event] = {}
+        self._followers_by_leader: dict[int, list[DequeuedJob]] = {}
 
     async def fetch_jobs(
-        self, batch_size: int, global_concurrency_limit: int | None, heartbeat_timeout: timedelta
+        self,
+        batch_size: int,
+        global_concurrency_limit: int | None,
+        heartbeat_timeout: timedelta,
     ) -> AsyncGenerator[DequeuedJob, None]:
         """Yield jobs until none is ready or the worker is full. Overrides pgqueuer's method.
 
         Args:
-            global_concurrency_limit: How many jobs of all steps this worker may hold, or None.
             heartbeat_timeout: A worker whose last heartbeat is older than this counts as dead.
         """
-        steps = {
-            step: EntrypointExecutionParameter(executor.parameters.concurrency_limit)
-            for step, executor in self.entrypoint_registry.items()
-        }
-        while not self.shutdown.is_set():
-            jobs = await self._dequeue(
-                steps, batch_size, global_concurrency_limit, heartbeat_timeout
-            )
-            if not jobs:
-                return
+        has_more = True
+        pause = 0.0
+        while has_more and not self.shutdown.is_set():
+            has_more = False
+            for slots in (self._short_slots, self._slow_slots):
+                limit = 0 if pause and slots is self._slow_slots else batch_size
+                jobs = await self._dequeue(slots, limit, heartbeat_timeout)
+                kept, followers = await self._claim_groups(jobs, batch_size, heartbeat_timeout)
+                pause += len(followers) * _PAUSE_SECONDS_PER_JOB
+                has_more |= len(jobs) == batch_size or pause > 0
 
-            kept, followers = await self._claim_groups(jobs, batch_size, heartbeat_timeout)
-            for job in (*kept, *followers):
-                yield job
-            await asyncio.sleep(len(followers) * _PAUSE_SECONDS_PER_JOB)
+                self._admissions |= {job.id: asyncio.Event() for job in (*kept, *followers)}
+                self._request_slots(kept)
+                for job in (*kept, *followers):
+                    yield job
+
+            seconds = min(pause, _POLL_SECONDS_IN_PAUSE)
+            await asyncio.sleep(seconds)
+            pause -= seconds
+
+        # pgqueuer discards a notification for each job, and a full worker hasn't polled at all.
+        self._driver.forward_next_change()
 
     @asynccontextmanager
     async def take_turn(self, job: DequeuedJob) -> AsyncIterator[None]:
-        """Wait for the job's leader and for a free slot. On exit, release the job's followers."""
+        """Wait for the job's leader and for a slot. On exit, release the job's followers."""
+        await self._admissions[job.id].wait()
         try:
-            # Wait for the leader first: a follower that held a slot could keep it from starting.
-            if follower := self._followers.get(job.id):
-                await follower.group.leader_ended.wait()
-            async with self._slots.hold(job):
-                yield
+            yield
         finally:
-            self._followers.pop(job.id, None)
-            if group := self._groups_by_leader.pop(job.id, None):
-                group.leader_ended.set()
+            del self._admissions[job.id]
+            self._request_slots(self._followers_by_leader.pop(job.id, ()))
+            self._get_slots(job.entrypoint).release(job)
 
-    async def _dequeue(
-        self,
-        steps: dict[QueueEntrypoint, EntrypointExecutionParameter],
-        batch_size: int,
-        limit: int | None,
-        stale_after: timedelta,
-    ) -> list[DequeuedJob]:
-        """Dequeue a batch. If the worker is full, try one job that outranks some followers."""
+    def _get_slots(self, step: str) -> Slots:
+        return self._slow_slots if Step(step).is_slow else self._short_slots
 
-        async def dequeue(count: int, max_held_jobs: int | None) -> list[DequeuedJob]:
-            # pgqueuer polls after each change by any worker. For a full worker, that expensive
-            # query returns nothing.
-            if max_held_jobs and len(self.job_context) >= max_held_jobs:
-                self._driver.forward_next_change()  # as a poll does, or notifications stop
-                return []
+    def _request_slots(self, jobs: Sequence[DequeuedJob]) -> None:
+        for job in sorted(jobs, key=lambda job: (-job.priority, job.id)):
+            self._get_slots(job.entrypoint).request(job, self._admissions[job.id])
+
+    async def _dequeue(self, slots: Slots, limit: int, stale_after: timedelta) -> list[DequeuedJob]:
+        """Dequeue up to `limit` jobs that can start at once, or one that outranks all that wait."""
+        steps = {
+            step: EntrypointExecutionParameter(executor.parameters.concurrency_limit)
+            for step, executor in self.entrypoint_registry.items()
+            if self._get_slots(step) is slots
+        }
+        count = min(slots.count_sure_starts(), limit)
+        full_owner_ids = slots.list_full_owner_ids()
+        top_priority = slots.find_top_waiting_priority()
+        if not steps or (not count and top_priority is None):
+            return []
+
+        if count and not full_owner_ids:
             return await self.queries.dequeue(
                 batch_size=count,
                 entrypoints=steps,
                 queue_manager_id=self.queue_manager_id,
-                global_concurrency_limit=max_held_jobs,
+                global_concurrency_limit=None,
                 heartbeat_timeout=stale_after,
             )
-
-        if not limit:
-            return await dequeue(batch_size, limit)
-
-        waiting_count = sum(group.follower_count for group in self._groups_by_leader.values())
-        jobs = await dequeue(batch_size, limit + waiting_count)
-        if jobs:
-            return jobs
-
-        outranked_count = await self._count_outranked_followers(list(steps))
-        if not outranked_count:
-            return []
-        return await dequeue(1, limit + waiting_count + outranked_count)
-
-    async def _count_outranked_followers(self, steps: Sequence[str]) -> int:
-        """Count this worker's followers that have a lower priority than the queue's next job."""
-        if not self._followers:
-            return 0
-        next_priority = await self._driver.find_next_priority(steps)
-        if next_priority is None:
-            return 0
-        return sum(follower.priority < next_priority for follower in self._followers.values())
+        return await self._driver.claim_except(
+            self.queue_manager_id,
+            list(steps),
+            stale_after,
+            owner_ids=full_owner_ids if count else None,
+            unless_above=top_priority,
+            count=count or 1,
+        )
 
     async def _claim_groups(
         self, jobs: Sequence[DequeuedJob], batch_size: int, stale_after: timedelta
@@ -181,44 +168,10 @@ class GroupQueueManager(QueueManager):
     ) -> list[DequeuedJob]:
         claimed = await self._driver.claim_group(self.queue_manager_id, group_name, stale_after)
         jobs = self._exclude_running(claimed)
-
-        group = _Group(follower_count=len(jobs))
-        self._groups_by_leader[leader.id] = group
-        for job in jobs:
-            self._followers[job.id] = _Follower(job.priority, group)
+        self._followers_by_leader[leader.id] = jobs
         return jobs
 
     def _exclude_running(self, jobs: Sequence[DequeuedJob]) -> list[DequeuedJob]:
         # After a late heartbeat, a worker can dequeue its own jobs again. pgqueuer lists the jobs
         # that this worker already holds in `job_context`.
         return [job for job in jobs if job.id not in self.job_context]
-
-
-class _Slots:
-    """A semaphore that admits jobs in the queue's order: by priority, and then by id."""
-
-    def __init__(self, count: int) -> None:
-        self._free = count
-        # A heap of (negated priority, job id, future that is resolved on admission).
-        self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
-
-    @asynccontextmanager
-    async def hold(self, job: DequeuedJob) -> AsyncIterator[None]:
-        admitted = asyncio.get_running_loop().create_future()
-        heapq.heappush(self._waiting, (-job.priority, job.id, admitted))
-        self._admit()
-        try:
-            await admitted
-            yield
-        finally:
-            # A job that was canceled while it waited never took a slot.
-            if not admitted.cancelled():
-                self._free += 1
-                self._admit()
-
-    def _admit(self) -> None:
-        while self._free and self._waiting:
-            _, _, admitted = heapq.heappop(self._waiting)
-            if not admitted.cancelled():
-                self._free -= 1
-                admitted.set_result(None)

@@ -47,8 +47,9 @@ class QueueOptions(Frozen):
     """Concurrency, retries and timeouts of a worker.
 
     Attributes:
-        concurrency: How many jobs this worker runs at once. A value below 2 counts as 2.
-        limits: How many jobs of a step can run at once, across all workers.
+        concurrency: How many slow jobs this worker runs at once, and how many short ones.
+            A value below 2 counts as 2.
+        limits: How many jobs of a short step can run at once, across all workers.
         stale_after: After this long without a heartbeat, other workers take over a worker's jobs.
         retry_after: The delay before the first retry. It doubles up to `max_retry_delay`. The
             number of retries is unlimited: each step gives up at its own deadline.

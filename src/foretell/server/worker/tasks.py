@@ -58,6 +58,7 @@ class Tasks(Frozen):
         forge: The host of the pull requests, such as GitHub. None if none is configured.
         repository_owners: Maps `OWNER/NAME` or `OWNER/*` to the slug of the workspace that owns it.
         repository_planner: Plans whole repositories.
+        request_selectors: Replaces `selectors` in short steps, which must not wait for renders.
     """
 
     store: Store
@@ -75,11 +76,13 @@ class Tasks(Frozen):
     templates: Templates | None = None
     repository_owners: Mapping[str, str] = field(default_factory=dict)
     repository_planner: RepositoryPlanner | None = None
+    request_selectors: Selectors | None = None
 
     @property
     def repositories(self) -> RepositoryDeployments:
         """Return the service that finds the deployments of a repository."""
-        return RepositoryDeployments(self.selectors, self.templates, self.repository_owners)
+        selectors = self.request_selectors or self.selectors
+        return RepositoryDeployments(selectors, self.templates, self.repository_owners)
 
     def get_handlers(self) -> Mapping[Step, Handler]:
         """Return the function that runs the jobs of each step."""
@@ -95,9 +98,8 @@ class Tasks(Frozen):
 
     async def submit(self, submission: Submission) -> Plan:
         """Create a plan. Called directly, not as a queued job."""
-        return await submit(
-            self.store, self.selectors, self.clock, self.limits, submission=submission
-        )
+        selectors = self.request_selectors or self.selectors
+        return await submit(self.store, selectors, self.clock, self.limits, submission=submission)
 
     async def fan_out(self, id: str) -> None:
         """Create the targets and invocations of a plan."""

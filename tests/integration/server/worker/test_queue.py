@@ -25,9 +25,10 @@ from structlog.testing import capture_logs
 
 from foretell.errors import Unavailable
 from foretell.frozen import replace
+from foretell.model.plan import PlanId, WorkspaceId
 from foretell.server.store.embedded import EmbeddedPostgres
 from foretell.server.store.migrate import migrate_async
-from foretell.server.store.queue import Job, Step, enqueue
+from foretell.server.store.queue import Job, JobOwners, Step, enqueue
 from foretell.server.store.queue.driver import PostgresQueue, PostgresQueueDriver
 from foretell.server.worker.groups import GroupQueueManager
 from foretell.server.worker.queue import Handler, Queue, QueueOptions
@@ -683,3 +684,89 @@ async def test_a_full_worker_does_not_dequeue(dsn: str, monkeypatch: pytest.Monk
         release.set()
         await wait_until_empty(dsn)
     assert sorted(handler.ids) == ["a", "b", "c"]
+
+
+def make_jobs(
+    count: int, plan: str, workspace: str, step: Step = Step.INVOKE, group: str = ""
+) -> list[Job]:
+    owners = JobOwners(PlanId(plan), WorkspaceId(workspace))
+    return [Job(step, f"{plan}-{n}", group=group, owners=owners) for n in range(count)]
+
+
+class TestShares:
+    OPTIONS = replace(FAST_OPTIONS, concurrency=16)
+
+    @pytest.mark.parametrize("step", [Step.FAN_OUT, Step.INVOKE, Step.CONCLUDE])
+    async def test_a_workspace_with_many_stuck_plans_leaves_room(
+        self, dsn: str, step: Step
+    ) -> None:
+        handler = RecordingHandler(lambda _: _wait(asyncio.Event()))
+        await add_jobs(dsn, *(job for n in range(30) for job in make_jobs(1, f"a{n}", "A", step)))
+        async with run_worker(dsn, {step: handler}, self.OPTIONS):
+            await handler.wait_for_calls(14)
+            await add_jobs(dsn, *make_jobs(1, "b", "B", step))
+            await handler.wait_for_calls(15)
+            statuses = await list_jobs(dsn, "status::text")
+
+        assert handler.ids[14:] == ["b-0"]
+        assert statuses.count(("picked",)) == 15, "other workers can take the rest"
+
+    async def test_stuck_followers_leave_room(self, dsn: str) -> None:
+        async def hang_as_follower(id: str) -> None:
+            if id != "a-0":
+                await _wait(asyncio.Event())
+
+        handler = RecordingHandler(hang_as_follower)
+        await add_jobs(dsn, *make_jobs(40, "a", "A", group="a"))
+        async with run_worker(dsn, {Step.INVOKE: handler}, self.OPTIONS):
+            await handler.wait_for_calls(13)
+            await add_jobs(dsn, *make_jobs(1, "b", "A"))
+            await handler.wait_for_calls(14)
+
+        assert handler.ids[13:] == ["b-0"]
+
+    async def test_short_steps_run_while_slow_ones_hold_every_slot(self, dsn: str) -> None:
+        stuck, short = RecordingHandler(lambda _: _wait(asyncio.Event())), RecordingHandler()
+        steps = [step for step in Step if not step.is_slow]
+        await add_jobs(dsn, *(job for name in "abc" for job in make_jobs(20, name, name.upper())))
+        async with run_worker(
+            dsn, {Step.INVOKE: stuck, **dict.fromkeys(steps, short)}, self.OPTIONS
+        ):
+            await stuck.wait_for_calls(16)
+            await add_jobs(dsn, *(Job(step, step) for step in steps))
+            await short.wait_for_calls(len(steps))
+
+        assert Counter(id[0] for id in stuck.ids) == {"a": 12, "b": 3, "c": 1}
+
+    @pytest.mark.parametrize("concurrency", [1, 2, 3])
+    async def test_a_small_worker_makes_progress(self, dsn: str, concurrency: int) -> None:
+        await add_jobs(dsn, *make_jobs(5, "a", "A", group="a"), *make_jobs(5, "b", "A"))
+        options = replace(FAST_OPTIONS, concurrency=concurrency)
+        async with run_worker(dsn, {Step.INVOKE: RecordingHandler()}, options):
+            await wait_until_empty(dsn)
+
+    async def test_a_failed_job_keeps_its_owners(self, dsn: str) -> None:
+        async def fail(_: str) -> None:
+            raise Unavailable("down")
+
+        handler = RecordingHandler(fail)
+        await add_jobs(dsn, *make_jobs(1, "a", "A", group="a"))
+        async with run_worker(dsn, {Step.INVOKE: handler}):
+            await handler.wait_for_calls(2)
+
+        assert await list_jobs(dsn, "headers") == [({"plan": "a", "workspace": "A"},)]
+
+    async def test_a_worker_with_a_stuck_plan_takes_over_a_dead_workers_job(self, dsn: str) -> None:
+        handler = RecordingHandler(lambda _: _wait(asyncio.Event()))
+        await add_jobs(dsn, *make_jobs(20, "a", "A"))
+        async with run_worker(dsn, {Step.INVOKE: handler}, self.OPTIONS):
+            await handler.wait_for_calls(12)
+            async with connect(dsn) as connection:
+                await enqueue(connection, make_jobs(1, "b", "B"))
+                await connection.execute(
+                    "UPDATE pgqueuer SET status = 'picked', heartbeat = now() - interval '1h'"
+                    " WHERE headers ->> 'plan' = 'b'"
+                )
+            await handler.wait_for_calls(13)
+
+        assert handler.ids[12:] == ["b-0"]

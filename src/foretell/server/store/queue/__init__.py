@@ -13,11 +13,12 @@ from collections.abc import Sequence
 from datetime import timedelta
 from enum import StrEnum
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 import psycopg
 
 from foretell.frozen import Frozen
+from foretell.model.plan import Plan, PlanId, WorkspaceId
 
 if TYPE_CHECKING:
     from pgqueuer.domain.settings import DBSettings
@@ -33,6 +34,22 @@ class Step(StrEnum):
     REPORT = "report"
     PULL_REQUEST = "pull_request"
     REFRESH = "refresh"
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether it renders, or waits for a host that a workspace has chosen."""
+        return self in (Step.FAN_OUT, Step.INVOKE, Step.CONCLUDE)
+
+
+class JobOwners(Frozen):
+    """The plan and the workspace toward whose shares of a worker's slots a slow job counts."""
+
+    plan: PlanId
+    workspace: WorkspaceId
+
+    @classmethod
+    def of(cls, plan: Plan) -> Self:
+        return cls(plan.id, plan.workspace_id)
 
 
 class Job(Frozen):
@@ -53,6 +70,7 @@ class Job(Frozen):
     after: timedelta = timedelta(0)
     group: str = ""
     slack: timedelta = timedelta(0)
+    owners: JobOwners | None = None
 
 
 def read_statement(name: str) -> bytes:
@@ -81,6 +99,8 @@ async def enqueue(connection: psycopg.AsyncConnection[Any], jobs: Sequence[Job])
         # For most steps, the earlier a job is due, the higher its priority (`foretell_priority`).
         "due": [job.after + job.slack for job in jobs],
         "groups": [job.group for job in jobs],
+        "plans": [job.owners and job.owners.plan for job in jobs],
+        "workspaces": [job.owners and job.owners.workspace for job in jobs],
     }
     await connection.execute(_ENQUEUE, values)
 

@@ -14,7 +14,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from datetime import timedelta
-from typing import Any, cast
+from typing import Any
 from uuid import UUID
 
 import psycopg
@@ -36,7 +36,7 @@ from foretell.server.store.queue import make_queue_settings, read_statement
 
 _REQUEUE = read_statement("requeue")
 _CLAIM_GROUP = read_statement("claim_group").decode()
-_NEXT_PRIORITY = read_statement("next_priority").decode()
+_CLAIM_EXCEPT = read_statement("claim_except").decode()
 _GIVE_BACK = read_statement("give_back").decode()
 _TABLE_CHANGED_EVENT = '"table_changed_event"'
 
@@ -159,10 +159,26 @@ class PostgresQueueDriver(PsycopgDriver):
         rows = await self.fetch(_CLAIM_GROUP, worker_id, group, stale_after)
         return [Job.model_validate(row) for row in rows]
 
-    async def find_next_priority(self, steps: Sequence[str]) -> int | None:
-        """Return the highest priority of these steps' jobs that are ready, or None."""
-        (row,) = await self.fetch(_NEXT_PRIORITY, list(steps))
-        return cast(int | None, row["priority"])
+    async def claim_except(
+        self,
+        worker_id: UUID,
+        steps: Sequence[str],
+        stale_after: timedelta,
+        *,
+        owner_ids: Sequence[str] | None,
+        unless_above: int | None,
+        count: int,
+    ) -> list[Job]:
+        """Pick and return up to `count` ready jobs, but skip those of some plans and workspaces.
+
+        Args:
+            owner_ids: Whose jobs to skip. None stands for everybody.
+            unless_above: A job with a higher priority than this is never skipped.
+        """
+        rows = await self.fetch(
+            _CLAIM_EXCEPT, worker_id, steps, stale_after, owner_ids, unless_above, count
+        )
+        return [Job.model_validate(row) for row in rows]
 
     async def give_back(self, worker_id: UUID, job_ids: Sequence[int]) -> None:
         """Undo the dequeue of jobs that haven't started."""

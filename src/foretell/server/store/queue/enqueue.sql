@@ -8,11 +8,13 @@ INSERT INTO pgqueuer AS job
 SELECT
     foretell_priority(step, now() + min(due)),
     step, convert_to(id, 'UTF8'), step || ':' || id, now() + min(after), 'queued',
-    CASE WHEN max(grp) <> '' THEN jsonb_build_object('group', max(grp)) END
+    jsonb_strip_nulls(jsonb_build_object(
+        'group', NULLIF(max(grp), ''), 'plan', max(plan), 'workspace', max(workspace)
+    ))
 FROM unnest(
     %(steps)s::text[], %(ids)s::text[], %(delays)s::interval[], %(due)s::interval[],
-    %(groups)s::text[]
-) AS batch (step, id, after, due, grp)
+    %(groups)s::text[], %(plans)s::text[], %(workspaces)s::text[]
+) AS batch (step, id, after, due, grp, plan, workspace)
 -- Every invocation of a plan asks for the same `settle`. A shared lock also keeps workers away from
 -- it, and doesn't make these transactions wait for each other.
 WHERE step <> 'settle' OR NOT EXISTS (

@@ -16,7 +16,7 @@ SELECT
     least(max(priority), foretell_priority(entrypoint, now() + %(after)s)),
     entrypoint, payload, entrypoint || ':' || convert_from(payload, 'UTF8'),
     max(attempts) + %(failures)s, now() + %(after)s, 'queued',
-    CASE WHEN %(failures)s = 0 THEN max(headers::text)::jsonb END
+    max(headers::text)::jsonb - CASE WHEN %(failures)s = 0 THEN '' ELSE 'group' END
 FROM taken
 GROUP BY entrypoint, payload
 ORDER BY 4

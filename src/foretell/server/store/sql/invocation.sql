@@ -248,7 +248,8 @@ JOIN deployment_plan_target_result AS anchor ON anchor.id = part.invocation_id
 WHERE part.id = %(result_id)s AND part.plan_id = %(plan_id)s AND part.current IS NOT NULL
 
 -- name: unsettled_invocation_jobs
-SELECT 'invoke' AS step, id FROM deployment_plan_target_result
+SELECT id, (SELECT workspace_id FROM deployment_plan WHERE id = %(plan_id)s)
+FROM deployment_plan_target_result
 WHERE plan_id = %(plan_id)s AND status = 'computing'
 ORDER BY id
 
