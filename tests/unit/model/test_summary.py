@@ -337,6 +337,16 @@ def test_the_same_edit_on_many_targets_counts_once() -> None:
     assert line == "50 of 50 targets affected (1 resource modified)"
 
 
+def test_an_object_that_is_deleted_everywhere_counts_once() -> None:
+    edit = replace(make_change(Action.MODIFY), diff="-a\n+b\n")
+    deletions = [replace(make_change(Action.DELETE), diff=f"-host: c{n}\n") for n in range(3)]
+    rows = aggregate_targets(
+        [make_target(f"t{n}", True, resources=(edit, one)) for n, one in enumerate(deletions)]
+    )
+    line = format_summary_line(rows, summarize(rows))
+    assert line == "3 of 3 targets affected (1 resource modified, 1 deleted)"
+
+
 def test_context_does_not_make_edits_different() -> None:
     def count(*edits: tuple[str, str]) -> int:
         changes = [

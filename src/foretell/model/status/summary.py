@@ -4,7 +4,7 @@ All reports and the exit code use the counts from `summarize`, so they always ag
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -163,8 +163,11 @@ def count_changes(changes: Iterable[ResourceChange]) -> ResourceCounts:
 
 
 def count_distinct_changes(targets: Sequence[TargetRollup]) -> ResourceCounts:
-    """Count the changed objects. A change that is the same on several targets counts once."""
-    keys = ChangeKeys()
+    """Count the changed objects. A change that is the same on several targets counts once.
+
+    So does the addition or deletion of an object, whatever its content on each target.
+    """
+    keys = ChangeKeys(ignores_content_of=(Action.ADD, Action.DELETE))
     changes = dict(pair for rollup in targets for pair in keys.assign(rollup.resources))
     return count_changes(changes.values())
 
@@ -176,7 +179,8 @@ ChangeKey = tuple[str, str, Action, tuple[str, ...], str, int]
 class ChangeKeys:
     """Gives equal changes on different targets the same key."""
 
-    def __init__(self) -> None:
+    def __init__(self, ignores_content_of: Container[Action] = ()) -> None:
+        self._ignores_content_of = ignores_content_of
         self._cache: dict[str, tuple[tuple[FieldChange, ...], str]] = {}
 
     def assign(
@@ -189,7 +193,8 @@ class ChangeKeys:
         """
         counts = Counter[object]()
         for change in changes:
-            content_key = self._get_content_key(change)
+            is_ignored = change.action in self._ignores_content_of
+            content_key = "" if is_ignored else self._get_content_key(change)
             key = (change.kind, change.name, change.action, change.tags, content_key)
             counts[key] += 1
             yield (*key, counts[key]), change
