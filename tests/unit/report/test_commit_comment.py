@@ -621,3 +621,19 @@ def test_the_first_of_separate_changes_in_a_hunk_keeps_its_context() -> None:
     change = update("Widget/shop/web", "%s", old, new)
     comment = fit_commit_comment(commit(Risk.REVIEW, deploy("dev", change)), 65_000).text
     assert "· spec @@\n spec:\n   selector:\n" in comment
+
+
+def test_only_the_deployments_with_something_to_review_are_linked() -> None:
+    targets = {
+        "web": deploy("prod", add("ConfigMap/shop/theme")),
+        "db": deploy("prod"),
+        "api": deploy("prod", verdicts=[deny("freeze", "not today")]),
+    }
+    plans = [
+        replace(Scenario([target], name=name).report(), url=f"https://foretell.test/{name}")
+        for name, target in targets.items()
+    ]
+
+    comment = format_commit_comment(CommitReport("04e7f92" * 4, tuple(plans), risk=Risk.REVIEW))
+
+    assert re.findall(r"\[Review (\w+) in Foretell\]", comment) == ["web", "api"]

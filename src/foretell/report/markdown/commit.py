@@ -21,6 +21,9 @@ from typing import NamedTuple
 from foretell.model.digest import abbreviate_plan_hashes
 from foretell.model.plan import TargetId
 from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.rollup import TargetRollup
+from foretell.model.status.summary import TargetCategory, classify_target
+from foretell.model.verdict import VerdictStatus
 from foretell.report.changes.target_status import is_stack
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.diffs.lines import MAX_LINE_LENGTH, format_diff_lines
@@ -277,15 +280,25 @@ def _format_changes(layout: ReportLayout, budget: int) -> str:
 
 
 def _format_page_links(report: CommitReport) -> str:
-    """Link to the web page of each affected plan. Several deployments can share one page."""
+    """Link to the web page of each plan that has something to review, or else of each affected one.
+
+    Several deployments can share one page.
+    """
+    affected = [plan for plan in report.plans if any(rollup.is_affected for rollup in plan.targets)]
+    notable = [plan for plan in affected if any(map(_is_notable, plan.targets))]
     names_by_url = defaultdict[str, list[str]](list)
-    for plan in report.plans:
-        if plan.url and any(rollup.is_affected for rollup in plan.targets):
+    for plan in notable or affected:
+        if plan.url:
             names_by_url[plan.url].append(plan.deployment_name)
     return " · ".join(
         f"[Review {escape_inline(join_names(names))} in Foretell]({url})"
         for url, names in names_by_url.items()
     )
+
+
+def _is_notable(rollup: TargetRollup) -> bool:
+    has_passed = all(verdict.status is VerdictStatus.PASSED for verdict in rollup.verdicts)
+    return classify_target(rollup) is not TargetCategory.UNCHANGED or not has_passed
 
 
 def fold_diffs(text: str, diffs: Sequence[DiffGroup], limit: int, footer: str = "") -> FittedDiffs:
