@@ -30,6 +30,7 @@ from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import Annotation, make_annotations
 from foretell.report.markdown.budget import join_paragraphs
 from foretell.report.markdown.check_text import format_plan_text, format_target_text
+from foretell.report.markdown.comment import format_selectors
 from foretell.report.markdown.commit import fold_diffs, format_ending, format_overview
 from foretell.report.markdown.escape import escape_inline, to_single_line, truncate_lines
 from foretell.report.markdown.findings import format_finding_lines
@@ -82,7 +83,7 @@ def make_target_check(
 def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckContent:
     """Return the check of all targets: a table, and a section for each distinct result."""
     layout = ReportLayout.of_plan(report)
-    details = []
+    details = [format_selectors(report)]  # the check's name has only their hash
     if report.status is PlanStatus.FAILED:
         details.append(f"**Failed:** {escape_inline(describe_failure(report))}")
     elif report.message:
@@ -101,10 +102,15 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
     return _abbreviate_hashes(check)
 
 
-def make_commit_check(report: CommitReport, limit: int = CHECK_LIMIT) -> CheckContent:
-    """Return the check of a commit, built from the same parts as its pull request comment."""
+def make_commit_check(
+    report: CommitReport, limit: int = CHECK_LIMIT, *, note: str = ""
+) -> CheckContent:
+    """Return the check of a commit, built from the same parts as its pull request comment.
+
+    `note` is a paragraph of Markdown for the end of the summary.
+    """
     layout = ReportLayout(report)
-    ending = f"\n\n{format_ending(layout)}"
+    ending = f"\n\n{join_paragraphs(note, format_ending(layout))}"
     check = CheckContent(
         title=truncate_with_hash(layout.headline.text, NAME_LIMIT),
         summary=(format_overview(layout, limit - len(ending)) + ending).lstrip(),

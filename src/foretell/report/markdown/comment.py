@@ -91,11 +91,8 @@ def _format_above_table(report: PlanReport) -> Iterator[str]:
     if report.url:
         yield f"[Review this plan in Foretell]({report.url})"
 
-    selectors = (report.environment_selector, report.resource_selector)
-    if any(selectors):
-        selector = " and ".join(filter(None, selectors))
-        ellipsis = "…" if len(selector) > SELECTOR_LIMIT else ""
-        yield f"**Only targets that match:** {escape_inline(selector[:SELECTOR_LIMIT])}{ellipsis}"
+    if selectors := format_selectors(report):
+        yield selectors
 
     if report.status is PlanStatus.FAILED:
         yield f"**Failed:** {escape_inline(describe_failure(report))}"
@@ -162,3 +159,12 @@ def format_approvals(layout: ReportLayout, budget: int) -> str:
 def format_short_sha(sha: str) -> str:
     """Return a commit's abbreviated hash as a code span."""
     return format_code(sha[:7].lower())
+
+
+def format_selectors(report: PlanReport) -> str:
+    """Return the line that names the request's selectors, or "" if it has none."""
+    selector = " and ".join(filter(None, (report.environment_selector, report.resource_selector)))
+    if not selector:
+        return ""
+    ellipsis = "…" if len(selector) > SELECTOR_LIMIT else ""
+    return f"**Only targets that match:** {escape_inline(selector[:SELECTOR_LIMIT])}{ellipsis}"
