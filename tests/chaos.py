@@ -25,12 +25,13 @@ import psycopg
 from tests.support.everyday.server import FLEET
 from tests.support.everyday.sources import claim
 from tests.support.forges.ci_jobs import GITHUB_TOKEN, Branches, make_github
-from tests.support.forges.git_server import serve_git
+from tests.support.forges.git_server import SilentHost, serve_git
 from tests.support.forges.github_events import SECRET, Pull, send_event
 from tests.support.server.installation import (
     PLAN,
     Installation,
     Server,
+    make_git_inventory,
     make_inventory,
     open_installation,
     put_inventory,
@@ -41,6 +42,8 @@ ROUNDS = 30
 TARGETS = 6
 PLANS_PER_ROUND = 4
 TIMEOUT_SECONDS = 900
+GIT_TIMEOUT_SECONDS = 80
+"""Three waits of this length end before git itself gives up."""
 SETTINGS = {
     "FORETELL_LOG_LEVEL": "warning",
     "FORETELL_MAX_RUNNING_PLANS": "10000",
@@ -255,12 +258,54 @@ async def kill_while_concluding(directory: Path) -> list[str]:
     return [] if answer == ("review", 1) else [f"the revert's risk and targets are {answer}"]
 
 
+async def share_with_a_silent_host() -> list[str]:
+    """Let two workspaces hang on a git host, on a server and a second worker. Return problems."""
+
+    def start_plan(inventory: dict[str, Any]) -> str:
+        put_inventory(server, inventory)
+        path = f"/v1/workspaces/{inventory['workspace']}/deployments/web/plan"
+        response = client.post(path, json={"tag": "a" * 40}, headers={"Prefer": "wait=0"})
+        return f"{path}/{response.raise_for_status().json()['id']}"
+
+    async def holds_within(seconds: float, condition: Callable[[], bool]) -> bool:
+        deadline = time.monotonic() + seconds
+        while not condition() and time.monotonic() < deadline:
+            await asyncio.sleep(0.1)
+        return condition()
+
+    problems = []
+    async with SilentHost() as host:
+        with open_installation() as installation:
+            installation.env |= SETTINGS | {"FORETELL_PRIVATE_HOSTS": "127.0.0.1"}
+            server = installation.serve()
+            installation.start_worker()
+            with server.client() as client:
+                stuck = [start_plan(make_git_inventory(name, host.url, 60)) for name in ("a", "b")]
+                if not await holds_within(GIT_TIMEOUT_SECONDS, lambda: host.connection_count > 24):
+                    problems.append(f"two workers hold only {host.connection_count} stuck slots")
+
+                other = start_plan(make_inventory())
+                if not await holds_within(
+                    GIT_TIMEOUT_SECONDS, lambda: client.get(other).json()["status"] == "completed"
+                ):
+                    problems.append("a third workspace waits behind two stuck ones")
+
+                canceled_at = time.monotonic()
+                for plan in stuck:
+                    client.delete(plan).raise_for_status()
+                if not await holds_within(GIT_TIMEOUT_SECONDS, lambda: not host.connection_count):
+                    problems.append(f"{host.connection_count} git processes outlive their plans")
+                print(f"git ended {time.monotonic() - canceled_at:.1f} s after the cancel")
+    return problems
+
+
 def main() -> int:
     seed = int(sys.argv[1]) if len(sys.argv) > 1 else int(time.time())
     print(f"seed {seed}", flush=True)
     problems = run(seed, int(sys.argv[2]) if len(sys.argv) > 2 else ROUNDS)
     with tempfile.TemporaryDirectory() as directory:
         problems += asyncio.run(kill_while_concluding(Path(directory)))
+    problems += asyncio.run(share_with_a_silent_host())
     for problem in problems:
         print(problem)
     print(f"{len(problems)} problems" if problems else "nothing was lost or done twice")

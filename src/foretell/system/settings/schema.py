@@ -267,8 +267,9 @@ class PlanLimitSettings(_SettingsGroup):
     """Limits, deadlines and retention of plans."""
 
     worker_concurrency: int = Field(default=16, ge=1, le=256)
-    """The number of jobs that a worker runs at once. A worker opens at most this many database
-    connections, plus 4. A server opens up to 11 more."""
+    """The number of slow jobs, such as renders, that a worker runs at once. Webhook events and
+    reports have as many slots again. A worker opens at most this many database connections, plus 4.
+    A server opens up to 11 more."""
     sweep_interval: Duration = timedelta(seconds=15)
     """How often workers enforce deadlines, requeue lost jobs and delete expired data."""
     plan_ttl: Duration = timedelta(minutes=10)
