@@ -16,6 +16,7 @@ from datetime import datetime
 from enum import StrEnum
 
 from foretell.frozen import Frozen
+from foretell.model.delivery import DeliveryStatus
 from foretell.model.inputs.revision import is_same_commit
 from foretell.model.plan import Plan, PlanId, PlanStatus
 from foretell.model.status.commit_report import CommitReport
@@ -25,6 +26,7 @@ from foretell.report.layout import ReportLayout
 from foretell.report.sections.headline.counts import summarize_plan
 from foretell.report.sections.headline_model import DisplayStatus, Headline
 from foretell.server.plans.commit_report import select_current_plans
+from foretell.server.plans.delivery import is_reportable
 from foretell.server.plans.outages import describe_outage
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.plans.scoped_plans import ScopedReports, select_visible_plans
@@ -43,6 +45,7 @@ class RowStatus(StrEnum):
     BLOCKED = "Blocked"
     EXPIRED = "Expired"  # outranks the rest, because an expired plan may have been blocked
     NOT_PLANNED = "Not planned"
+    NOT_POSTED = "Not posted"
     CANCELED = "Canceled"
     COMPUTING = "Computing"
     PASSED = "Passed"
@@ -132,7 +135,10 @@ class PullRequestRows:
         if worst.plan is plans[0]:  # the newest plan decides all of its targets
             return worst
 
-        key = tuple((plan.id, plan.status, plan.fanned_out_at, plan.overrides) for plan in plans)
+        key = tuple(
+            (plan.id, plan.status, plan.fanned_out_at, plan.overrides, plan.delivery)
+            for plan in plans
+        )
         result = self._cache.pop(key, None) or await _combine_reports(tx, plans, results)
         self._cache[key] = result
         if len(self._cache) > _MAX_CACHED_RESULTS:
@@ -200,7 +206,8 @@ async def _combine_reports(tx: Tx, plans: Sequence[Plan], results: _Results) -> 
 
 
 def _summarize_commit(plan: Plan, commit: CommitReport) -> _Result:
-    return _Result(ReportLayout(commit).headline, _STATUS_BY_CONCLUSION[commit.conclusion], plan)
+    status = _qualify(_STATUS_BY_CONCLUSION[commit.conclusion], plan)
+    return _Result(ReportLayout(commit).headline, status, plan)
 
 
 def _make_result(plan: Plan, summary: Summary | None, headline: Headline | None) -> _Result:
@@ -211,7 +218,14 @@ def _make_result(plan: Plan, summary: Summary | None, headline: Headline | None)
         status = RowStatus.BLOCKED
     else:
         status = _STATUS_BY_CONCLUSION[choose_conclusion(plan.status, plan.reason, summary)]
-    return _Result(headline, status, plan)
+    return _Result(headline, _qualify(status, plan), plan)
+
+
+def _qualify(status: RowStatus, plan: Plan) -> RowStatus:
+    """Don't call a plan passed if GitHub should show it, but doesn't."""
+    has_failed = plan.delivery is not None and plan.delivery.status is DeliveryStatus.FAILED
+    is_missing = has_failed and is_reportable(plan)
+    return RowStatus.NOT_POSTED if is_missing and status is RowStatus.PASSED else status
 
 
 def _rank_result(result: _Result) -> tuple[int, int]:
