@@ -84,14 +84,18 @@ class CommitRef:
 class WebhookContext:
     """Details for reporting a plan on GitHub. The server sets them; a client can't.
 
-    A plan from the API has only `other_deployment_count` and `is_detached`.
-    `server/steps/pull_request/` sets the other fields for plans that a webhook starts.
+    A plan from the API has only the first five attributes. `server/steps/pull_request/` sets the
+    others for plans that a webhook starts.
 
     Attributes:
         other_deployment_count: The number of other deployments that use the repository. None if
             the repository isn't verified to belong to the workspace: then nothing is reported.
         is_detached: The version is, or may be, another commit than the one to report on. See
             `server/plans/other_versions.py`.
+        is_replaced_merge: That other commit is a merge commit of the head that GitHub has replaced.
+        confirmed_head: The pull request's head when GitHub confirmed the commit, for this plan or
+            for one that it repeats. See `server/plans/superseding.py`.
+        is_confirmed: Whether GitHub has confirmed the commit since this plan was requested.
         pull_request_key: `PullRequest.key`, such as `github.com/acme/shop#7`. Plans with the same
             key and commit share one comment and one check.
         merge_base: The commit at which the head left `base_branch`, or "" if it's unknown.
@@ -116,6 +120,9 @@ class WebhookContext:
     may_change_input: bool = True
     refresh: Refresh | None = None
     is_detached: bool = False
+    is_replaced_merge: bool = False
+    confirmed_head: str = ""
+    is_confirmed: bool = False
     outage_count: int = 0
 
     @property
@@ -156,6 +163,13 @@ class PlanRequest:
         return bool(self.webhook.pull_request_key)
 
     @property
+    def awaits_confirmation(self) -> bool:
+        """Whether GitHub can tell if its commit is the pull request's head, but hasn't said so."""
+        if self.github is None or self.github.pr_number is None or self.is_from_webhook:
+            return False
+        return self.webhook.other_deployment_count is not None and not self.webhook.is_confirmed
+
+    @property
     def has_selectors(self) -> bool:
         """Whether the plan may leave out some of the deployment's targets."""
         return bool(self.environment_selector or self.resource_selector)
@@ -168,7 +182,7 @@ class PlanRequest:
         self, *, retry_of: PlanId | None = None, retry_target: TargetId | None = None
     ) -> "PlanRequest":
         """Return the request for a rerun or a retry that a person has asked for."""
-        webhook = replace(self.webhook, refresh=None, outage_count=0)
+        webhook = replace(self.webhook, refresh=None, outage_count=0, is_confirmed=False)
         return replace(self, webhook=webhook, retry_of=retry_of, retry_target=retry_target)
 
 
@@ -240,6 +254,11 @@ class Plan:
     def slack(self) -> timedelta:
         """How long its jobs let newer ones go first. Nobody waits for a refresh."""
         return _REFRESH_SLACK if self.request.webhook.refresh else timedelta(0)
+
+    def with_context(self, **changes: Any) -> "Plan":
+        """Return the plan with other fields in its `WebhookContext`."""
+        webhook = replace(self.request.webhook, **changes)
+        return replace(self, request=replace(self.request, webhook=webhook))
 
     def is_expired(self, now: datetime) -> bool:
         """Return whether the plan is no longer visible. It may be deleted later."""

@@ -36,9 +36,14 @@ from foretell.model.plan import JsonObject
 from foretell.model.results.result import Done, Outcome
 from foretell.system.git.versions import GitSource
 from foretell.testing.scripted import ScriptedAgent
-from tests.support.forges.github_events import Pull, send_event
+from tests.support.forges.github_events import MERGE_BASE, Pull, send_event
 from tests.support.server.database import EMPTY_TABLES, execute
-from tests.support.server.stepped_server import ENVIRONMENTS, Target, open_stepped_server
+from tests.support.server.stepped_server import (
+    ENVIRONMENTS,
+    REPOSITORY,
+    Target,
+    open_stepped_server,
+)
 from tests.support.services.github import Fault
 
 pytestmark = [pytest.mark.slow, pytest.mark.hypothesis]
@@ -63,6 +68,7 @@ FAULTS = {
     "lost response": Fault(status=0, after=True),
 }
 ROLLBACK = "e" * 40
+LATE = "late-version"
 HEAD_CHECK = "foretell / plan"
 GREEN = {"success", "neutral"}
 RED = {"failure", "action_required"}
@@ -86,6 +92,7 @@ class ModelPull(Pull):
         has_errors: Whether a fault has hit one of those plans.
         api_tags: The tag of the newest API request for the head, by environment.
         api_commits: The commits of all its API requests.
+        newest_plan: The id and tag of the newest API request since the head became the head.
     """
 
     is_authorized: bool = False
@@ -96,6 +103,10 @@ class ModelPull(Pull):
     has_errors: bool = False
     api_tags: dict[str, str] = field(default_factory=dict)
     api_commits: set[str] = field(default_factory=set)
+    newest_plan: tuple[str, str] | None = None
+
+    def forget_requests(self) -> None:
+        self.update(api_tags={}, newest_plan=None)
 
     @property
     def is_fork(self) -> bool:
@@ -147,6 +158,7 @@ class PullRequests(RuleBasedStateMachine):
         self.late_events: list[dict[str, Any]] = []
         self.sent_events: list[dict[str, Any]] = []
         self.outdated_plan_ids: set[str] = set()
+        self.late_plans: list[str] = []
 
     # With a limit of 2, only a plan of all three targets has a combined check.
     @initialize(
@@ -181,14 +193,16 @@ class PullRequests(RuleBasedStateMachine):
         pull = self.get_pull(number)
         before = pull.sha
         if pull.state == "open" and COMMITS[commit] != before:
-            pull.update(sha=COMMITS[commit], is_authorized=False, api_tags={}, requested=set())
+            pull.update(sha=COMMITS[commit], is_authorized=False, requested=set())
+            pull.forget_requests()
             self.announce(pull, "synchronize", timing, before=before, after=pull.sha)
 
     @rule(number=numbers, timing=timings)
     def close_or_reopen(self, number: int, timing: str) -> None:
         pull = self.get_pull(number)
         pull.state = "closed" if pull.state == "open" else "open"
-        pull.update(is_authorized=False, was_closed=True, api_tags={}, requested=set())
+        pull.update(is_authorized=False, was_closed=True, requested=set())
+        pull.forget_requests()
         self.announce(pull, "reopened" if pull.state == "open" else "closed", timing)
 
     @rule(number=numbers, label=st.sampled_from(["plan", "other"]), timing=timings)
@@ -237,11 +251,42 @@ class PullRequests(RuleBasedStateMachine):
         self, number: int, tag: str, environments: tuple[str, ...], timing: str
     ) -> None:
         pull = self.get_pull(number)
-        self.run(self.server.request_plan(pull, tag, environments))
+        plan_id = self.run(self.server.request_plan(pull, tag, environments))
         pull.api_commits.add(pull.sha)
         if pull.state == "open" and not pull.was_closed:
             pull.api_tags.update(dict.fromkeys(environments, tag))
+            pull.newest_plan = plan_id, tag
         self.proceed(timing)
+
+    @rule(number=numbers, is_merge=st.booleans(), is_head_first=st.booleans(), timing=timings)
+    def request_late(self, number: int, is_merge: bool, is_head_first: bool, timing: str) -> None:
+        """Request an older commit or a replaced merge commit. The model doesn't change."""
+        pull = self.get_pull(number)
+        if is_head_first:
+            self.request_plan(number, "v1", ENVIRONMENTS, timing)
+
+        sha = f"{len(self.late_plans):040x}"[::-1]
+        parents = [MERGE_BASE, pull.sha] if is_merge else [MERGE_BASE]
+        self.server.github.repo(REPOSITORY).parents[sha] = parents
+        self.late_plans.append(self.run(self.server.request_plan(pull, LATE, ENVIRONMENTS, sha)))
+        self.proceed(timing)
+
+    @rule(number=numbers, is_late=st.booleans(), timing=timings)
+    def cancel(self, number: int, is_late: bool, timing: str) -> None:
+        pull = self.get_pull(number)
+        if is_late and self.late_plans:
+            self.cancel_plan(self.late_plans[-1])
+        elif pull.newest_plan and self.cancel_plan(pull.newest_plan[0]):
+            pull.forget_requests()
+        self.proceed(timing)
+
+    def cancel_plan(self, plan_id: str) -> bool:
+        """Return whether the plan was still computing."""
+        path = f"deployments/web/plan/{plan_id}"
+        is_computing: bool = self.run(self.server.call("GET", path))["status"] == "computing"
+        if is_computing:
+            self.run(self.server.call("DELETE", path))
+        return is_computing
 
     @rule(commit=commits, deployment=st.sampled_from(["web", "db"]), timing=timings)
     def change_policy(self, commit: str, deployment: str, timing: str) -> None:
@@ -331,6 +376,7 @@ class PullRequests(RuleBasedStateMachine):
             for pull in pulls:
                 self.check_webhook_plans(pull)
                 self.check_api_plans(pull)
+                self.check_newest_request(pull)
             if pulls:
                 self.check_head(sha, pulls)
 
@@ -388,6 +434,24 @@ class PullRequests(RuleBasedStateMachine):
         if pull.api_tags and len(requesters) == 1:
             assert checks, "the request has no check"
             assert ("failure" in checks.values()) == bool(shown), "checks and comment disagree"
+
+    def check_newest_request(self, pull: ModelPull) -> None:
+        comments = self.server.github.list_comments(REPOSITORY, pull.number)
+        assert all(LATE not in comment.body for comment in comments), "a late plan has a comment"
+        if pull.newest_plan is None:
+            return
+
+        plan_id, tag = pull.newest_plan
+        plan = self.run(self.server.call("GET", f"deployments/web/plan/{plan_id}"))
+        assert (plan["status"], plan["delivery"]["status"]) == ("completed", "posted")
+        heading = f"**Version:** {tag} **Commit:** `{pull.sha[:7]}`"
+        (body,) = [comment.body for comment in comments if heading in comment.body]
+        assert "Computing" not in body, "the comment doesn't show the newest plan's result"
+
+        if all(other is pull or pull.sha not in other.api_commits for other in self.pulls.values()):
+            checks = self.server.github.list_checks(REPOSITORY, pull.sha)
+            own = [check for check in checks if f"**Version:** {tag}" in check.output["summary"]]
+            assert {check.conclusion for check in own} & (GREEN | RED), "no check shows it"
 
     def find_denials(self, sha: str, deployments: set[str]) -> set[Target]:
         return {target for tag, target in self.policy if tag == sha and target[0] in deployments}

@@ -149,6 +149,9 @@ class FakeForge:
     async def is_same_change(self, ref: CommitRef, revision: str) -> bool:
         return revision == ref.sha
 
+    async def is_merge_of(self, ref: CommitRef, revision: str) -> bool:
+        return False
+
     async def compare_with_branch(
         self, owner: str, repo: str, branch: str, sha: str
     ) -> TargetBranch | None:

@@ -117,13 +117,18 @@ class SteppedServer:
             {"overrides": {"role": "admin"}, "rules": [{"planValidationOpa": rule}]},
         )
 
-    async def request_plan(self, pull: Pull, tag: str, environments: Sequence[str]) -> None:
-        """Request a plan of `web` for the head. It has a selector unless it covers all targets."""
-        ref = {"owner": pull.owner, "repo": pull.repo, "sha": pull.sha, "prNumber": pull.number}
-        body = {"tag": tag, "github": ref}
+    async def request_plan(
+        self, pull: Pull, tag: str, environments: Sequence[str], sha: str = ""
+    ) -> str:
+        """Request a plan of `web`, by default for the head, and return its id.
+
+        It has a selector unless it covers all targets.
+        """
+        ref = {"owner": pull.owner, "repo": pull.repo, "sha": sha or pull.sha}
+        body: dict[str, Any] = {"tag": tag, "github": ref | {"prNumber": pull.number}}
         if environments != ENVIRONMENTS:
             body["environmentSelector"] = f"environment.name in {list(environments)}"
-        await self.call("POST", "deployments/web/plan", body)
+        return str((await self.call("POST", "deployments/web/plan", body))["id"])
 
     async def list_webhook_plans(self) -> list[tuple[str, JsonObject]]:
         """Return the deployment and the JSON of each plan whose tag is its commit."""

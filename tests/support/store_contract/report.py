@@ -146,22 +146,6 @@ class ReportTests(StoreTests):
                 assert [check.name for check in checks] == expected
             assert await tx.list_claimable_checks(replace(location, commit="c2"), newer) == []
 
-    async def test_the_reported_head_is_that_of_the_newest_plan(
-        self, harness: StoreHarness
-    ) -> None:
-        older = harness.make_plan(pr=7)
-        assert older.request.github is not None
-        owner, repo = older.request.github.owner, older.request.github.repo
-        location = replace(make_location(harness), owner=owner, repo=repo)
-        newer = harness.make_plan(pr=7, at=NOW + MINUTE)
-        async with harness.store.begin() as tx:
-            assert await tx.get_reported_commit(older) == ""
-            await tx.acquire_lease(location, older, "a", ZERO_TTL)
-            await tx.acquire_lease(replace(location, commit="c2"), older, "a", ZERO_TTL)
-            assert await tx.get_reported_commit(older) == "c1"
-            await tx.acquire_lease(replace(location, commit="c3"), newer, "a", ZERO_TTL)
-            assert [await tx.get_reported_commit(plan) for plan in (older, newer)] == ["", "c3"]
-
     async def test_open_checks_of_older_commits_are_found_until_they_end(
         self, harness: StoreHarness
     ) -> None:

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from urllib.parse import quote
 
 from foretell.engine.coverage.file_types import may_be_input
-from foretell.errors import Forbidden, NotFound
+from foretell.errors import Forbidden, InvalidRequest, NotFound
 from foretell.forges.github.auth import GithubRepository
 from foretell.forges.github.client import Github
 from foretell.forges.github.events import parse_pull_request, parse_queue_branch
@@ -65,6 +65,9 @@ class Forge(Protocol):
 
     async def is_same_change(self, ref: CommitRef, revision: str) -> bool:
         """Return whether a revision names `ref.sha`, or both are the head or its merge commit."""
+
+    async def is_merge_of(self, ref: CommitRef, revision: str) -> bool:
+        """Return whether a revision is known to merge `ref.sha` into another commit."""
 
     async def list_merge_queue(
         self, owner: str, repo: str, branch: str
@@ -124,6 +127,10 @@ class GithubForge:
                 return sha in commits and any(is_same_commit(ref.sha, commit) for commit in commits)
         return False
 
+    async def is_merge_of(self, ref: CommitRef, revision: str) -> bool:
+        parents = await read_parents(self._github, GithubRepository(ref.owner, ref.repo), revision)
+        return parents is not None and merges(parents, ref.sha)
+
     async def _compare(self, repository: GithubRepository, base: str, head: str) -> Any:
         """Return GitHub's comparison of two revisions, or None if they can't be compared."""
         try:
@@ -173,6 +180,25 @@ class GithubForge:
             )
 
 
+async def read_parents(
+    github: Github, repository: GithubRepository, revision: str
+) -> Sequence[str] | None:
+    """Return a commit's parents (REST docs, "Get a commit"), or None if GitHub refuses."""
+    try:
+        commit = await github.get(repository, f"commits/{quote(revision)}", {"per_page": "1"})
+    except (NotFound, Forbidden, InvalidRequest):
+        return None
+    return [parent["sha"] for parent in commit["parents"]]
+
+
+def merges(parents: Sequence[str], head: str) -> bool:
+    """Return whether a commit has the parents of GitHub's merge commit for this head.
+
+    Anybody can push such a commit with any content, so this must only choose a message.
+    """
+    return len(parents) == 2 and is_same_commit(parents[1], head)
+
+
 def _get_all_files(comparison: Mapping[str, Any]) -> Sequence[Any] | None:
     """Return the files of a comparison, or None if GitHub may have omitted some."""
     files = comparison.get("files")
@@ -214,15 +240,15 @@ class HeadCommit(Frozen):
     pull_url: str | None = None
 
 
-async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> HeadCommit:
+async def find_head(github: Github, ref: CommitRef, confirmed_head: str = "") -> HeadCommit:
     """Return the commit and pull request to report a plan on.
 
     `ref.sha` may be abbreviated. It may also be the pull request's merge commit, which GitHub
     replaces whenever the base branch moves. That alone must not make the plan superseded.
 
     Args:
-        reported_sha: The head that the plan was reported on before, or "". As long as that is still
-            the head, the plan is up to date.
+        confirmed_head: The head for which GitHub has confirmed `ref.sha` before, or "". As long as
+            that is still the head, the plan is up to date.
     """
     repository = GithubRepository(ref.owner, ref.repo)
     if ref.pr_number is None:
@@ -234,10 +260,15 @@ async def find_head(github: Github, ref: CommitRef, reported_sha: str = "") -> H
     merge_sha = pull.get("merge_commit_sha") or ""
 
     is_head_or_merge = head_sha.startswith(planned_sha) or merge_sha.startswith(planned_sha)
-    if is_head_or_merge or reported_sha == head_sha:
+    if is_head_or_merge or confirmed_head == head_sha:
         return _make_head_commit(repository, pull)
     return HeadCommit(
-        repository, ref.pr_number, planned_sha, is_superseded=True, newer_head=head_sha
+        repository,
+        ref.pr_number,
+        planned_sha,
+        is_superseded=True,
+        is_closed=pull["state"] == "closed",
+        newer_head=head_sha,
     )
 
 

@@ -126,8 +126,8 @@ async def _read_json(services: Services, plan: Plan, mode: DiffMode) -> bytes:
     """Return the stored JSON if possible.
 
     A completed plan's JSON is stored in two forms: with full diffs, and without diffs. In all other
-    cases it's encoded now, as it is if the plan has become outdated, or if a migration has
-    deleted its JSON.
+    cases it's encoded now, as it is if the plan has become outdated, or if its JSON has been
+    deleted.
     """
     is_stored = plan.status is PlanStatus.COMPLETED and mode is not DiffMode.RESOURCES
     async with services.store.begin() as tx:

@@ -1,7 +1,7 @@
 """Save a finished plan with its final report, for the steps `settle` and `conclude`."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from datetime import timedelta
 
@@ -11,7 +11,7 @@ from foretell.model.plan import Plan, PlanId, PlanReason, PlanStatus, make_super
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.plan_report import PlanReport
 from foretell.model.status.since_last_push import (
-    PushChanges,
+    PlannedCommit,
     compare_commits,
     compute_target_digests,
     update_commit_history,
@@ -43,7 +43,7 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
         report = await tx.get_report(plan.id)
     assert report is not None, "the plan was read in this transaction"
 
-    push_changes = await _compare_with_previous_commit(tx, plan, report)
+    push_changes = compare_commits(await _list_commits_with(tx, plan, report))
     report = replace(
         report,
         status=plan.status,
@@ -60,6 +60,8 @@ async def save_completed_plan(tx: Tx, plan: Plan) -> None:
     if await tx.complete_plan(plan, report_json, push_changes):
         await tx.save_overview(plan.id, headline, brief_json)
         await save_observed_versions(tx, plan, report)
+        # The row is locked now, so either this sees the confirmation, or that sees the result.
+        await save_planned_commit(tx, await tx.get_plan(plan.id) or plan, report)
         outage = find_outage(report, previous)
         if outage and await schedule_retry(tx, plan, outage):
             # The previous plan keeps counting. Only earlier attempts are replaced.
@@ -95,21 +97,21 @@ def _describe(commit: CommitReport) -> list[object]:
     return description
 
 
-async def _compare_with_previous_commit(
-    tx: Tx, plan: Plan, report: PlanReport
-) -> PushChanges | None:
-    """Return how the results differ from the previous push, and save digests for the next one.
-
-    Returns None if the plan has no pull request, or if no other commit has been planned.
-    """
-    supersede_key = make_supersede_key(plan.deployment_id, plan.request)
-    if supersede_key is None or plan.request.github is None:
-        return None
-
+async def _list_commits_with(tx: Tx, plan: Plan, report: PlanReport) -> Sequence[PlannedCommit]:
+    """Return the plan's commit and the previous push, if any. Empty without a pull request."""
+    key = make_supersede_key(plan.deployment_id, plan.request)
+    if key is None or plan.request.github is None:
+        return ()
     planned_commit = compute_target_digests(plan.request.github.sha, report.targets)
-    commits = update_commit_history(await tx.list_planned_commits(supersede_key), planned_commit)
-    await tx.save_planned_commits(supersede_key, plan.deployment_id, commits)
-    return compare_commits(commits)
+    return update_commit_history(await tx.list_planned_commits(key), planned_commit)
+
+
+async def save_planned_commit(tx: Tx, plan: Plan, report: PlanReport) -> None:
+    """Save what the next push is compared with, unless the plan may be for an older commit."""
+    key = make_supersede_key(plan.deployment_id, plan.request)
+    if key and not plan.request.awaits_confirmation:
+        commits = await _list_commits_with(tx, plan, report)
+        await tx.save_planned_commits(key, plan.deployment_id, commits)
 
 
 @asynccontextmanager

@@ -24,6 +24,17 @@ NEWER_COMMIT: Final = ReportDelivery(
     DeliveryStatus.SKIPPED,
     "the pull request has a newer commit than `github.sha`, lacks that one, or is closed",
 )
+_SEND_HEAD: Final = (
+    "send the head as the version and as `github.sha`. In GitHub Actions, that's "
+    "`github.event.pull_request.head.sha`"
+)
+REPLACED_MERGE: Final = ReportDelivery(
+    DeliveryStatus.FAILED,
+    f"the request names a merge commit that GitHub has replaced since: {_SEND_HEAD}",
+)
+NEWER_COMMIT_OR_REPLACED_MERGE: Final = ReportDelivery(
+    DeliveryStatus.SKIPPED, f"{NEWER_COMMIT.message}. If it's a merge commit, {_SEND_HEAD}"
+)
 NEWER_PLAN: Final = ReportDelivery(
     DeliveryStatus.SKIPPED, "a newer plan has replaced this one. Read its `delivery`"
 )

@@ -5,25 +5,26 @@ preview of a rollback, but its "No changes" must not replace the denial.
 
 Only git can show which commit a tag means. So such a request starts out *detached*: it writes no
 check, supersedes no plan, and has a comment of its own. The step `fan_out` attaches it, unless its
-version is another commit of the pull request's repository.
+version is another commit of the pull request's repository. If that commit is a merge commit of the
+head, the caller didn't mean to preview another version, so its delivery fails.
 """
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from enum import Enum, auto
 from functools import partial
-from operator import attrgetter
 
 from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import Agent, Agents
 from foretell.engine.planned import PlannedTarget
 from foretell.errors import AgentRejected, RevisionNotFound
 from foretell.forges.github.forge import Forge
-from foretell.frozen import replace
 from foretell.model.inputs.context import DispatchContext
-from foretell.model.plan import CommitRef, Plan, PlanStatus, make_supersede_key
+from foretell.model.plan import CommitRef, Plan, PlanStatus
 from foretell.server.plans.git_sources import group_by_source, retry_briefly
 from foretell.server.plans.progress import make_first_report_job
+from foretell.server.plans.superseding import lock_with_rivals, supersede_among
 from foretell.server.store.postgres import Tx
 
 
@@ -57,30 +58,32 @@ async def _find_other_revision(agent: Agent, contexts: Sequence[DispatchContext]
     return None
 
 
-async def are_all_head(forge: Forge, ref: CommitRef, revisions: Iterable[str]) -> bool:
-    """Return whether each revision is the reported commit, or its counterpart in a merge."""
-    for revision in revisions:
+class VersionKind(Enum):
+    """How a request's version relates to the commit that it reports on."""
+
+    SAME = auto()
+    """It's that commit, or its counterpart in GitHub's current merge."""
+    REPLACED_MERGE = auto()
+    OTHER = auto()
+
+
+async def classify_version(forge: Forge, ref: CommitRef, revisions: Iterable[str]) -> VersionKind:
+    """Return the kind of the first revision that isn't the reported commit, if there is one."""
+    for revision in sorted(revisions):
         if revision != ref.sha and not await forge.is_same_change(ref, revision):
-            return False
-    return True
+            is_merge = ref.pr_number is not None and await forge.is_merge_of(ref, revision)
+            return VersionKind.REPLACED_MERGE if is_merge else VersionKind.OTHER
+    return VersionKind.SAME
 
 
 async def attach(tx: Tx, plan: Plan, *, now: datetime, retention: timedelta) -> None:
-    """Give a detached plan its pull request's comment and checks. Only the newest plan stays."""
-    request = replace(plan.request, webhook=replace(plan.request.webhook, is_detached=False))
-    key = make_supersede_key(plan.deployment_id, request)
-    # This locks the key, so no other transaction takes these plans in another order.
-    others = await tx.list_plans_to_supersede(key) if key else []
-
-    locked = await tx.get_plan(plan.id, lock=True)
+    """Give a detached plan its pull request's comment and checks, and let it supersede."""
+    locked, rivals = await lock_with_rivals(tx, plan)
     if not (
         locked and locked.status is PlanStatus.COMPUTING and locked.request.webhook.is_detached
     ):
         return
-    plan = replace(locked, request=request)
+    plan = locked.with_context(is_detached=False)
     await tx.save_request(plan)
-
-    # A later request may have been attached first.
-    *older, _newest = sorted([*others, plan], key=attrgetter("created_at", "id"))
-    await tx.supersede_plans(older, now, retention)
+    await supersede_among(tx, plan, rivals, now=now, retention=retention)
     await tx.enqueue(make_first_report_job(plan))

@@ -60,12 +60,14 @@ class ReporterOptions:
             or if more deployments than this use the repository.
         signing_key: Signs the hidden marker that identifies Foretell's comment.
         public_url: The server's URL, for links to the plan's page. "" omits the links.
+        retention: How long a plan is kept after a confirmed one has superseded it.
     """
 
     prefix: str = "foretell"
     checks_limit: int = 20
     signing_key: bytes = field(kw_only=True, repr=False)
     public_url: str = ""
+    retention: timedelta = timedelta(hours=1)
 
     def make_url(self, report: PlanReport) -> str:
         """Return the URL of a plan's page, or "" if the server has no public URL."""

@@ -4,7 +4,7 @@ Workers finish plans in any order, and may report the same plan several times. A
 earlier push must not overwrite a newer result, and a retry must not post a second comment. So the
 report of a requested plan takes these steps:
 
-1. Find the pull request and its head commit.
+1. Find the pull request and its head commit. If the plan is for that, let it supersede older ones.
 2. Acquire the *lease*, a database lock that expires, so that one worker writes at a time.
 3. Cancel the unfinished checks of older plans. If this plan is itself superseded, cancel its own
    checks instead, and stop.
@@ -20,7 +20,7 @@ from functools import partial
 
 from foretell.forges.comment import ReportLocation
 from foretell.forges.github.client import Github
-from foretell.forges.github.forge import HeadCommit, find_head
+from foretell.forges.github.forge import HeadCommit, find_head, merges, read_parents
 from foretell.frozen import replace
 from foretell.model.delivery import ReportDelivery
 from foretell.model.digest import derive_key
@@ -28,20 +28,27 @@ from foretell.model.plan import CommitRef, DeploymentId, Plan, PlanReason, PlanS
 from foretell.model.status.conclusion import Conclusion
 from foretell.model.status.plan_report import OUTDATED_NOTE, PlanReport
 from foretell.report.markdown.check import make_commit_check
-from foretell.report.markdown.comment import describe_earlier_plans, format_comment
+from foretell.report.markdown.comment import (
+    describe_earlier_plans,
+    format_comment,
+    format_selectors,
+)
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import list_server_steps
 from foretell.server.plans.delivery import (
     NEWER_COMMIT,
+    NEWER_COMMIT_OR_REPLACED_MERGE,
     NEWER_PLAN,
     NO_CREDENTIALS,
     NO_PULL_REQUEST,
     PENDING,
+    REPLACED_MERGE,
     describe_success,
     is_reportable,
 )
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.plans.scoped_plans import ScopedReports, group_visible_plans
+from foretell.server.plans.superseding import confirm
 from foretell.server.reporting.head_reporter import HeadReporter
 from foretell.server.reporting.plan_checks import NamedCheck, PlanChecks
 from foretell.server.reporting.plan_writer import (
@@ -53,7 +60,7 @@ from foretell.server.reporting.plan_writer import (
 )
 from foretell.server.steps.report import Reporter
 from foretell.server.store.postgres import Store
-from foretell.server.store.reports import Head, HeadOwner
+from foretell.server.store.reports import NO_OWNER, Head, HeadOwner
 from foretell.system.ids import derive_id
 from foretell.system.settings import Settings
 
@@ -80,6 +87,8 @@ class GithubReporter:
 
         head = await self._find_head(plan, ref)
         async with self._store.begin() as tx:
+            if plan.request.awaits_confirmation and not head.is_superseded:
+                await confirm(tx, plan, head.commit, retention=self._options.retention)
             await tx.save_newer_head(plan.id, head.newer_head)
 
         location = ReportLocation(
@@ -96,18 +105,20 @@ class GithubReporter:
         requested: Sequence[Plan] = [plan]
         if not is_superseded:
             async with self._store.begin() as tx:
-                requested = await tx.list_requested_plans(location, ref.sha)
+                requested = await tx.list_requested_plans(location)
 
         plans_by_pull = group_visible_plans(requested or [plan], default_number=head.pr_number)
         plans = plans_by_pull.pop(head.pr_number, [plan])
         channel = ReportChannel(self._store, self._github, location)
-        async with open_plan_writer(channel, plans[0], self._options.signing_key) as writer:
+        owner = NO_OWNER if head.is_superseded else plans[0]
+        async with open_plan_writer(channel, owner, self._options.signing_key) as leased:
+            writer = replace(leased, plan=plans[0])
             # Pull requests share a commit's checks, so write those as the newest plan of all.
             check_writer = replace(writer, plan=requested[0] if requested else plan)
             await writer.cancel_checks(is_plan_superseded=is_superseded or head.is_superseded)
             if head.is_superseded:
                 await check_writer.complete_other_checks((), has_all_targets=False)
-                return NEWER_COMMIT
+                return await self._explain_other_commit(plan, head)
             if is_superseded or not (pairs := await self._load_reports(plans, report)):
                 return NEWER_PLAN
 
@@ -127,7 +138,9 @@ class GithubReporter:
     ) -> ReportDelivery:
         """Show the plan of another version in a separate comment, without any check."""
         if head.is_superseded:
-            return NEWER_COMMIT
+            return await self._explain_other_commit(plan, head)
+        if plan.request.webhook.is_replaced_merge:
+            return REPLACED_MERGE
         if plan.status is PlanStatus.COMPUTING and not plan.fanned_out_at:
             return PENDING  # it may still be attached
         if head.pr_number is None:
@@ -141,6 +154,16 @@ class GithubReporter:
             format_text = partial(format_comment, report)
             comment_id = await writer.write_comment(format_text, force=False, notes=[note])
         return _describe_delivery(channel, head, comment_id)
+
+    async def _explain_other_commit(self, plan: Plan, head: HeadCommit) -> ReportDelivery:
+        """Return the delivery of a plan whose commit is neither the head nor its merge commit."""
+        if head.newer_head is None or head.is_closed or plan.request.webhook.confirmed_head:
+            return NEWER_COMMIT
+
+        parents = await read_parents(self._github, head.repository, head.commit)
+        if parents is None:
+            return NEWER_COMMIT_OR_REPLACED_MERGE
+        return REPLACED_MERGE if merges(parents, head.newer_head) else NEWER_COMMIT
 
     def _lock_commit(self, channel: ReportChannel) -> AbstractAsyncContextManager[object]:
         """Hold the commit's lease, so that another pull request's result can't be overwritten."""
@@ -244,16 +267,14 @@ class GithubReporter:
                 return checks.make_all()
             commit = await load_commit_report(tx, plan, report)
         # One check for all targets, because a file that none reads can block the commit.
-        return [checks.make_combined(make_commit_check(commit))]
+        return [checks.make_combined(make_commit_check(commit, note=format_selectors(report)))]
 
     async def report_head(self, head: Head) -> Mapping[str, ReportDelivery]:
         """Write the webhook's check and comments."""
         return await HeadReporter(self._store, self._github, self._options, head).report()
 
     async def _find_head(self, plan: Plan, ref: CommitRef) -> HeadCommit:
-        async with self._store.begin() as tx:
-            reported_sha = await tx.get_reported_commit(plan)
-        return await find_head(self._github, ref, reported_sha)
+        return await find_head(self._github, ref, plan.request.webhook.confirmed_head)
 
 
 def _describe_delivery(
@@ -275,6 +296,7 @@ def make_reporter(
         prefix=settings.github_check_prefix,
         checks_limit=settings.github_checks_limit,
         public_url=settings.public_url,
+        retention=settings.make_plan_limits().retention,
         signing_key=derive_key(installation_key, "github marker"),
     )
     return GithubReporter(store, github, options)

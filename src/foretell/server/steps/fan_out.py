@@ -28,7 +28,12 @@ from foretell.model.plan import CommitRef, Plan, PlanId, PlanRequest, PlanStatus
 from foretell.model.status.commit_report import RepositoryRecord
 from foretell.server.plans.interruption import PlanEnded, interrupt_when_ended
 from foretell.server.plans.observations import save_repository_targets
-from foretell.server.plans.other_versions import are_all_head, attach, list_other_revisions
+from foretell.server.plans.other_versions import (
+    VersionKind,
+    attach,
+    classify_version,
+    list_other_revisions,
+)
 from foretell.server.plans.outages import fail_plan
 from foretell.server.plans.outdated import find_previous, lock_refreshed_plans
 from foretell.server.plans.progress import make_progress_job
@@ -78,7 +83,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             targets, record = await _select_targets(
                 plan, inputs, agents, selectors, repository=repository
             )
-            is_head = await _verify_version(plan, targets, record, agents=agents, forge=forge)
+            version = await _verify_version(plan, targets, record, agents=agents, forge=forge)
     except PlanEnded:
         return
     except (InvalidRequest, AgentRejected, MachineFailure) as error:
@@ -91,10 +96,12 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     jobs = await asyncio.to_thread(make_invoke_jobs, targets, agents)
 
     async with store.begin() as tx:
-        if is_head and plan.request.webhook.is_detached:
+        if version is VersionKind.SAME and plan.request.webhook.is_detached:
             await attach(tx, plan, now=clock.now(), retention=retention)
         if not (waiting := await _lock_waiting_plan(tx, plan_id)):
             return
+        if version is VersionKind.REPLACED_MERGE:
+            await tx.save_request(waiting.with_context(is_replaced_merge=True))
 
         await _save_targets(tx, waiting, targets, record, now=clock.now())
         copied_ids = await _copy_results(
@@ -190,24 +197,24 @@ async def _verify_version(
     *,
     agents: Agents,
     forge: Forge | None,
-) -> bool:
-    """Return False if a request's version is another commit than the one that it reports on.
+) -> VersionKind:
+    """Return whether a request's version is the commit that it reports on.
 
-    Raises InvalidRequest if such a request is already attached, as in a rerun after its tag has
-    moved.
+    Raises InvalidRequest if it isn't, but the request is already attached, as in a rerun after its
+    tag has moved.
     """
     request = plan.request
     if request.github is None or request.is_from_webhook or forge is None:
-        return True
+        return VersionKind.SAME
 
     if record:
         revisions = {record.revisions.head.revision}
     else:
         revisions = await list_other_revisions(targets, agents)
-    is_head = await are_all_head(forge, request.github, revisions)
-    if not (is_head or request.webhook.is_detached):
+    version = await classify_version(forge, request.github, revisions)
+    if version is not VersionKind.SAME and not request.webhook.is_detached:
         raise InvalidRequest(f"the version {request.tag} is now another commit: request a new plan")
-    return is_head
+    return version
 
 
 def _spread_jobs(jobs: Sequence[Job], plan: Plan) -> list[Job]:

@@ -129,11 +129,12 @@ async def _handle_errors(store: Store, job_id: str, plans: Sequence[Plan]) -> As
 async def _save_delivery(store: Store, plans: Sequence[Plan], outcome: ReportDelivery) -> None:
     """Store each plan's delivery, unless its status has changed since it was loaded.
 
-    A failure is logged if it's new, or if the report is a notice that has no plans.
+    A failure is logged if it's new for a plan that has ended, or if the report is only a notice.
     """
     deliveries = [(plan, _apply_outcome(plan, outcome)) for plan in plans]
     changed = [(plan, delivery) for plan, delivery in deliveries if delivery != plan.delivery]
-    if outcome.status is DeliveryStatus.FAILED and (changed or not plans):
+    is_final = any(plan.status is not PlanStatus.COMPUTING for plan, _ in changed)
+    if outcome.status is DeliveryStatus.FAILED and (is_final or not plans):
         _log.warning("report.failed", plans=[plan.id for plan in plans], error=outcome.message)
 
     async with store.begin() as tx:

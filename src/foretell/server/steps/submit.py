@@ -1,10 +1,11 @@
 """Step 1: save a new plan and enqueue its `fan_out` job. Also cancel a plan.
 
 A request creates at most one plan, even if the client repeats it with the same idempotency key or
-the database connection breaks. The plan *supersedes* (stops and replaces) older plans of the same
-deployment, pull request and selectors.
+the database connection breaks. The plan may supersede older plans of the same deployment, pull
+request and selectors: see `server/plans/superseding.py`.
 """
 
+from collections.abc import Sequence
 from datetime import timedelta
 
 from foretell.engine.planned import make_plan
@@ -33,6 +34,7 @@ from foretell.model.plan import (
     make_supersede_key,
 )
 from foretell.server.plans.progress import make_first_report_job
+from foretell.server.plans.superseding import can_replace, supersede_older
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, JobOwners, Step
 from foretell.system.clock import Clock
@@ -109,10 +111,11 @@ async def _save_plan(store: Store, limits: PlanLimits, submission: Submission, p
         # Both calls take a lock that lasts until the insert is committed. So of two simultaneous
         # requests, the second counts the first one's plan, and supersedes it.
         await _check_plan_limits(tx, plan, limits)
-        await _supersede_older_plans(tx, plan, limits.retention)
+        rivals = await _lock_rivals(tx, plan)
         await tx.insert_plan(
             plan, idempotency_key=submission.idempotency_key, body_digest=body_digest
         )
+        await supersede_older(tx, plan, rivals, now=plan.created_at, retention=limits.retention)
         fan_out = Job(Step.FAN_OUT, plan.id, slack=plan.slack, owners=JobOwners.of(plan))
         await tx.enqueue([fan_out, *make_first_report_job(plan)])
     return plan
@@ -166,29 +169,22 @@ async def _check_plan_limits(tx: Tx, plan: Plan, limits: PlanLimits) -> None:
             raise RateLimited(f"limit reached: {limit} plans {unit}. Try again later", _RETRY_AFTER)
 
 
-async def _supersede_older_plans(tx: Tx, plan: Plan, retention: timedelta) -> None:
-    """Stop earlier plans of the same pull request and selectors, and schedule their expiry.
+async def _lock_rivals(tx: Tx, plan: Plan) -> Sequence[Plan]:
+    """Lock and return the plans that a new one may supersede.
 
-    A retry supersedes nothing. Raises Conflict if `plan` retries a plan that isn't the newest.
+    Raises Conflict if `plan` retries a plan that isn't the newest.
     """
     key = make_supersede_key(plan.deployment_id, plan.request)
-    if key is None:
-        return
-
-    older_plans = await tx.list_plans_to_supersede(key)
-    if plan.request.retry_of:
-        newest_id = older_plans[-1].id if older_plans else None
-        if plan.request.retry_of != newest_id:
+    rivals = await tx.list_plans_to_supersede(key) if key else []
+    if key and plan.request.retry_of:
+        counting_ids = [rival.id for rival in rivals if can_replace(rival, plan)]
+        if counting_ids[-1:] != [plan.request.retry_of]:
             raise Conflict("cannot plan again: the pull request has a newer plan, or is closed")
-        return  # keep the original plan, so that it can be retried again if this retry fails
 
     if plan.request.webhook.refresh:
         # It replaces the others only when it completes, so that the check keeps its conclusion.
-        older_plans = [
-            older for older in older_plans if older.is_pending_refresh and not older.fanned_out_at
-        ]
-
-    await tx.supersede_plans(older_plans, plan.created_at, retention)
+        return [rival for rival in rivals if rival.is_pending_refresh and not rival.fanned_out_at]
+    return rivals
 
 
 async def cancel(store: Store, clock: Clock, plan_id: PlanId) -> Plan | None:

@@ -61,23 +61,20 @@ class ListedPullRequest(Frozen):
     Attributes:
         state: None unless the webhook has announced the pull request to this workspace.
         plans: The workspace's plans that may still decide a check, newest first.
-        reported_heads: The head that each requested commit was reported on. They differ for a
-            merge commit.
-        newer_head: The head on GitHub, if the newest requested plan is for another commit.
+        reported_head: The head that GitHub has named for the newest requested plan, if any.
     """
 
     workspace_id: WorkspaceId
     state: PullRequestState | None
     plans: Sequence[Plan]
-    reported_heads: Mapping[str, str]
-    newer_head: str | None
+    reported_head: str | None
 
     @property
     def head(self) -> str:
         """The head commit. Without data from GitHub, the newest plan's commit stands in for it."""
         if self.state:
             return self.state.pull_request.sha
-        return self.newer_head or self.get_commit(self.requested_plans[0])
+        return self.reported_head or self.get_commit(self.requested_plans[0])
 
     @property
     def requested_plans(self) -> list[Plan]:
@@ -98,8 +95,7 @@ class ListedPullRequest(Frozen):
 
     def get_commit(self, plan: Plan) -> str:
         """Return the commit that has a plan's checks. It may be abbreviated."""
-        sha = _get_ref(plan).sha
-        return self.reported_heads.get(sha, sha)
+        return plan.request.webhook.confirmed_head or _get_ref(plan).sha
 
 
 class Pages(Session):
@@ -221,12 +217,17 @@ class Pages(Session):
         return [DeploymentPlan(row["slug"], row["name"], decode_plan(row)) for row in rows]
 
     async def find_newer_plan(self, plan: Plan) -> PlanId | None:
-        """Return the newest later plan for the same deployment, pull request and selectors."""
+        """Return the newest later plan of the same pull request that counts instead of this one."""
         key = make_supersede_key(plan.deployment_id, plan.request)
         if not key:  # the plan isn't for a pull request
             return None
 
-        params = {"deployment_id": plan.deployment_id, "created_at": plan.created_at, "key": key}
+        params = {
+            "deployment_id": plan.deployment_id,
+            "created_at": plan.created_at,
+            "key": key,
+            "sha": _get_ref(plan).sha,
+        }
         plan_id: PlanId | None = await self.fetch_value("newer_plan", params)
         return plan_id
 
@@ -248,15 +249,8 @@ class Pages(Session):
 def _decode_pull(row: Row, plan_rows: Sequence[Row]) -> ListedPullRequest:
     state = decode(PullRequestState, row["body"]) if row["body"] else None
     plans = [decode_plan(plan_row) for plan_row in plan_rows]
-    reported_heads = {
-        _get_ref(plan).sha: plan_row["head"]
-        for plan, plan_row in zip(plans, plan_rows, strict=True)
-        if plan_row["head"]
-    }
-    newer_head = next(filter(None, (plan_row["pull_head"] for plan_row in plan_rows)), None)
-    return ListedPullRequest(
-        row["workspace_id"], state, plans, reported_heads, newer_head=newer_head
-    )
+    head = next(filter(None, (plan_row["pull_head"] for plan_row in plan_rows)), None)
+    return ListedPullRequest(row["workspace_id"], state, plans, head)
 
 
 def _get_ref(plan: Plan) -> CommitRef:

@@ -242,20 +242,17 @@ class PullRequests(Session):
         plans = map(decode_plan, await self.fetch_rows("webhook_plans", params))
         return [plan for plan in plans if state.is_head_plan(plan)]
 
-    async def list_requested_plans(
-        self, location: ReportLocation, requested_sha: str
-    ) -> Sequence[Plan]:
+    async def list_requested_plans(self, location: ReportLocation) -> Sequence[Plan]:
         """Return the API's plans of a location's commit, for any pull request, newest first.
 
-        `requested_sha` is another name for that commit, such as that of its merge commit. Omits
-        plans that were superseded before they finished.
+        Includes those of its confirmed merge commits. Omits plans that were superseded before they
+        finished.
         """
         params = {
             "deployment_id": location.scope_id,
             "owner": location.owner,
             "repo": location.repo,
             "commit": location.commit,
-            "requested_sha": requested_sha,
         }
         return [decode_plan(row) for row in await self.fetch_rows("requested_plans", params)]
 

@@ -83,6 +83,10 @@ class HeadOwner(Frozen):
     created_at: datetime = _END_OF_TIME
 
 
+NO_OWNER = HeadOwner(created_at=datetime(1970, 1, 1, tzinfo=UTC))
+"""Takes a lease, but leaves the comment to the plan that has it."""
+
+
 def get_location_id(plan: Plan) -> DeploymentId | WorkspaceId:
     """Return the `scope_id`. The webhook's plans share one comment per workspace (tenant)."""
     return plan.workspace_id if plan.request.is_from_webhook else plan.deployment_id
@@ -132,24 +136,6 @@ class Reports(Session):
             comment_digest=row["comment_digest"],
             has_duplicate_name=row["has_duplicate_name"],
         )
-
-    async def get_reported_commit(self, plan: Plan) -> str:
-        """Return the pull request's head commit at the time that the plan was first reported.
-
-        A retry gets the commit of the plan that it repeats. Returns "" if the plan has no pull
-        request, hasn't been reported, or no longer owns its deployment's comment.
-        """
-        ref = plan.request.github
-        if ref is None or ref.pr_number is None:
-            return ""
-
-        location = ReportLocation(plan.deployment_id, ref.owner, ref.repo, ref.pr_number, commit="")
-        params = {
-            **_make_location_params(location),
-            "plan_id": plan.id,
-            "retry_of": plan.request.retry_of,
-        }
-        return str(await self.fetch_value("reported_commit", params) or "")
 
     async def save_newer_head(self, plan_id: PlanId, sha: str | None) -> None:
         """Store the pull request's head for the home page, or None if the plan is for the head."""

@@ -11,6 +11,7 @@ from structlog.testing import capture_logs
 
 from foretell.cli.app import run
 from foretell.frozen import replace
+from foretell.server.store.queue import Step
 from tests.support.forges.github_clients import SHA
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.api_harness import serve_locally
@@ -125,6 +126,26 @@ async def test_refused_checks_fail_once_and_leave_the_comment(server: SteppedSer
     await server.client.post("/login", data={"token": server.token}, headers=headers)
     page = await server.client.get(f"/w/team/web/plans/{plan['id']}")
     assert "Cannot post this plan on GitHub: GitHub refused POST" in page.text
+    home = (await server.client.get("/")).text
+    assert "Not posted" in home
+    assert "Passed" not in home
+
+
+async def test_a_refused_progress_report_does_not_fail_the_result(server: SteppedServer) -> None:
+    server.github.faults.append(Fault("POST", "comments", 403, message="No", times=FOREVER))
+    plan = await request_plan(server)
+    await server.start_plans()
+    assert (await read_plan(server, plan))["delivery"]["status"] == "failed"
+    server.github.faults.clear()
+
+    for step in (Step.INVOKE, Step.SETTLE):
+        for job in await server.engine.take_jobs(step):
+            await server.tasks.get_handlers()[step](job.id)
+
+    ended = await read_plan(server, plan)
+    assert (ended["status"], ended["delivery"]["status"]) == ("completed", "pending")
+    await server.drain()
+    assert (await read_plan(server, plan))["delivery"]["status"] == "posted"
 
 
 async def test_an_unknown_pull_request_fails(server: SteppedServer) -> None:

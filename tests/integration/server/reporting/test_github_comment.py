@@ -194,34 +194,6 @@ async def test_nothing_is_written_for_a_commit_that_does_not_belong_to_the_pull_
     assert harness.fake.checks == {}
 
 
-async def test_a_plan_of_the_merge_commit_counts_for_the_head(harness: ReporterHarness) -> None:
-    """Workflows check out the merge commit, which changes if the base moves."""
-    merge = "d" * 40
-    harness.fake.merge("acme/shop", 7, merge)
-    plan = harness.make_plan(merge)
-    await harness.report(plan, make_target("eu", status=Status.COMPUTING))
-    harness.fake.merge("acme/shop", 7, "e" * 40)
-    await harness.report_completed(plan, make_target("eu"))
-    assert "1 of 1 target" in harness.comments[0]
-    assert harness.conclusions(SHA) == {"foretell / production / eu": "neutral"}
-    harness.fake.push("acme/shop", 7, OTHER_SHA)
-    await harness.report_completed(plan, make_target("eu", "image: v9"))
-    assert "v9" not in harness.comments[0]
-
-
-async def test_a_retry_is_reported_after_the_merge_commit_has_changed(
-    harness: ReporterHarness,
-) -> None:
-    harness.fake.merge("acme/shop", 7, "d" * 40)
-    plan = harness.make_plan("d" * 40)
-    await harness.report_completed(plan, make_target("eu", status=Status.ERRORED))
-    harness.fake.merge("acme/shop", 7, "e" * 40)
-    retry = replace(harness.make_plan(), request=replace(plan.request, retry_of=plan.id))
-    await harness.report_completed(retry, make_target("eu", "image: v9"))
-    assert "v9" in harness.comments[0]
-    assert harness.conclusions(SHA) == {"foretell / production / eu": "neutral"}
-
-
 async def test_a_superseded_plan_does_not_change_the_comment(harness: ReporterHarness) -> None:
     await harness.report(supersede(harness.make_plan()), make_target("eu"))
     assert harness.comments == []

@@ -138,7 +138,7 @@ async def test_a_plan_of_the_merge_commit_counts_for_the_head(shop: HostedReposi
 
 async def wait_for_report(shop: HostedRepository, sha: str) -> None:
     """Wait for the report on a commit that isn't the head, which leaves no trace on GitHub."""
-    query = "SELECT 1 FROM github_thread WHERE head = %s"
+    query = "SELECT 1 FROM deployment_plan WHERE request ->> 'tag' = %s AND delivery IS NOT NULL"
     with psycopg.connect(shop.database, autocommit=True) as connection:
         await shop.wait_until(lambda: bool(connection.execute(query, [sha]).fetchall()))
 

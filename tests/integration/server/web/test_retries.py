@@ -4,7 +4,6 @@ from datetime import timedelta
 
 import pytest
 
-from foretell.forges.comment import ReportLocation
 from foretell.frozen import replace
 from foretell.model.finding import Finding, Severity
 from foretell.model.plan import WEBHOOK_KEY_PREFIX, Plan, PlanId
@@ -134,12 +133,8 @@ async def test_a_canceled_retry_in_a_pull_request_can_be_repeated(fleet: Fleet) 
     assert f'action="{canceled.request.retry_of}/retries"' in (await client.get(page)).text
 
     fleet.api.clock.ahead = timedelta(minutes=1)
-    repeated = await retry(fleet, path)
+    await retry(fleet, path)
     assert sorted(fleet.planned) == ["af-south-01", "me-central-01"]
     assert "Plan again" not in await read_page(client, page)
-    async with fleet.api.store.begin() as tx:
-        location = ReportLocation(canceled.deployment_id, "acme", "shop", 482, "head")
-        await tx.acquire_lease(location, canceled, "worker", timedelta(0))
-        assert await tx.get_reported_commit(repeated) == "head"
     fleet.api.clock.ahead = timedelta(minutes=2)
     assert (await client.post(f"{path}/retries")).status_code == 409

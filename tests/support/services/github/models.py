@@ -25,6 +25,7 @@ class Repo:
     permissions: dict[str, str] = field(default_factory=dict)
     fork_of: str = ""
     branches: dict[str, str] = field(default_factory=dict)
+    parents: dict[str, Sequence[str]] = field(default_factory=dict)
     git: Callable[..., str] | None = None
 
     @property

@@ -93,7 +93,9 @@ class GithubState:
 
     def merge(self, full_name: str, number: int, sha: str) -> None:
         """Change the merge commit of a pull request, as GitHub does if the base moves."""
-        self.pull(self.repo(full_name), number).merge_sha = sha
+        pull = self.pull(self.repo(full_name), number)
+        pull.merge_sha = sha
+        pull.repo.parents[sha] = pull.base_sha, pull.sha
 
     def add_app(
         self,

@@ -120,8 +120,9 @@ LIMIT %(limit)s
 WITH requested AS (
     SELECT *,
         created_at = max(created_at) OVER (PARTITION BY supersedes_key, newer_head) AS is_newest,
-        first_value(newer_head) OVER (
-            PARTITION BY workspace_id, @pull_name ORDER BY created_at DESC, id DESC
+        first_value(COALESCE(newer_head, @confirmed_head)) OVER (
+            PARTITION BY workspace_id, @pull_name
+            ORDER BY @awaits_confirmation AND newer_head IS NULL, created_at DESC, id DESC
         ) AS pull_head
     FROM @listed_plans
     WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
@@ -129,23 +130,11 @@ WITH requested AS (
         AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
         AND reason IS DISTINCT FROM 'superseded' AND @is_attached
 )
-SELECT @plan_columns, @pull_name AS name, pull_head, (
-    SELECT head FROM github_thread
-    WHERE owner = lower(request #>> '{github,owner}') AND repo = lower(request #>> '{github,repo}')
-        -- A request's number can overflow a bigint.
-        AND pr_number = left(request #>> '{github,pr_number}', 18)::bigint
-        AND plan_id = requested.id
-    UNION ALL
-    -- A later plan of an old commit takes over the thread, but not the head's checks.
-    SELECT commit FROM github_check
-    WHERE owner = lower(request #>> '{github,owner}') AND repo = lower(request #>> '{github,repo}')
-        AND commit = pull_head AND plan_id = requested.id
-    LIMIT 1
-)
+SELECT @plan_columns, @pull_name AS name, pull_head
 FROM requested
 WHERE is_newest OR expires_at > %(now)s
 UNION ALL
-SELECT @plan_columns, @pull_name, NULL, NULL
+SELECT @plan_columns, @pull_name, NULL
 FROM deployment_plan
 WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
     AND @pull_name = ANY(%(names)s::text[])
@@ -163,7 +152,7 @@ FROM (
         AND lower(request #>> '{github,owner}') = lower(%(owner)s)
         AND lower(request #>> '{github,repo}') = lower(%(repo)s)
         AND request #>> '{github,pr_number}' = %(number)s
-    ORDER BY supersedes_key, created_at DESC, id DESC
+    ORDER BY supersedes_key, @awaits_confirmation, created_at DESC, id DESC
 ) AS plan
 JOIN deployment ON deployment.id = plan.deployment_id
 ORDER BY deployment.slug, plan.created_at
@@ -171,6 +160,7 @@ ORDER BY deployment.slug, plan.created_at
 -- name: newer_plan
 SELECT id FROM deployment_plan
 WHERE deployment_id = %(deployment_id)s AND created_at > %(created_at)s AND supersedes_key = %(key)s
+    AND (NOT @awaits_confirmation OR request #>> '{github,sha}' = %(sha)s)
 ORDER BY created_at DESC
 LIMIT 1
 

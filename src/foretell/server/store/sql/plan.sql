@@ -8,6 +8,17 @@ delivery, (SELECT is_final FROM outdated_plan WHERE outdated_id = id) AS stays_o
 -- columns: is_attached
 request #>> '{webhook,is_detached}' IS DISTINCT FROM 'true'
 
+-- columns: confirmed_head
+NULLIF(request #>> '{webhook,confirmed_head}', '')
+
+-- As `PlanRequest.awaits_confirmation`, for a plan that has a pull request.
+-- columns: awaits_confirmation
+(
+    request #>> '{webhook,other_deployment_count}' IS NOT NULL
+    AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
+    AND request #>> '{webhook,is_confirmed}' IS DISTINCT FROM 'true'
+)
+
 -- name: usage
 SELECT
     count(*) FILTER (WHERE deployment_id = %(deployment_id)s AND status = 'computing')
@@ -61,16 +72,23 @@ WHERE supersedes_key = %(key)s AND status <> 'failed' AND NOT is_retired
 ORDER BY created_at, id
 FOR NO KEY UPDATE
 
+-- The delivery of a progress report doesn't tell what becomes of the final one.
+-- columns: pending_delivery
+CASE WHEN delivery ->> 'status' = 'pending' THEN delivery END
+
 -- name: save_failed_plan
 UPDATE deployment_plan
 SET status = %(status)s, reason = %(reason)s, completed_at = %(completed_at)s,
-    message = %(message)s
+    message = %(message)s, delivery = @pending_delivery
 WHERE id = %(plan_id)s AND status = 'computing'
 RETURNING pg_notify('foretell_plan', id::text)::text
 
+-- The stored JSON has the old time, so the API has to encode the plan again.
 -- name: expire_plan_at
 UPDATE deployment_plan
-SET is_retired = TRUE, expires_at = LEAST(expires_at, %(expires_at)s)
+SET is_retired = TRUE, expires_at = LEAST(expires_at, %(expires_at)s),
+    document = CASE WHEN expires_at <= %(expires_at)s THEN document END,
+    brief_document = CASE WHEN expires_at <= %(expires_at)s THEN brief_document END
 WHERE id = %(plan_id)s AND status <> 'computing'
 
 -- name: extend_expiry
@@ -96,7 +114,7 @@ SELECT findings FROM deployment_plan WHERE id = %(plan_id)s
 UPDATE deployment_plan
 SET status = %(status)s, reason = %(reason)s, completed_at = %(completed_at)s,
     document = %(document)s, result = %(result)s, push = %(push)s, message = %(message)s,
-    shown_as = %(shown_as)s, unread_files = %(unread_files)s
+    shown_as = %(shown_as)s, unread_files = %(unread_files)s, delivery = @pending_delivery
 WHERE id = %(plan_id)s AND status = 'computing'
 RETURNING pg_notify('foretell_plan', id::text)::text,
     set_config('synchronous_commit', NULL, TRUE) -- `conclude` saves invocations, which turn it off

@@ -98,10 +98,7 @@ FROM deployment_plan
 WHERE deployment_id = %(deployment_id)s
     AND lower(request #>> '{github,owner}') = lower(%(owner)s)
     AND lower(request #>> '{github,repo}') = lower(%(repo)s)
-    AND (
-        starts_with(%(commit)s, lower(request #>> '{github,sha}'))
-        OR request #>> '{github,sha}' = %(requested_sha)s
-    )
+    AND (starts_with(%(commit)s, lower(request #>> '{github,sha}')) OR @confirmed_head = %(commit)s)
     AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
     AND request #>> '{webhook,other_deployment_count}' IS NOT NULL
     AND reason IS DISTINCT FROM 'superseded' AND @is_attached

@@ -32,18 +32,6 @@ RETURNING
         WHERE own.id = %(deployment_id)s
     ) AS has_duplicate_name
 
--- name: reported_commit
-SELECT head FROM github_thread
-WHERE deployment_id = %(deployment_id)s AND owner = %(owner)s AND repo = %(repo)s
-    AND pr_number = %(pr_number)s
-    AND (
-        plan_id IN (%(plan_id)s, %(retry_of)s)
-        -- An earlier retry of the same plan has failed.
-        OR %(retry_of)s = (
-            SELECT (request ->> 'retry_of')::uuid FROM deployment_plan WHERE id = plan_id
-        )
-    )
-
 -- name: save_newer_head
 UPDATE deployment_plan SET newer_head = %(sha)s
 WHERE id = %(plan_id)s AND newer_head IS DISTINCT FROM %(sha)s
@@ -57,7 +45,6 @@ FROM deployment_plan
 WHERE request #>> '{github,sha}' = %(sha)s AND workspace_id = %(workspace_id)s
     AND starts_with(request #>> '{webhook,pull_request_key}', %(key_prefix)s)
 
--- A plan of the merge commit has another SHA, so only its comment ties it to the head.
 -- name: reported_plans
 SELECT DISTINCT ON (plan.deployment_id) plan.id
 FROM github_thread AS thread
@@ -69,7 +56,7 @@ WHERE thread.owner = lower(%(owner)s) AND thread.repo = lower(%(repo)s)
     AND reason IS DISTINCT FROM 'superseded' AND @is_attached
     AND (
         starts_with(%(sha)s, lower(request #>> '{github,sha}'))
-        OR (plan.id = thread.plan_id AND thread.head = %(sha)s)
+        OR @confirmed_head = %(sha)s
     )
 ORDER BY plan.deployment_id, plan.created_at DESC, plan.id DESC
 

@@ -121,6 +121,14 @@ def _list_commits(github: GithubState, request: Request) -> Response:
     return paginate(request, commits, describe)
 
 
+def _get_commit(github: GithubState, request: Request) -> Response:
+    ref = request.path_params["ref"]
+    for sha, parents in request.repo(github).parents.items():
+        if sha.startswith(ref):
+            return Response(200, {"sha": sha, "parents": [{"sha": parent} for parent in parents]})
+    raise ApiError(422, f"No commit found for SHA: {ref}")
+
+
 def _list_team_members(github: GithubState, request: Request) -> Response:
     team = f"{request.path_params['org']}/{request.path_params['team_slug']}"
     if team not in github.teams:
@@ -161,6 +169,7 @@ ROUTES = (
     Route("GET", _PULLS + "/{pull_number}/commits", _READ, _list_commits),
     Route("GET", "/repos/{owner}/{repo}/branches/{branch}", _CONTENTS, _get_branch),
     Route("GET", "/repos/{owner}/{repo}/compare/{basehead}", _CONTENTS, _compare),
+    Route("GET", "/repos/{owner}/{repo}/commits/{ref}", _CONTENTS, _get_commit),
     Route("GET", "/repos/{owner}/{repo}/commits/{commit_sha}/pulls", _READ, _list_for_commit),
     Route(
         "GET",
