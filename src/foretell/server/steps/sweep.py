@@ -7,6 +7,7 @@ from foretell.engine.attempts import DEFAULT_PLAN_TTL, sweep_agents
 from foretell.inventory.secrets import SecretResolver
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import PlanReason
+from foretell.model.status.wait import WaitKind
 from foretell.server.store.postgres import Store, Tx
 from foretell.system.clock import Clock
 
@@ -33,12 +34,15 @@ async def sweep(
 
 
 async def _stop_overdue_plans(tx: Tx, now: datetime) -> None:
-    """Fail overdue plans that have no targets yet.
+    """Fail overdue plans that have no targets yet, or whose step `conclude` waits for git.
 
-    If an overdue plan has targets, requeue its unfinished invocations, which then time out.
+    Otherwise, requeue the unfinished invocations, which then time out. The plan completes with the
+    results that it has.
     """
     for plan in await tx.list_overdue_plans(now):
-        if plan.fanned_out_at is None:
+        waits = await tx.list_waits(plan.id)
+        is_stuck = any(wait.target is None and wait.kind is WaitKind.GIT for wait in waits)
+        if plan.fanned_out_at is None or is_stuck:
             await tx.save_failed_plan(plan.fail(PlanReason.DEADLINE, now))
         else:
             await tx.enqueue_unsettled_invocations(plan.id)

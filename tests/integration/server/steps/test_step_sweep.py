@@ -1,5 +1,7 @@
 """The periodic cleanup of overdue, lost and expired plans, and of what agents left behind."""
 
+import pytest
+
 from foretell.engine.attempts import DEFAULT_PLAN_TTL
 from foretell.errors import AgentUnavailable
 from foretell.frozen import replace
@@ -8,6 +10,8 @@ from foretell.model.inputs.inventory import AgentSpec
 from foretell.model.invocation import Leftovers, Status
 from foretell.model.plan import AgentId, PlanId, PlanReason, PlanStatus
 from foretell.model.results.result import Pending
+from foretell.model.status.wait import WaitKind
+from foretell.server.plans.waits import COMPLETION
 from foretell.server.steps.sweep import sweep
 from foretell.server.store.queue import Step
 from foretell.system.ids import new_id
@@ -64,6 +68,24 @@ async def test_an_overdue_plan_completes_with_its_current_results(harness: Engin
         (Status.ERRORED, "timeout"),
         (Status.ERRORED, "timeout"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason"), [(WaitKind.GIT, PlanReason.DEADLINE), (WaitKind.RENDER, None)]
+)
+async def test_an_overdue_conclusion_fails_only_if_it_waits_for_git(
+    harness: EngineHarness, kind: WaitKind, reason: PlanReason | None
+) -> None:
+    await harness.save_inventory()
+    plan = await harness.fan_out()
+    await harness.run_jobs(Step.INVOKE)
+    async with harness.store.begin() as tx:
+        await tx.save_wait(plan.id, COMPLETION, kind, harness.clock.now())
+
+    harness.clock.advance(harness.limits.deadline)
+    await run_sweep(harness)
+
+    assert (await harness.get_plan(plan.id)).reason is reason
 
 
 async def test_nothing_is_overdue_before_its_deadline(harness: EngineHarness) -> None:
