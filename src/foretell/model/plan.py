@@ -163,7 +163,7 @@ class PlanRequest:
         return bool(self.webhook.pull_request_key)
 
     @property
-    def awaits_confirmation(self) -> bool:
+    def is_unconfirmed(self) -> bool:
         """Whether GitHub can tell if its commit is the pull request's head, but hasn't said so."""
         if self.github is None or self.github.pr_number is None or self.is_from_webhook:
             return False

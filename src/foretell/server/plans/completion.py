@@ -109,7 +109,7 @@ async def _list_commits_with(tx: Tx, plan: Plan, report: PlanReport) -> Sequence
 async def save_planned_commit(tx: Tx, plan: Plan, report: PlanReport) -> None:
     """Save what the next push is compared with, unless the plan may be for an older commit."""
     key = make_supersede_key(plan.deployment_id, plan.request)
-    if key and not plan.request.awaits_confirmation:
+    if key and not plan.request.is_unconfirmed:
         commits = await _list_commits_with(tx, plan, report)
         await tx.save_planned_commits(key, plan.deployment_id, commits)
 

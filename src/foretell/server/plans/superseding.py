@@ -18,7 +18,7 @@ from foretell.server.store.postgres import Tx
 
 def can_replace(newer: Plan, older: Plan) -> bool:
     """Return whether a plan counts instead of an older one with the same supersede key."""
-    return not newer.request.awaits_confirmation or _have_same_commit(newer, older)
+    return not newer.request.is_unconfirmed or _have_same_commit(newer, older)
 
 
 def _have_same_commit(first: Plan, second: Plan) -> bool:

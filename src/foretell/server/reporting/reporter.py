@@ -87,7 +87,7 @@ class GithubReporter:
 
         head = await self._find_head(plan, ref)
         async with self._store.begin() as tx:
-            if plan.request.awaits_confirmation and not head.is_superseded:
+            if plan.request.is_unconfirmed and not head.is_superseded:
                 await confirm(tx, plan, head.commit, retention=self._options.retention)
             await tx.save_newer_head(plan.id, head.newer_head)
 

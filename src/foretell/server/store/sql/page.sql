@@ -122,7 +122,7 @@ WITH requested AS (
         created_at = max(created_at) OVER (PARTITION BY supersedes_key, newer_head) AS is_newest,
         first_value(COALESCE(newer_head, @confirmed_head)) OVER (
             PARTITION BY workspace_id, @pull_name
-            ORDER BY @awaits_confirmation AND newer_head IS NULL, created_at DESC, id DESC
+            ORDER BY @is_unconfirmed AND newer_head IS NULL, created_at DESC, id DESC
         ) AS pull_head
     FROM @listed_plans
     WHERE workspace_id = ANY(%(workspace_ids)s::uuid[])
@@ -152,7 +152,7 @@ FROM (
         AND lower(request #>> '{github,owner}') = lower(%(owner)s)
         AND lower(request #>> '{github,repo}') = lower(%(repo)s)
         AND request #>> '{github,pr_number}' = %(number)s
-    ORDER BY supersedes_key, @awaits_confirmation, created_at DESC, id DESC
+    ORDER BY supersedes_key, @is_unconfirmed, created_at DESC, id DESC
 ) AS plan
 JOIN deployment ON deployment.id = plan.deployment_id
 ORDER BY deployment.slug, plan.created_at
@@ -160,7 +160,7 @@ ORDER BY deployment.slug, plan.created_at
 -- name: newer_plan
 SELECT id FROM deployment_plan
 WHERE deployment_id = %(deployment_id)s AND created_at > %(created_at)s AND supersedes_key = %(key)s
-    AND (NOT @awaits_confirmation OR request #>> '{github,sha}' = %(sha)s)
+    AND (NOT @is_unconfirmed OR request #>> '{github,sha}' = %(sha)s)
 ORDER BY created_at DESC
 LIMIT 1
 

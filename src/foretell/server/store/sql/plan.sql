@@ -11,8 +11,8 @@ request #>> '{webhook,is_detached}' IS DISTINCT FROM 'true'
 -- columns: confirmed_head
 NULLIF(request #>> '{webhook,confirmed_head}', '')
 
--- As `PlanRequest.awaits_confirmation`, for a plan that has a pull request.
--- columns: awaits_confirmation
+-- As `PlanRequest.is_unconfirmed`, for a plan that has a pull request.
+-- columns: is_unconfirmed
 (
     request #>> '{webhook,other_deployment_count}' IS NOT NULL
     AND COALESCE(request #>> '{webhook,pull_request_key}', '') = ''
