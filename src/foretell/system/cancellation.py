@@ -1,10 +1,33 @@
-"""Protect work that must not be left half done when its caller is canceled."""
+"""Control what a cancellation reaches: not work that must finish, but work in the background."""
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
 from typing import TypeVar
 
 T = TypeVar("T")
+_Interruption = Callable[[], AbstractAsyncContextManager[None]]
+_interruption = ContextVar[_Interruption]("interruption", default=nullcontext)
+
+
+class Interrupted(Exception):
+    """A block was canceled, because nobody needs its result any more."""
+
+
+@contextmanager
+def pass_on_interruption(interruption: _Interruption) -> Iterator[None]:
+    """Let `inherit_interruption` enter this context manager, in tasks that the block starts."""
+    token = _interruption.set(interruption)
+    try:
+        yield
+    finally:
+        _interruption.reset(token)
+
+
+def inherit_interruption() -> AbstractAsyncContextManager[None]:
+    """In a task that outlives its caller: raise Interrupted when the caller would have."""
+    return _interruption.get()()
 
 
 async def run_to_completion(work: Awaitable[T]) -> T:

@@ -1,12 +1,15 @@
 """Several workspaces on one server, some of whose git hosts never answer."""
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from tests.support.forges.git_server import SilentHost
 from tests.support.server.installation import make_git_inventory, make_inventory
 from tests.support.server.live_server import LiveServer, run_server
@@ -69,3 +72,32 @@ async def test_git_stops_with_its_plan(server: LiveServer, host: SilentHost, ste
 
     await host.wait_for_connections(0)
     assert (await server.wait_for_plan(plan))["reason"] == "cancelled"
+
+
+async def test_argo_cd_stops_without_waiting_for_the_cleanup(
+    server: LiveServer, host: SilentHost, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It plans between the calls of `invoke`, and another worker may get the cleanup."""
+    monkeypatch.setenv("ARGOCD_TOKEN", "token-of-argo-cd")
+    monkeypatch.setattr(ArgoCdAgent, "abandon", AsyncMock())
+    source = {
+        "repoURL": "https://git.example.com/shop.git",
+        "path": "app",
+        "targetRevision": "{{ version.tag }}",
+    }
+    spec = {"project": "default", "destination": {"name": "eu"}, "source": source}
+    template = {
+        "apiVersion": "argoproj.io/v1alpha1",
+        "kind": "Application",
+        "metadata": {"name": "web"},
+        "spec": spec,
+    }
+    config = {"serverUrl": host.url, "apiKey": {"env": "ARGOCD_TOKEN"}, "template": template}
+    agents = [{"name": "argo", "type": "argo-cd", "config": config}]
+    plan = await start_plan(server, make_inventory(targets=1) | {"jobAgents": agents})
+    await host.wait_for_connections(1)
+
+    await cancel(server, plan)
+
+    async with asyncio.timeout(20):  # less than a request's own timeout
+        await host.wait_for_connections(0)

@@ -7,21 +7,19 @@ shares goes on: a `MemoryCache` stops a call only with its last caller.
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 from foretell.errors import ForetellError
 from foretell.model.plan import PlanId, PlanStatus
 from foretell.server.store.postgres import Store
+from foretell.system.cancellation import Interrupted, pass_on_interruption
 
 POLL_SECONDS = 2.0
 
 
-class PlanEnded(Exception):
-    """A block was interrupted, because its plan is no longer computing."""
-
-
 @asynccontextmanager
 async def interrupt_when_ended(store: Store, plan_id: PlanId) -> AsyncIterator[None]:
-    """Cancel the block and raise PlanEnded soon after the plan has ended."""
+    """Cancel the block and raise Interrupted soon after the plan has ended."""
     interruption = asyncio.timeout(None)
     finished = asyncio.get_running_loop().create_future()
 
@@ -36,10 +34,11 @@ async def interrupt_when_ended(store: Store, plan_id: PlanId) -> AsyncIterator[N
     watcher = asyncio.create_task(watch())
     try:
         async with interruption:
-            yield
+            with pass_on_interruption(partial(interrupt_when_ended, store, plan_id)):
+                yield
     except TimeoutError:
         if interruption.expired():
-            raise PlanEnded from None
+            raise Interrupted from None
         raise
     finally:
         finished.set_result(None)

@@ -16,7 +16,7 @@ from foretell.errors import AgentRejected, InvalidRequest, MachineFailure
 from foretell.frozen import replace
 from foretell.model.plan import Plan, PlanId, PlanStatus, UnreadFile
 from foretell.server.plans.completion import give_up_at_deadline, save_completed_plan
-from foretell.server.plans.interruption import PlanEnded, interrupt_when_ended
+from foretell.server.plans.interruption import interrupt_when_ended
 from foretell.server.plans.outages import fail_plan
 from foretell.server.plans.outdated import lock_refreshed_plans
 from foretell.server.plans.repository_plan import split_by_deployment
@@ -24,6 +24,7 @@ from foretell.server.plans.repository_planner import ConcludedCommit, FirstRound
 from foretell.server.plans.unread_files import UnreadFileFinder
 from foretell.server.plans.waits import COMPLETION, report_waits
 from foretell.server.store.postgres import Store, Tx
+from foretell.system.cancellation import Interrupted
 from foretell.system.clock import Clock
 from foretell.text.wording import join_names
 
@@ -57,7 +58,7 @@ async def conclude(
                     concluded = await repository.conclude(first_round)
                 else:
                     unread_files = await files.find(plan)
-        except PlanEnded:
+        except Interrupted:
             return
         except (InvalidRequest, AgentRejected, MachineFailure) as error:
             failure = error

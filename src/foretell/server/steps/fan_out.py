@@ -26,7 +26,7 @@ from foretell.inventory.selectors import Selectors
 from foretell.model.inputs.context import TargetBranch, make_version
 from foretell.model.plan import CommitRef, Plan, PlanId, PlanRequest, PlanStatus
 from foretell.model.status.commit_report import RepositoryRecord
-from foretell.server.plans.interruption import PlanEnded, interrupt_when_ended
+from foretell.server.plans.interruption import interrupt_when_ended
 from foretell.server.plans.observations import save_repository_targets
 from foretell.server.plans.other_versions import (
     VersionKind,
@@ -43,6 +43,7 @@ from foretell.server.plans.retry import keep_costly_results, reuse_results
 from foretell.server.plans.waits import SELECTION, report_waits
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, JobOwners, Step
+from foretell.system.cancellation import Interrupted
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
 from foretell.system.tool_log import wait_for_git
@@ -84,7 +85,7 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
                 plan, inputs, agents, selectors, repository=repository
             )
             version = await _verify_version(plan, targets, record, agents=agents, forge=forge)
-    except PlanEnded:
+    except Interrupted:
         return
     except (InvalidRequest, AgentRejected, MachineFailure) as error:
         # `str` appends the individual problems, such as the invalid fields of an inventory file.

@@ -31,10 +31,11 @@ from foretell.model.invocation import Invocation, Status
 from foretell.model.plan import InvocationId, PlanStatus
 from foretell.model.results.result import Done
 from foretell.model.status.wait import WaitKind
-from foretell.server.plans.interruption import PlanEnded, interrupt_when_ended
+from foretell.server.plans.interruption import interrupt_when_ended
 from foretell.server.plans.waits import report_waits
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, JobOwners, Step
+from foretell.system.cancellation import Interrupted
 from foretell.system.clock import Clock
 
 
@@ -56,7 +57,7 @@ async def invoke(
             nullcontext() if is_cleanup else interrupt_when_ended(store, plan_id),
         ):
             outcome = await _plan_and_evaluate(store, agents, gate, clock, invocation=invocation)
-    except PlanEnded:
+    except Interrupted:
         # Another job saves the status, but only this worker knows what the call has created.
         await abandon_invocation(agents, invocation)
         return

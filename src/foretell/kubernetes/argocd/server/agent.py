@@ -10,6 +10,7 @@ A render normally deletes its own temporary Application. `abandon` covers cancel
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from foretell.engine.agent.config import is_template_or_reference
@@ -33,6 +34,7 @@ from foretell.model.inputs.context import DispatchContext
 from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.results.result import Done, Outcome, Pending
+from foretell.system.cancellation import Interrupted, inherit_interruption
 from foretell.system.clock import PhaseTimer
 from foretell.system.git.versions import GitSource
 
@@ -117,9 +119,12 @@ class ArgoCdAgent(Agent):
             server = self._servers.get_or_create(side.config)
             application = side.application
             project = side.config.get_temporary_project(application.spec.project)
-            for purpose in RenderPurpose:
-                name = make_temporary_name(application.name, context.invocation_id, purpose)
-                await delete_temporary_app(server.client, name, project, application.namespace)
+            names = [
+                make_temporary_name(application.name, context.invocation_id, purpose)
+                for purpose in RenderPurpose
+            ]
+            delete = partial(delete_temporary_app, server.client)
+            await asyncio.gather(*(delete(name, project, application.namespace) for name in names))
 
     async def sweep(
         self, config: JsonObject, older_than: timedelta, live: frozenset[InvocationId]
@@ -159,9 +164,14 @@ class ArgoCdAgent(Agent):
         await self._servers.close()
 
     async def _plan_in_background(self, context: DispatchContext) -> Outcome:
-        # A later call of `plan` can get the outcome, but only this task has collected the secrets.
-        with mask_errors():
-            return mask_outcome(await self._plan(context))
+        try:
+            async with inherit_interruption():
+                # A later call of `plan` can get the outcome, but only this task has the secrets.
+                with mask_errors():
+                    return mask_outcome(await self._plan(context))
+        except Interrupted:  # `abandon` may run much later, or on another worker
+            self._renderer.cancel(context.invocation_id)
+            raise AgentUnavailable("the plan was canceled while it ran") from None
 
     async def _plan(self, context: DispatchContext) -> Outcome:
         async with self._config_semaphore:

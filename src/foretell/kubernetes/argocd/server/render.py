@@ -4,7 +4,7 @@ A `ManifestQuery` names either a live Application, or a temporary copy that is c
 render and deleted afterward. Each invocation makes its own queries, but equal queries share one
 render through a cache.
 
-The cache runs a render in a separate task, which outlives a canceled caller. `ServerRenderer`
+The cache runs a render in a separate task, which can outlive a canceled caller. `ServerRenderer`
 tracks these tasks, so that it can stop them without leaving temporary Applications behind.
 
 Errors may quote an Application's secrets outside of a Helm command. The caller must mask those.
@@ -86,11 +86,12 @@ class ServerRenderer:
     async def render(self, server: ArgoCdServer, query: ManifestQuery) -> RenderedApplication:
         """Return the manifests.
 
-        The render continues if the caller is canceled. Otherwise, the server could create the
-        temporary Application after its deletion.
+        The render of a temporary Application continues if the caller is canceled. Otherwise, the
+        server could create the Application after its deletion.
         """
-        render = partial(self._render, server.client, query)
-        return await asyncio.shield(self._cache.get_or_create(query.key, render))
+        render = self._cache.get_or_create(query.key, partial(self._render, server.client, query))
+        is_temporary = isinstance(query.application, TemporaryApplication)
+        return await (asyncio.shield(render) if is_temporary else render)
 
     async def detect_type(self, target: ApplicationTarget, index: int) -> str:
         """Return the type that the server detects for a source of the desired Application."""
