@@ -84,7 +84,7 @@ class CommitRef:
 class WebhookContext:
     """Details for reporting a plan on GitHub. The server sets them; a client can't.
 
-    A plan from the API has only the first five attributes. `server/steps/pull_request/` sets the
+    A plan from the API has only the first six attributes. `server/steps/pull_request/` sets the
     others for plans that a webhook starts.
 
     Attributes:
@@ -93,6 +93,8 @@ class WebhookContext:
         is_detached: The version is, or may be, another commit than the one to report on. See
             `server/plans/other_versions.py`.
         is_replaced_merge: That other commit is a merge commit of the head that GitHub has replaced.
+            None if its parents can't be read.
+        verified_revisions: The version's commits, once they're known not to be another one.
         confirmed_head: The pull request's head when GitHub confirmed the commit, for this plan or
             for one that it repeats. See `server/plans/superseding.py`.
         is_confirmed: Whether GitHub has confirmed the commit since this plan was requested.
@@ -120,7 +122,8 @@ class WebhookContext:
     may_change_input: bool = True
     refresh: Refresh | None = None
     is_detached: bool = False
-    is_replaced_merge: bool = False
+    is_replaced_merge: bool | None = False
+    verified_revisions: tuple[str, ...] = ()
     confirmed_head: str = ""
     is_confirmed: bool = False
     outage_count: int = 0

@@ -342,6 +342,8 @@ def _show_delivery(delivery: ReportDelivery, *, has_waited: bool) -> bool:
     match delivery.status:
         case DeliveryStatus.POSTED if delivery.url:
             print_note(f"Comment: {delivery.url}")
+            if delivery.message:
+                print_note(f"Note: {delivery.message}")
         case DeliveryStatus.SKIPPED:
             print_note(f"Not posted on GitHub: {delivery.message}")
         case DeliveryStatus.FAILED:

@@ -66,8 +66,8 @@ class Forge(Protocol):
     async def is_same_change(self, ref: CommitRef, revision: str) -> bool:
         """Return whether a revision names `ref.sha`, or both are the head or its merge commit."""
 
-    async def is_merge_of(self, ref: CommitRef, revision: str) -> bool:
-        """Return whether a revision is known to merge `ref.sha` into another commit."""
+    async def is_merge_of(self, ref: CommitRef, revision: str) -> bool | None:
+        """Return whether a revision merges `ref.sha` into another commit. None if unknown."""
 
     async def list_merge_queue(
         self, owner: str, repo: str, branch: str
@@ -127,9 +127,9 @@ class GithubForge:
                 return sha in commits and any(is_same_commit(ref.sha, commit) for commit in commits)
         return False
 
-    async def is_merge_of(self, ref: CommitRef, revision: str) -> bool:
+    async def is_merge_of(self, ref: CommitRef, revision: str) -> bool | None:
         parents = await read_parents(self._github, GithubRepository(ref.owner, ref.repo), revision)
-        return parents is not None and merges(parents, ref.sha)
+        return None if parents is None else merges(parents, ref.sha)
 
     async def _compare(self, repository: GithubRepository, base: str, head: str) -> Any:
         """Return GitHub's comparison of two revisions, or None if they can't be compared."""

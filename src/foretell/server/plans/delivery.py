@@ -35,6 +35,10 @@ REPLACED_MERGE: Final = ReportDelivery(
 NEWER_COMMIT_OR_REPLACED_MERGE: Final = ReportDelivery(
     DeliveryStatus.SKIPPED, f"{NEWER_COMMIT.message}. If it's a merge commit, {_SEND_HEAD}"
 )
+NO_CHECK_ADVICE: Final = (
+    "the version isn't the commit in `github.sha`, so it gets no check. If it's a merge commit, "
+    f"{_SEND_HEAD}"
+)
 NEWER_PLAN: Final = ReportDelivery(
     DeliveryStatus.SKIPPED, "a newer plan has replaced this one. Read its `delivery`"
 )

@@ -9,10 +9,9 @@ version is another commit of the pull request's repository. If that commit is a 
 head, the caller didn't mean to preview another version, so its delivery fails.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence, Set
 from contextlib import suppress
 from datetime import datetime, timedelta
-from enum import Enum, auto
 from functools import partial
 
 from foretell.engine.agent.errors import mask_errors
@@ -20,8 +19,9 @@ from foretell.engine.agent.interface import Agent, Agents
 from foretell.engine.planned import PlannedTarget
 from foretell.errors import AgentRejected, RevisionNotFound
 from foretell.forges.github.forge import Forge
+from foretell.frozen import Frozen
 from foretell.model.inputs.context import DispatchContext
-from foretell.model.plan import CommitRef, Plan, PlanStatus
+from foretell.model.plan import Plan, PlanRequest, PlanStatus
 from foretell.server.plans.git_sources import group_by_source, retry_briefly
 from foretell.server.plans.progress import make_first_report_job
 from foretell.server.plans.superseding import lock_with_rivals, supersede_among
@@ -58,32 +58,40 @@ async def _find_other_revision(agent: Agent, contexts: Sequence[DispatchContext]
     return None
 
 
-class VersionKind(Enum):
-    """How a request's version relates to the commit that it reports on."""
+class VersionCheck(Frozen):
+    """How a request's version relates to the commit that it reports on.
 
-    SAME = auto()
-    """It's that commit, or its counterpart in GitHub's current merge."""
-    REPLACED_MERGE = auto()
-    OTHER = auto()
+    Attributes:
+        is_head: Each of the `revisions` is that commit, or its counterpart in GitHub's merge.
+        is_replaced_merge: As in `WebhookContext`.
+    """
+
+    revisions: tuple[str, ...] = ()
+    is_head: bool = True
+    is_replaced_merge: bool | None = False
 
 
-async def classify_version(forge: Forge, ref: CommitRef, revisions: Iterable[str]) -> VersionKind:
-    """Return the kind of the first revision that isn't the reported commit, if there is one."""
-    for revision in sorted(revisions):
-        if revision != ref.sha and not await forge.is_same_change(ref, revision):
+async def check_version(forge: Forge, request: PlanRequest, revisions: Set[str]) -> VersionCheck:
+    """Ask GitHub about the revisions, unless that has been done for a plan that this repeats."""
+    ref = request.github
+    assert ref is not None, "only a reported plan is checked"
+    for revision in sorted(revisions - {ref.sha, *request.webhook.verified_revisions}):
+        if not await forge.is_same_change(ref, revision):
             is_merge = ref.pr_number is not None and await forge.is_merge_of(ref, revision)
-            return VersionKind.REPLACED_MERGE if is_merge else VersionKind.OTHER
-    return VersionKind.SAME
+            return VersionCheck(is_head=False, is_replaced_merge=is_merge)
+    return VersionCheck(tuple(sorted(revisions)))
 
 
-async def attach(tx: Tx, plan: Plan, *, now: datetime, retention: timedelta) -> None:
+async def attach(
+    tx: Tx, plan: Plan, version: VersionCheck, *, now: datetime, retention: timedelta
+) -> None:
     """Give a detached plan its pull request's comment and checks, and let it supersede."""
     locked, rivals = await lock_with_rivals(tx, plan)
     if not (
         locked and locked.status is PlanStatus.COMPUTING and locked.request.webhook.is_detached
     ):
         return
-    plan = locked.with_context(is_detached=False)
+    plan = locked.with_context(is_detached=False, verified_revisions=version.revisions)
     await tx.save_request(plan)
     await supersede_among(tx, plan, rivals, now=now, retention=retention)
     await tx.enqueue(make_first_report_job(plan))

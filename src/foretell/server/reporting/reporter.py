@@ -39,6 +39,7 @@ from foretell.server.plans.delivery import (
     NEWER_COMMIT,
     NEWER_COMMIT_OR_REPLACED_MERGE,
     NEWER_PLAN,
+    NO_CHECK_ADVICE,
     NO_CREDENTIALS,
     NO_PULL_REQUEST,
     PENDING,
@@ -153,7 +154,11 @@ class GithubReporter:
         async with open_plan_writer(channel, plan, self._options.signing_key) as writer:
             format_text = partial(format_comment, report)
             comment_id = await writer.write_comment(format_text, force=False, notes=[note])
-        return _describe_delivery(channel, head, comment_id)
+
+        delivery = _describe_delivery(channel, head, comment_id)
+        if plan.request.webhook.is_replaced_merge is None and not delivery.message:
+            return replace(delivery, message=NO_CHECK_ADVICE)
+        return delivery
 
     async def _explain_other_commit(self, plan: Plan, head: HeadCommit) -> ReportDelivery:
         """Return the delivery of a plan whose commit is neither the head nor its merge commit."""

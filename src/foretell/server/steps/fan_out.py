@@ -29,9 +29,9 @@ from foretell.model.status.commit_report import RepositoryRecord
 from foretell.server.plans.interruption import interrupt_when_ended
 from foretell.server.plans.observations import save_repository_targets
 from foretell.server.plans.other_versions import (
-    VersionKind,
+    VersionCheck,
     attach,
-    classify_version,
+    check_version,
     list_other_revisions,
 )
 from foretell.server.plans.outages import fail_plan
@@ -97,12 +97,12 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     jobs = await asyncio.to_thread(make_invoke_jobs, targets, agents)
 
     async with store.begin() as tx:
-        if version is VersionKind.SAME and plan.request.webhook.is_detached:
-            await attach(tx, plan, now=clock.now(), retention=retention)
+        if version.is_head and plan.request.webhook.is_detached:
+            await attach(tx, plan, version, now=clock.now(), retention=retention)
         if not (waiting := await _lock_waiting_plan(tx, plan_id)):
             return
-        if version is VersionKind.REPLACED_MERGE:
-            await tx.save_request(waiting.with_context(is_replaced_merge=True))
+        if not version.is_head:
+            await tx.save_request(waiting.with_context(is_replaced_merge=version.is_replaced_merge))
 
         await _save_targets(tx, waiting, targets, record, now=clock.now())
         copied_ids = await _copy_results(
@@ -198,7 +198,7 @@ async def _verify_version(
     *,
     agents: Agents,
     forge: Forge | None,
-) -> VersionKind:
+) -> VersionCheck:
     """Return whether a request's version is the commit that it reports on.
 
     Raises InvalidRequest if it isn't, but the request is already attached, as in a rerun after its
@@ -206,14 +206,14 @@ async def _verify_version(
     """
     request = plan.request
     if request.github is None or request.is_from_webhook or forge is None:
-        return VersionKind.SAME
+        return VersionCheck()
 
     if record:
         revisions = {record.revisions.head.revision}
     else:
         revisions = await list_other_revisions(targets, agents)
-    version = await classify_version(forge, request.github, revisions)
-    if version is not VersionKind.SAME and not request.webhook.is_detached:
+    version = await check_version(forge, request, revisions)
+    if not (version.is_head or request.webhook.is_detached):
         raise InvalidRequest(f"the version {request.tag} is now another commit: request a new plan")
     return version
 

@@ -242,3 +242,31 @@ async def test_without_its_parents_a_commit_is_skipped_with_advice(server: Stepp
 
     assert await read_outcome(server, plan) == ("completed", "skipped")
     assert ADVICE in (await read_plan(server, plan))["delivery"]["message"]
+
+
+@pytest.mark.parametrize("server", [GitAgent], indirect=True)
+async def test_without_its_parents_another_version_gets_the_advice(server: SteppedServer) -> None:
+    for tag, has_advice in ((MERGE, True), (OLD, False)):
+        plan = await request_plan(server, HEAD, tag=tag)
+        await server.drain()
+
+        delivery = (await read_plan(server, plan))["delivery"]
+        assert (delivery["status"], ADVICE in delivery["message"]) == ("posted", has_advice)
+
+
+@pytest.mark.parametrize("server", [GitAgent], indirect=True)
+async def test_a_confirmed_merge_commit_as_the_version_can_be_retried(
+    server: SteppedServer,
+) -> None:
+    server.github.merge(REPOSITORY, 7, MERGE)
+    plan_id = PlanId(await request_plan(server, HEAD, tag=MERGE))
+    await server.drain()
+    server.github.merge(REPOSITORY, 7, NEXT_MERGE)
+
+    plan = await server.engine.get_plan(plan_id)
+    request = plan.request.repeat(retry_of=plan.id)
+    retry = await server.tasks.submit(Submission(plan.workspace_id, plan.deployment_id, request))
+    await server.drain()
+
+    assert await read_outcome(server, retry.id) == ("completed", "posted")
+    assert_shows(server, MERGE)
