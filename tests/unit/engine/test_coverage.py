@@ -2,9 +2,10 @@
 
 import posixpath
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -14,6 +15,7 @@ from foretell.engine.coverage.file_types import InputType, classify_file, classi
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
 from foretell.inventory.load import parse_inventory
+from foretell.model.file_formats import find_file_format
 from foretell.model.inputs.context import AgentRef
 from foretell.model.invocation import Status
 from foretell.model.plan import AgentId
@@ -60,11 +62,10 @@ class Files:
     def contains(self, path: str, pattern: re.Pattern[str]) -> bool:
         return any(map(pattern.search, self.read(path)))
 
-    def list_names(self, directory: str) -> Sequence[str]:
+    def list_names(self, directory: str) -> tuple[str, ...]:
         paths = {entry for path in self.head for entry in (path, *list_parents(path)) if entry}
-        return sorted(
-            posixpath.basename(path) for path in paths if posixpath.dirname(path) == directory
-        )
+        children = (path for path in paths if posixpath.dirname(path) == directory)
+        return tuple(sorted(map(posixpath.basename, children)))
 
     def is_submodule(self, path: str) -> bool:
         return path == "vendor/platform"
@@ -286,7 +287,7 @@ def test_nothing_outside_the_checkouts_is_read(tmp_path: Path) -> None:
     files = ComparedCheckouts(tmp_path / "base", tmp_path / "head")
     assert files.read("a.yaml") == ("base", "head")
     assert files.read("link/a.yaml") == ("", "")
-    assert files.list_names("link") == files.list_names("../outside") == []
+    assert files.list_names("link") == files.list_names("../outside") == ()
 
 
 @pytest.mark.parametrize("name", ["tests/a_test.yaml", "unittests/a/b.snap", "ci/a-values.yaml"])
@@ -336,3 +337,12 @@ def test_a_rules_example_can_be_below_a_kustomization() -> None:
     path = "k8s/rules/ports.web.yaml"
     files = Files({"k8s/kustomization.yaml": "", "k8s/rules/ports.rego": "", path: RULE_EXAMPLE})
     assert account(path, HELM, UNCHANGED, files).coverage is Coverage.CONFIGURATION
+
+
+def test_a_directory_is_classified_once_for_all_its_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    look_up = Mock(wraps=find_file_format)
+    monkeypatch.setattr("foretell.engine.coverage.file_types.find_file_format", look_up)
+    files = Files({f"data/{number}.txt": "" for number in range(50)})
+
+    assert not any(classify_file(path, files) for path in files.head)
+    assert look_up.call_count <= 2 * len(files.head)

@@ -3,7 +3,7 @@
 import os
 import posixpath
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -31,7 +31,7 @@ class ComparedCheckouts:
     def __init__(self, base: Path, head: Path) -> None:
         self._base = base
         self._head = head
-        self._names_by_directory: dict[str, Sequence[str]] = {}
+        self._names_by_directory: dict[str, tuple[str, ...]] = {}
 
     def read(self, path: str) -> tuple[str, str]:
         return _read_start(self._base, path), _read_start(self._head, path)
@@ -46,13 +46,13 @@ class ComparedCheckouts:
     def contains(self, path: str, pattern: re.Pattern[str]) -> bool:
         return any(_contains(root, path, pattern) for root in (self._base, self._head))
 
-    def list_names(self, directory: str) -> Sequence[str]:
+    def list_names(self, directory: str) -> tuple[str, ...]:
         if directory not in self._names_by_directory:
             names = set[str]()
             for root in (self._base, self._head):
                 with suppress(AgentRejected, OSError):
                     names.update(os.listdir(safe_join(root, directory)))
-            self._names_by_directory[directory] = sorted(names)
+            self._names_by_directory[directory] = tuple(sorted(names))
         return self._names_by_directory[directory]
 
     def is_submodule(self, path: str) -> bool:

@@ -13,8 +13,9 @@ A file that is wrongly ruled out can cause a false "No changes", so if in doubt,
 
 import posixpath
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from enum import StrEnum
+from functools import lru_cache
 from typing import Protocol, TypeAlias
 
 from foretell.model.file_formats import find_file_format
@@ -33,7 +34,7 @@ class ComparedFiles(Protocol):
     def contains(self, path: str, pattern: re.Pattern[str]) -> bool:
         """Return whether either revision has a short pattern, even after the end of `read`."""
 
-    def list_names(self, directory: str) -> Sequence[str]:
+    def list_names(self, directory: str) -> tuple[str, ...]:
         """Return the names in a directory of either revision."""
 
     def is_submodule(self, path: str) -> bool:
@@ -301,12 +302,16 @@ def _find_tool_nearby(path: str, files: ComparedFiles) -> FileType | None:
         if directory == "":
             break  # a top-level `main.tf` doesn't make the whole repository Terraform
 
-        for name in files.list_names(directory):
-            if _NO_INPUT_NAME.fullmatch(name):
-                continue  # `README.md.gotmpl` is no sign of a helmfile
-            if tool := _classify_name(name):
-                return tool
+        if tool := _identify_tool(files.list_names(directory)):
+            return tool
     return None
+
+
+@lru_cache(maxsize=256)  # many changed files can share a large directory
+def _identify_tool(names: tuple[str, ...]) -> FileType | None:
+    # `README.md.gotmpl` is no sign of a helmfile.
+    tools = (_classify_name(name) for name in names if not _NO_INPUT_NAME.fullmatch(name))
+    return next(filter(None, tools), None)
 
 
 _ENV_FILE = re.compile(r".*\.env|\.env\..*|\.sourceignore")
