@@ -1,11 +1,14 @@
 """References that a change breaks, and harmless changes that look similar."""
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from foretell.frozen import replace
+from foretell.kubernetes.findings.checks import network
 from foretell.kubernetes.findings.cluster import ClusterInput
+from foretell.kubernetes.findings.pods import list_settings
 from foretell.kubernetes.findings.table import run_checks
 from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.finding import Finding, Severity
@@ -284,3 +287,15 @@ def test_secret_in_a_name_is_masked() -> None:
     findings = find([secret, CONFIG | {"data": {canary: "x"}}, user], [secret, CONFIG, user])
     assert NO_PART in summarize(findings)
     assert_absent(canary, repr(findings))
+
+
+def test_each_client_is_read_once_for_all_removed_services(monkeypatch: pytest.MonkeyPatch) -> None:
+    read = Mock(wraps=list_settings)
+    monkeypatch.setattr(network, "list_settings", read)
+    services = [make("v1/Service", f"api-{number}") for number in range(20)]
+    client = caller("http://api-3/ api-7.app.svc api-9")
+
+    findings = run_checks(ClusterInput([compare_application([*services, client], [client])]))
+
+    assert len(findings[""]) == 2
+    assert read.call_count == 1

@@ -4,10 +4,11 @@ Source: the Kubernetes docs, "Service" and "Ingress".
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 
 from foretell.kubernetes.findings.checks.selectors import SERVICE
-from foretell.kubernetes.findings.cluster import Address, ClusterObject, ClusterState, RawFinding
+from foretell.kubernetes.findings.cluster import ClusterObject, ClusterState, RawFinding
 from foretell.kubernetes.findings.operators import may_be_generated
 from foretell.kubernetes.findings.pods import POD_PATHS, list_settings
 from foretell.kubernetes.findings.renames import find_renamed
@@ -114,43 +115,47 @@ def check_host_names(cluster: Transition) -> Iterator[RawFinding]:
 
     The name no longer resolves. A match in free text gets a note, and one in `externalName` breaks.
     """
-    for service in cluster.removed:
-        if service.identity.group_kind != SERVICE or may_be_generated(cluster, service.address):
-            continue
+    removed = [
+        service
+        for service in cluster.removed
+        if service.identity.group_kind == SERVICE and not may_be_generated(cluster, service.address)
+    ]
+    if not removed:
+        return
 
-        for client in cluster.head.list_kind(SERVICE, ("", "ConfigMap"), *POD_PATHS):
-            alias = get_field(client.value, "spec", "externalName")
-            texts = find_strings([alias, client.value.get("data"), list_settings(client.pod)])
-            if any(_has_host(text, service.address, client.identity.namespace) for text in texts):
-                message = compose(
-                    "{} still has the host name of {}, which this change removes", client, service
-                )
-                # A source that failed to render may still define the Service.
-                is_certain = alias and not cluster.input.has_render_problems
-                severity = Severity.BREAKS if is_certain else Severity.NOTE
-                yield client.report(severity, Check.MISSING_OBJECT, (), message, cause=service)
+    clients_by_host = defaultdict[tuple[str, str], list[ClusterObject]](list)
+    for client in cluster.head.list_kind(SERVICE, ("", "ConfigMap"), *POD_PATHS):
+        alias = get_field(client.value, "spec", "externalName")
+        texts = find_strings([alias, client.value.get("data"), list_settings(client.pod)])
+        namespace = client.identity.namespace
+        for host in {host for text in texts for host in _find_services(text, namespace)}:
+            clients_by_host[host].append(client)
+
+    for service in removed:
+        for client in clients_by_host.get((service.address.name, service.address.namespace), ()):
+            message = compose(
+                "{} still has the host name of {}, which this change removes", client, service
+            )
+            # A source that failed to render may still define the Service.
+            is_alias = get_field(client.value, "spec", "externalName")
+            is_certain = is_alias and not cluster.input.has_render_problems
+            severity = Severity.BREAKS if is_certain else Severity.NOTE
+            yield client.report(severity, Check.MISSING_OBJECT, (), message, cause=service)
 
 
-def _has_host(text: str, service: Address, client_namespace: str) -> bool:
-    """Return whether a text contains a DNS name of the Service.
+def _find_services(text: str, client_namespace: str) -> Iterator[tuple[str, str]]:
+    """Yield the name and namespace of each Service whose DNS name a text may contain.
 
-    >>> api = Address("Service", "app", "api")
-    >>> [_has_host(text, api, "app") for text in ("api.app.svc", "api:80", "api", "api.app.io")]
-    [True, True, False, False]
+    >>> list(_find_services("api.app.svc db:80 web api.app.io", "shop"))
+    [('api', 'app'), ('db', 'shop')]
     """
-    if service.name not in text:
-        return False
-
-    qualified_name = f"{service.name}.{service.namespace}"
-    for match in _HOST.finditer(text):
-        host = match["host"]
-        if host == qualified_name or f"{host}.".startswith(f"{qualified_name}.svc."):
-            return True
-        # A bare name could be any word, unless it's in a URL or has a port.
-        is_local_name = host == service.name and client_namespace == service.namespace
-        if is_local_name and (match["url_prefix"] or match["port"]):
-            return True
-    return False
+    for found in _HOST.finditer(text):
+        match found["host"].split("."):
+            case [name, namespace] | [name, namespace, "svc", *_]:
+                yield name, namespace
+            # A bare name could be any word, unless it's in a URL or has a port.
+            case [name] if found["url_prefix"] or found["port"]:
+                yield name, client_namespace
 
 
 def find_duplicate_routes(state: ClusterState) -> Iterator[RawFinding]:
