@@ -20,7 +20,7 @@ from foretell.kubernetes.helm.client import HelmBinary
 from foretell.kubernetes.helm.render import HelmOutput, HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.system import api_server
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED
 from foretell.system.net.http import HttpClient, HttpOptions
 from foretell.system.settings import make_settings
@@ -302,7 +302,7 @@ def with_validation(api_server_tools: Path, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
     monkeypatch.setenv("KUBEBUILDER_ASSETS", str(api_server_tools))
     monkeypatch.setattr(api_server, "_serve", _share("validation", open_shared_api_server).serve)
-    monkeypatch.setattr(api_server, "MemoryCache", functools.cache(MemoryCache))
+    monkeypatch.setattr(api_server, "ContentCache", functools.cache(ContentCache))
 
 
 @pytest.fixture(scope="module")

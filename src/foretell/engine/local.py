@@ -13,7 +13,7 @@ from foretell.engine.agent.interface import Agents, AgentTools
 from foretell.engine.agent.registry import GROUP, Registry, has_plugin_agents
 from foretell.engine.in_memory import PlanRunner
 from foretell.engine.installation_key import read_installation_key
-from foretell.frozen import Frozen, replace
+from foretell.frozen import Frozen
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
@@ -21,15 +21,17 @@ from foretell.model.digest import MIN_KEY_BYTES
 from foretell.policy.validator import Validator
 from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock, SystemClock
-from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import Isolation, ThreadIsolation
 from foretell.system.isolation.scratch import remove_leftovers
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.net.rate_limit import InMemoryRateLimiter, RateLimiter
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.settings.agents import find_entry_points
 from foretell.system.toolchain import Toolchain
 from foretell.system.tree import make_private_directory
+
+_MAX_TOOL_OUTPUTS = 4096
+"""Both revisions of hundreds of charts. The cache also limits their bytes."""
 
 
 class TrustedFiles(Frozen):
@@ -68,7 +70,7 @@ async def open_runner(
     async with AsyncExitStack() as stack:
         templates = await stack.enter_async_context(Templates())
         tools = make_tools(settings, templates, InMemoryRateLimiter(), secret_key, trust=trust)
-        tools = replace(tools, command_id=new_id())
+        tools = tools.for_one_run()
         stack.push_async_callback(tools.aclose)
 
         validator = None
@@ -104,7 +106,7 @@ def make_tools(
         clock=clock or SystemClock(),
         secrets=SecretResolver(os.environ, None if is_local else settings.secret_roots),
         templates=templates,
-        cache=MemoryCache(),
+        cache=ContentCache(_MAX_TOOL_OUTPUTS),
         isolation=ThreadIsolation() if isinstance(trust, TrustedFiles) else trust.sandbox,
         toolchain=toolchain,
         rate_limiter=rate_limiter,

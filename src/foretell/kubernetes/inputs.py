@@ -32,7 +32,7 @@ from foretell.kubernetes.file_search import (
 from foretell.model.digest import digest
 from foretell.system.ids import new_id
 from foretell.system.isolation.sandbox import Isolation
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.reads import Changes, Reads
 from foretell.system.tree import list_entries
 
@@ -122,7 +122,7 @@ class InputFinder:
         self.isolation = isolation
         self.validates = validates
         self._id = new_id()
-        self._cache = MemoryCache(_MAX_CACHED_STEPS, _MAX_CACHED_BYTES)
+        self._cache = ContentCache(_MAX_CACHED_STEPS, _MAX_CACHED_BYTES)
 
     async def run(self, root: Path, step: Callable[..., T], *args: object) -> tuple[Inputs, T]:
         """Run `step(reads, *args)` in the checkout `root`, and return its inputs and its result."""

@@ -38,7 +38,7 @@ from foretell.policy.runtime import (
     summarize_errors,
 )
 from foretell.system.isolation.process import ProcessError
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.text.nested import find_strings, get_field, get_map, get_maps
 
 RegoFiles = Mapping[str, str]
@@ -72,7 +72,7 @@ class ConftestRules:
 
     def __init__(self, cli: OpaCli) -> None:
         self._cli = cli
-        self._directories = MemoryCache(max_results=_MAX_CACHED_DIRECTORIES)
+        self._directories = ContentCache(max_results=_MAX_CACHED_DIRECTORIES)
 
     async def list_errors(self, sources: RegoFiles) -> Sequence[str]:
         """Return the reasons why the policies can't be evaluated."""

@@ -40,7 +40,7 @@ from foretell.policy.runtime import (
     summarize_errors,
 )
 from foretell.system.isolation.process import Limits, ProcessError
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.toolchain import Toolchain
 
 _MAX_CACHED_RULES: Final = 1_000
@@ -68,7 +68,7 @@ class Opa:
         self._has_plugins = has_plugins
         self._cli = OpaCli(toolchain, limits)
         self._conftest = ConftestRules(self._cli)
-        self._inspections = MemoryCache(max_results=_MAX_CACHED_RULES)
+        self._inspections = ContentCache(max_results=_MAX_CACHED_RULES)
         self._batches = _BatchEvaluator(self._cli)
 
     async def check(self, rules: Sequence[Rule]) -> Sequence[Problem]:

@@ -20,7 +20,7 @@ from foretell.errors import ForetellError
 from foretell.frozen import Frozen
 from foretell.system.isolation.process import Limits, MemoryExceeded, ProcessError, TimedOut, run
 from foretell.system.isolation.scratch import get_scratch_directory
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ToolCache
 from foretell.system.tool_log import explain_tools
 from foretell.system.toolchain import OPA, Toolchain
 
@@ -159,7 +159,7 @@ class OpaCli:
         self._toolchain = toolchain
         self._limits = limits
         self._semaphore = asyncio.Semaphore(_MAX_PROCESSES)
-        self._capabilities = MemoryCache()
+        self._capabilities = ToolCache()
 
     async def evaluate(
         self, modules: Mapping[str, str], query: str, input_json: str, dialect: Dialect = _NATIVE

@@ -24,7 +24,7 @@ from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import replace
 from foretell.system.isolation.process import CompletedProcess, Limits, run
 from foretell.system.isolation.scratch import get_scratch_directory
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED, can_restrict_ports
 from foretell.system.output import tail
 from foretell.system.schema_catalog import SchemaCatalog
@@ -163,7 +163,7 @@ class ApiServers:
 
     def __init__(self, toolchain: Toolchain, crd_schemas: str | None = None) -> None:
         self.catalog = SchemaCatalog(crd_schemas) if crd_schemas else None
-        self.results = MemoryCache(max_results=4096)
+        self.results = ContentCache(max_results=4096)
         self.toolchain = toolchain
         self._lock = asyncio.Lock()
         # Both are keyed by the kube-apiserver executable, of which each version has its own.

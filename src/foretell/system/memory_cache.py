@@ -1,15 +1,28 @@
-"""Cache results in memory, and compute both sides of a plan at the same time."""
+"""Cache results in memory, and compute both sides of a plan at the same time.
+
+Choose a cache by the *lifetime* of its results, instead of adding a scope to the key:
+
+    ToolCache       the process              facts about the installed tools
+    ContentCache    until it's evicted       the key identifies the content of every input
+    RunCache        a local command, or      the key has paths or URLs, whose content can change
+                    one plan on a server     between two runs
+    PlanCache       one plan                 the result depends on the plan's request or round
+"""
 
 import asyncio
 import pickle
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any, ClassVar, TypeVar
+
+from foretell.system.quiet import get_log
 
 C = TypeVar("C")
 P = TypeVar("P")
 T = TypeVar("T")
+_hits = Counter[str]()
+_misses = Counter[str]()
 
 
 class MemoryCache:
@@ -22,6 +35,8 @@ class MemoryCache:
     render of 20 charts are 40 results. `max_bytes` limits their total size when pickled.
     A call stops when its last caller is canceled.
     """
+
+    lifetime: ClassVar[str] = ""
 
     def __init__(self, max_results: int = 256, max_bytes: int = 128 * 1024**2) -> None:
         self._max_results = max_results
@@ -38,6 +53,7 @@ class MemoryCache:
     async def get_or_create(self, key: str, create: Callable[[], Awaitable[T]]) -> T:
         """Return the result for `key`. Canceling one caller doesn't cancel the others."""
         task = self._tasks.get(key)
+        (_misses if task is None else _hits)[self.lifetime] += 1
         if task is None:
             task = asyncio.ensure_future(create())
             self._cache_task(key, task)
@@ -89,6 +105,62 @@ class MemoryCache:
     def _evict(self, key: str) -> None:
         del self._tasks[key]
         self._total_bytes -= self._sizes.pop(key, 0)
+
+
+class ToolCache(MemoryCache):
+    """Keeps facts about the installed tools, such as their versions."""
+
+    lifetime = "tools"
+
+
+class ContentCache(MemoryCache):
+    """Keeps results whose key identifies all their inputs, so that any plan can use them."""
+
+    lifetime = "content"
+
+
+class _PlanResults(MemoryCache):
+    lifetime = "plan"
+
+
+class _RunResults(MemoryCache):
+    lifetime = "run"
+
+
+class PlanCache:
+    """Shares results only among the targets of one plan. The limits are for all plans together."""
+
+    def __init__(self, max_results: int = 256, max_bytes: int = 128 * 1024**2) -> None:
+        self._results = _PlanResults(max_results, max_bytes)
+
+    async def get_or_create(self, plan_id: str, key: str, create: Callable[[], Awaitable[T]]) -> T:
+        return await self._results.get_or_create(f"{plan_id} {key}", create)
+
+
+class RunCache:
+    """Like `PlanCache`, but the plans of a local command share their results.
+
+    Those are the plans of all its deployments and rounds, so a key must have what differs in them.
+
+    Args:
+        is_one_run: This cache ends with the command, whose files don't change meanwhile.
+    """
+
+    def __init__(
+        self, max_results: int = 256, max_bytes: int = 128 * 1024**2, *, is_one_run: bool
+    ) -> None:
+        self._results = _RunResults(max_results, max_bytes)
+        self._is_one_run = is_one_run
+
+    async def get_or_create(self, plan_id: str, key: str, create: Callable[[], Awaitable[T]]) -> T:
+        scope = "" if self._is_one_run else plan_id
+        return await self._results.get_or_create(f"{scope} {key}", create)
+
+
+def log_cache_counts() -> None:
+    """Log this process's hits and misses by lifetime. Keys can have secrets, so none is logged."""
+    for lifetime, misses in sorted(_misses.items()):
+        get_log().debug("cache.used", lifetime=lifetime, hits=_hits[lifetime], misses=misses)
 
 
 class _ByteCounter:

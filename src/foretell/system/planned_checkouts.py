@@ -16,7 +16,7 @@ from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.reads import Changes, compare_directories
 from foretell.system.tree import list_submodules
 from foretell.text.urls import UrlOrPath
@@ -36,7 +36,7 @@ class PlannedCheckouts:
         self._cache_root = settings.cache_dir / "checkouts"
         self._checkouts = AllowedLocations(entries=None).make_checkouts(settings)
         # A `Checkout` never changes, so git runs once for all targets.
-        self._git_results = MemoryCache()
+        self._git_results = ContentCache()
 
     def open_if_planned(self, location: UrlOrPath, checkout: Checkout | None) -> Checkouts | None:
         """Return unrestricted access if `location` is the checkout's repository, or else None."""

@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 
 from foretell.errors import InvalidRequest, Unavailable
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED
 
 _FILE = re.compile(r"[a-z0-9][a-z0-9.-]*+/[a-z0-9]++_[a-z0-9]++\.json")
@@ -21,7 +21,7 @@ class SchemaCatalog:
 
     def __init__(self, location: str) -> None:
         self._location = location
-        self._files = MemoryCache()
+        self._files = ContentCache()
 
     async def read(self, api_version: str, kind: str) -> bytes:
         """Return a schema, or b"" if there is none. Raises InvalidRequest or Unavailable."""

@@ -24,7 +24,7 @@ from foretell.system.git.versions import (
     check_out_version,
     find_version_revision,
 )
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import PlanCache
 from foretell.system.planned_checkouts import is_planned_repository
 from foretell.system.tool_log import wait_for_git
 from foretell.terraform.settings import TerraformRepositorySettings
@@ -51,7 +51,7 @@ class Repositories(Frozen):
 
     checkouts: Checkouts
     allow_list: AllowedLocations
-    cache: MemoryCache
+    cache: PlanCache
 
     @classmethod
     def from_tools(cls, tools: AgentTools) -> "Repositories":
@@ -60,7 +60,7 @@ class Repositories(Frozen):
         allow_list = AllowedLocations.from_settings(
             tools.settings, map(parse_url_or_path, locations)
         )
-        return cls(allow_list.make_checkouts(tools.settings), allow_list, tools.cache)
+        return cls(allow_list.make_checkouts(tools.settings), allow_list, tools.plan_cache)
 
     async def check_out(
         self, location: RepositoryLocation, side: Side, context: DispatchContext
@@ -74,10 +74,10 @@ class Repositories(Frozen):
         is_proposed = side is context.proposed
         role = (is_proposed, side.is_merge_base)
         inputs = repr((side.checkout, side.version, _get_url_template(side), role, context.github))
-        key = digest("terraform-commit", context.plan_id, location.url, location.token, inputs)
+        key = digest("terraform-commit", location.url, location.token, inputs)
         with wait_for_git():
             return await self.cache.get_or_create(
-                key, lambda: self._check_out(location, side, context)
+                context.plan_id, key, lambda: self._check_out(location, side, context)
             )
 
     async def _check_out(

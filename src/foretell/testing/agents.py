@@ -36,7 +36,7 @@ from foretell.model.results.result import Done, Pending, Unsupported, find_kind_
 from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.system.clock import SystemClock
 from foretell.system.isolation.sandbox import CopyingIsolation
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.settings import Settings, make_agent_settings
 from foretell.system.toolchain import Toolchain
 
@@ -90,7 +90,7 @@ async def agent_tools(
             clock=SystemClock(),
             secrets=SecretResolver(environ or {}, None if trusted else settings.secret_roots),
             templates=templates,
-            cache=MemoryCache(),
+            cache=ContentCache(),
             isolation=CopyingIsolation(),
             toolchain=Toolchain(settings),
             rate_limiter=FakeRateLimiter(),

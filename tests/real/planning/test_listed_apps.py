@@ -4,6 +4,9 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.specs import SourceSpec
 from tests.support.everyday.lists import (
     freeze,
     list_changes,
@@ -479,3 +482,34 @@ async def test_an_exclusion_does_not_hide_the_base_of_an_overlay(shop: Shop) -> 
     run = await shop.plan(files | inventory, {"base/web.yaml": SCALED})
 
     assert list_changes(run) == {"prod: modify Deployment/web"}
+
+
+# Cost
+
+
+async def test_each_listed_chart_is_rendered_once_for_all_paths_of_its_cluster(
+    plan: Plan, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rendered = list[object]()
+    dispatch = RenderContext._fetch_and_dispatch
+
+    async def record(context: RenderContext, source: SourceSpec) -> RenderResult:
+        rendered.append(source)
+        return await dispatch(context, source)
+
+    monkeypatch.setattr(RenderContext, "_fetch_and_dispatch", record)
+    names = [f"app{number}" for number in range(6)]
+    files = write_inventory({name: {"environments": ["prod"], "valuesFiles": []} for name in names})
+    for name in names:
+        files |= {
+            f"{name}/Chart.yaml": f"{{apiVersion: v2, name: {name}, version: 1.0.0}}",
+            f"{name}/values.yaml": "color: white",
+            f"{name}/templates/a.yaml": write_manifest(
+                "v1", "ConfigMap", name, data={"color": "{{ .Values.color }}"}
+            ),
+        }
+
+    run = await plan(files, {f"{name}/values.yaml": "color: pink" for name in names})
+
+    assert list_changes(run) == {f"prod: modify ConfigMap/{name}" for name in names}
+    assert len(rendered) <= 4 * len(names), "each revision once as a target, and once as a peer"

@@ -14,7 +14,7 @@ from foretell.kubernetes.argocd.server.agent import ArgoCdAgent
 from foretell.model.inputs.context import DispatchContext
 from foretell.model.plan import InvocationId
 from foretell.model.results.result import Done, KindResult
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.testing.agents import agent_tools, make_context, make_side, plan_until_done
 from foretell.testing.clock import ManualClock
 from tests.support.services.argocd import (
@@ -71,7 +71,7 @@ class ArgoCdHarness:
     def make_agent(self, *, shares_cache: bool = True, **overrides: Any) -> ArgoCdAgent:
         """Return a second agent. Without `shares_cache`, it acts like one in another process."""
         transport = httpx.ASGITransport(app=self.argocd.app)
-        tools = self.tools if shares_cache else replace(self.tools, cache=MemoryCache())
+        tools = self.tools if shares_cache else replace(self.tools, cache=ContentCache())
         return ArgoCdAgent(tools, transport=transport, **overrides)
 
     @property

@@ -1,11 +1,21 @@
 """Each input is rendered once, and both sides at the same time."""
 
 import asyncio
+from collections import Counter
 from functools import partial
+from unittest.mock import Mock, call
 
 import pytest
 
-from foretell.system.memory_cache import MemoryCache, await_both_sides
+from foretell.system import memory_cache
+from foretell.system.memory_cache import (
+    ContentCache,
+    MemoryCache,
+    PlanCache,
+    RunCache,
+    await_both_sides,
+    log_cache_counts,
+)
 
 
 class FakeRenderer:
@@ -114,3 +124,34 @@ async def test_an_unused_call_stops_with_its_last_caller() -> None:
         assert len(asyncio.all_tasks() - others) == remaining
     renderer.can_finish.set()
     assert await cache.get_or_create("k", renderer) == 2
+
+
+@pytest.mark.parametrize(
+    ("cache", "calls"),
+    [(PlanCache(), 2), (RunCache(is_one_run=False), 2), (RunCache(is_one_run=True), 1)],
+)
+async def test_only_the_plans_of_a_local_command_share_results(
+    cache: PlanCache | RunCache, calls: int
+) -> None:
+    renderer = FakeRenderer()
+    renderer.can_finish.set()
+
+    for plan_id in ("first", "first", "second"):
+        await cache.get_or_create(plan_id, "k", renderer)
+
+    assert renderer.calls == calls
+
+
+async def test_the_counts_are_logged_without_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    log = Mock()
+    monkeypatch.setattr(memory_cache, "get_log", lambda: log)
+    monkeypatch.setattr(memory_cache, "_hits", Counter())
+    monkeypatch.setattr(memory_cache, "_misses", Counter())
+    cache, renderer = ContentCache(), FakeRenderer()
+    renderer.can_finish.set()
+    for _ in range(3):
+        await cache.get_or_create("canary", renderer)
+
+    log_cache_counts()
+
+    assert log.mock_calls == [call.debug("cache.used", lifetime="content", hits=2, misses=1)]

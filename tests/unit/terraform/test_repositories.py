@@ -11,7 +11,7 @@ from foretell.model.plan import CommitRef, PlanId
 from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git import Checkouts
 from foretell.system.git.versions import VersionFiles
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import PlanCache
 from foretell.system.net.allowed_servers import UNRESTRICTED
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.testing.agents import make_context, make_side
@@ -29,7 +29,7 @@ def make_repositories(
     return Repositories(
         checkouts or Checkouts(cache, roots=None, network=UNRESTRICTED),
         AllowedLocations(addresses),
-        MemoryCache(),
+        PlanCache(),
     )
 
 

@@ -14,6 +14,7 @@ from datetime import timedelta
 from typing import Protocol, final
 
 from foretell.engine.agent.errors import mask_errors, mask_outcome
+from foretell.frozen import replace
 from foretell.inventory.load.agent_checks import describe_load_error
 from foretell.inventory.secrets import SecretResolver
 from foretell.inventory.template import Templates
@@ -27,7 +28,13 @@ from foretell.system.api_server import ApiServers
 from foretell.system.clock import Clock
 from foretell.system.git.versions import GitSource
 from foretell.system.isolation.sandbox import Isolation
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import (
+    ContentCache,
+    PlanCache,
+    RunCache,
+    ToolCache,
+    log_cache_counts,
+)
 from foretell.system.net.rate_limit import RateLimiter
 from foretell.system.toolchain import Toolchain
 
@@ -191,6 +198,14 @@ def describe_missing_agent(type: str, agents: Agents) -> str:
     )
 
 
+def _make_run_cache(*, is_one_run: bool) -> RunCache:
+    return RunCache(4000, 32 * 1024**2, is_one_run=is_one_run)
+
+
+def _make_download_cache(*, is_one_run: bool) -> RunCache:
+    return RunCache(10_000, 256 * 1024**2, is_one_run=is_one_run)
+
+
 @dataclass(frozen=True, slots=True)
 class AgentTools:
     """The tools that every agent gets.
@@ -199,28 +214,40 @@ class AgentTools:
         isolation: Runs functions that parse untrusted input.
         secret_key: The installation's key of at least 32 bytes. `model.digest` derives others.
         api_servers: Private Kubernetes API servers for validation, or None if that is turned off.
-        downloads: Separate from `cache`, so that renders can't evict a resolved version range.
-        plan_cache: For results whose key includes a plan's id. In `cache`, they would evict those
-            that later plans can use.
-        command_id: Identifies a local command, whose deployments each have their own `plan_id`, but
-            read the same files. None on a server.
+        cache: The output of tools such as helm. `memory_cache.py` describes the lifetimes.
+        derived: Results that are cheap to compute. In `cache`, they would evict a tool's output.
+        downloads: Separate from `run_cache`, so that nothing evicts a resolved version range.
+        is_one_run: These tools serve one local command. See `RunCache`.
     """
 
     clock: Clock
     secrets: SecretResolver
     templates: Templates
-    cache: MemoryCache
+    cache: ContentCache
     isolation: Isolation
     toolchain: Toolchain
     rate_limiter: RateLimiter
     secret_key: bytes = field(repr=False)
     settings: AgentSettings
     api_servers: ApiServers | None = None
-    downloads: MemoryCache = field(default_factory=lambda: MemoryCache(10_000, 256 * 1024**2))
-    plan_cache: MemoryCache = field(default_factory=lambda: MemoryCache(2000, 32 * 1024**2))
-    command_id: str | None = None
+    facts: ToolCache = field(default_factory=ToolCache)
+    derived: ContentCache = field(default_factory=lambda: ContentCache(2000, 64 * 1024**2))
+    plan_cache: PlanCache = field(default_factory=lambda: PlanCache(10_000, 32 * 1024**2))
+    run_cache: RunCache = field(default_factory=lambda: _make_run_cache(is_one_run=False))
+    downloads: RunCache = field(default_factory=lambda: _make_download_cache(is_one_run=False))
+    is_one_run: bool = False
+
+    def for_one_run(self) -> "AgentTools":
+        """Return the tools of a local command, whose plans all read the same files."""
+        return replace(
+            self,
+            run_cache=_make_run_cache(is_one_run=True),
+            downloads=_make_download_cache(is_one_run=True),
+            is_one_run=True,
+        )
 
     async def aclose(self) -> None:
         """Stop the processes that the tools have started."""
+        log_cache_counts()
         if self.api_servers:
             await self.api_servers.aclose()

@@ -38,7 +38,7 @@ async def fetch_checkout(
             return await provider.planned.merge(replace(checkout, repository=str(directory)))
 
     with wait_for_git():
-        return await tools.cache.get_or_create(repr(("fetch", plan_id, checkout)), fetch)
+        return await tools.plan_cache.get_or_create(plan_id, repr(("fetch", checkout)), fetch)
 
 
 async def fetch_revisions(

@@ -46,7 +46,7 @@ from foretell.model.status.state import TEMPORARY_REASONS
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
-from foretell.system.memory_cache import MemoryCache, await_both_sides
+from foretell.system.memory_cache import PlanCache, await_both_sides
 from foretell.system.target_secrets import exempt_request_values
 from foretell.text.wording import abbreviate_hashes
 
@@ -86,7 +86,7 @@ class KubernetesAgent(Agent, Generic[C]):
         if self.unrecorded_keys is None and not self.connection_keys:
             self.unrecorded_keys = frozenset()  # it gets only placeholders, and no credential
         self.checkouts = CheckoutProvider(tools.settings)
-        self._diffs = MemoryCache(max_bytes=_MAX_SHARED_DIFF_BYTES)
+        self._diffs = PlanCache(max_bytes=_MAX_SHARED_DIFF_BYTES)
 
     @abstractmethod
     async def diff_sides(self, sides: ConfiguredSides[C]) -> Done:
@@ -187,7 +187,7 @@ class KubernetesAgent(Agent, Generic[C]):
         configs = (side.config.model_dump(exclude_none=True) for side in sides)
         if self.shares_results and not any(map(self.reads_live_state, configs)):
             diff = await self._diffs.get_or_create(
-                sides.digest(), lambda: self._diff_or_report_unknown(sides)
+                context.plan_id, sides.digest(), lambda: self._diff_or_report_unknown(sides)
             )
         else:
             diff = await self._diff_or_report_unknown(sides)

@@ -85,7 +85,9 @@ async def compare_manifests(
     compute = partial(_diff_and_add_findings, tools, current, proposed, diff_config)
     if not diff_config.use_cache:
         return await compute()
-    return await tools.cache.get_or_create(make_cache_key(current, proposed, diff_config), compute)
+    return await tools.derived.get_or_create(
+        make_cache_key(current, proposed, diff_config), compute
+    )
 
 
 async def _diff_and_add_findings(

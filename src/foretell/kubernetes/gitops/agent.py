@@ -66,7 +66,7 @@ from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.git.versions import GitSource
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache, PlanCache
 from foretell.system.reads import compare_directories
 from foretell.system.tree import is_empty_directory, safe_join
 
@@ -105,9 +105,9 @@ class SourceAgent(KubernetesAgent[C]):
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
-        self.shared = SharedRenderState(list_renderers())
-        self._finders = MemoryCache(_MAX_FINDERS)
-        self._peers = MemoryCache(_MAX_CACHED_PEERS)
+        self.shared = SharedRenderState.create(list_renderers(), is_one_run=tools.is_one_run)
+        self._finders = ContentCache(_MAX_FINDERS)
+        self._peers = PlanCache(_MAX_CACHED_PEERS)
 
     @cached_property
     def _peer_agents(self) -> Registry:
@@ -243,12 +243,12 @@ class SourceAgent(KubernetesAgent[C]):
         """Return the other listed paths of the cluster. A broken one reports its own error."""
         peers = []
         for peer in dispatch.hints.cluster_peers:
-            key = digest("peer", dispatch.plan_id, encode(peer), dispatch.has_mandatory_rules)
+            key = digest("peer", encode(peer), dispatch.has_mandatory_rules)
             agent = self._peer_agents.find(peer.agent_type)
             assert isinstance(agent, SourceAgent), "discovery only uses the built-in agents"
             with suppress(AgentRejected):
                 open_peer = partial(agent.open_as_peer, peer, dispatch, finder)
-                peers.append(await self._peers.get_or_create(key, open_peer))
+                peers.append(await self._peers.get_or_create(dispatch.plan_id, key, open_peer))
         return peers
 
     async def open_as_peer(
@@ -354,7 +354,7 @@ class SourceAgent(KubernetesAgent[C]):
     async def check_out(self, side: ConfiguredSide[C], config: DirectoryConfig) -> OpenSide:
         """Return a side whose files are at the `path` of this config."""
         dispatch = side.context
-        checkout = await find_checkout(side, config, self.checkouts, self.shared.fetches)
+        checkout = await find_checkout(side, config, self.checkouts, self.shared.checkouts)
         notes = diagnose_revision(side, config, checkout)
         links_files = (
             is_in_pull_request(config, dispatch) if config.repo_url else bool(side.raw.checkout)

@@ -14,7 +14,7 @@ from foretell.model.inputs.context import DispatchContext
 from foretell.model.inputs.revision import is_same_commit
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import PlanCache
 from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import Url, parse_url_or_path
 
@@ -25,7 +25,7 @@ async def find_checkout(
     side: ConfiguredSide[C],
     config: DirectoryConfig,
     checkouts: CheckoutProvider,
-    cache: MemoryCache,
+    cache: PlanCache,
 ) -> CheckoutTree:
     """Return the checkout with the config's path. The targets of a plan share checkouts."""
     raw = side.raw
@@ -51,9 +51,9 @@ async def find_checkout(
         )
         location_key = url or repr((config.path, raw.checkout))
 
-    key = digest("checkout", dispatch.plan_id, location_key, revision)
+    key = digest("checkout", location_key, revision)
     with wait_for_git():
-        checkout = await cache.get_or_create(key, find)
+        checkout = await cache.get_or_create(dispatch.plan_id, key, find)
     # A cached clone has the path of the first target that requested it.
     return replace(checkout, path=config.path) if url else checkout
 

@@ -112,9 +112,9 @@ class EditTracer(Frozen):
 
     async def _run(self, step: Callable[[Sides[Path], list[str]], T], paths: list[str]) -> T:
         """Call `step` in the sandbox. The targets of a chart share the result."""
-        key = digest("edits", self.dispatch.plan_id, step.__name__, repr(self.roots), paths)
+        key = digest("edits", step.__name__, repr(self.roots), paths)
         run = partial(self.tools.isolation.run, step, self.roots, paths)
-        return await self.tools.cache.get_or_create(key, run)
+        return await self.tools.run_cache.get_or_create(self.dispatch.plan_id, key, run)
 
 
 def _select_shown(pair: SourcePair, files: Mapping[str, ChartFile]) -> frozenset[str]:

@@ -18,7 +18,7 @@ from foretell.kubernetes.inputs import encode
 from foretell.model.digest import digest
 from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
 from foretell.system.isolation.sandbox import Isolation
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import RunCache
 
 _ARCHIVE_SUFFIXES = (".tgz", ".tar.gz")
 
@@ -46,7 +46,7 @@ class Chart(Frozen):
 
 
 class ChartLoader(Frozen):
-    """Opens the charts of a checkout, each once per plan. `results` is shared between loaders.
+    """Opens the charts of a checkout, each once per run. `results` is shared between loaders.
 
     The author of a pull request can name any host as a dependency in Chart.yaml. So on a server,
     `pulls_dependencies` must be false unless `pull` restricts the hosts that it connects to.
@@ -56,7 +56,7 @@ class ChartLoader(Frozen):
     cache: Path
     pull: Callable[[ChartReference], Awaitable[Path]]
     isolation: Isolation
-    results: MemoryCache
+    results: RunCache
     plan_id: str
     pulls_dependencies: bool = False
 
@@ -65,7 +65,8 @@ class ChartLoader(Frozen):
         pulled: PulledCharts = {}
         if self.pulls_dependencies:
             references = await self.results.get_or_create(
-                digest("chart-dependencies", self.plan_id, encode(tree)),
+                self.plan_id,
+                digest("chart-dependencies", encode(tree)),
                 lambda: self.isolation.run(find_dependencies_to_pull, tree),
             )
             # Call `pull` each time: it checks that this target may use the dependency.
@@ -76,7 +77,8 @@ class ChartLoader(Frozen):
 
         archives = [str(path) for path in pulled.values()]
         chart = await self.results.get_or_create(
-            digest("open-chart", self.plan_id, encode(tree), archives),
+            self.plan_id,
+            digest("open-chart", encode(tree), archives),
             lambda: self._open_with_dependencies(tree, pulled),
         )
         if chart.path.parent == self.cache:  # a copy with the dependencies, which may be evicted

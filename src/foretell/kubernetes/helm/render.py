@@ -163,7 +163,7 @@ class HelmRunner:
     async def _render_key_orders(self, tools: AgentTools, run: _Run) -> list[str]:
         """Render with each order of map keys that may matter. Return [] if not applicable."""
         chart = run.inputs.chart
-        copies = await tools.cache.get_or_create(
+        copies = await tools.derived.get_or_create(
             digest("sorted-keys", chart.info.content_digest),
             lambda: tools.isolation.run(pack_with_sorted_keys, chart.path),
         )

@@ -122,7 +122,7 @@ class HelmfileAgent(DirectoryAgent):
         return Sides(await compute(opened.base), head_releases)
 
     async def _compute_side(self, side: OpenSide, *, tries_variables: bool) -> ReleaseSet:
-        """Evaluate a helmfile once per plan, although it's both a target and a peer of others."""
+        """Evaluate a helmfile once per run, although it's both a target and a peer of others."""
         config = side.context.config
         assert isinstance(config, HelmfileConfig)
         checkout = side.checkout
@@ -149,9 +149,8 @@ class HelmfileAgent(DirectoryAgent):
 
         settings = config.environment, config.namespace, config.timeout, secret_names
         inputs = encode((checkout.root, checkout.path, settings, tries_variables))
-        # A local command plans the peers as other deployments, with ids of their own.
-        key = digest("helmfile", self.tools.command_id or side.context.plan_id, inputs)
-        return await self.tools.plan_cache.get_or_create(key, evaluate)
+        key = digest("helmfile", inputs)
+        return await self.tools.run_cache.get_or_create(side.context.plan_id, key, evaluate)
 
 
 async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:

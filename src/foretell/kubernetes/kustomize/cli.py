@@ -132,7 +132,7 @@ async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:
             raise ToolUnusable(f"{path} doesn't print its version. {KUSTOMIZE.advice}")
         return tuple(map(int, version.groups()))
 
-    return await tools.cache.get_or_create(f"kustomize:{path}", read_version)
+    return await tools.facts.get_or_create(f"kustomize:{path}", read_version)
 
 
 async def _can_use_stub(tools: AgentTools, build: KustomizeBuild) -> bool:

@@ -30,7 +30,7 @@ from foretell.kubernetes.sources.step_runner import record_step, run_step
 from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.digest import digest
 from foretell.secrets.names import SecretNames, get_name_patterns
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.reads import Reads
 
 _MAX_ATTEMPTS = 25
@@ -284,7 +284,10 @@ def _make_cache_key(
 
 
 def _find_unpatched_output(
-    cache: MemoryCache, build: KustomizeBuild, files: Mapping[str, bytes], secret_names: SecretNames
+    cache: ContentCache,
+    build: KustomizeBuild,
+    files: Mapping[str, bytes],
+    secret_names: SecretNames,
 ) -> RenderResult | None:
     """Return the output of an earlier build that lacks only patches which select nothing."""
     if not (patches := build.deployer_patches):

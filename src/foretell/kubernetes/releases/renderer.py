@@ -178,7 +178,7 @@ async def _find_switches(
 ) -> set[ValuePath]:
     if not keys:
         return set()
-    return await context.tools.cache.get_or_create(
+    return await context.tools.derived.get_or_create(
         digest("switches", chart.info.content_digest, keys),
         partial(context.tools.isolation.run, read_switches, chart, keys),
     )
@@ -214,11 +214,13 @@ async def _parse_output(
 async def _parse_text(
     context: RenderContext, release: Release, chart: Chart, text: str
 ) -> RenderResult:
-    """Parse one render, once per plan. Most charts repeat it when the cluster's APIs change."""
-    # The plan's id covers the files in `chart.root`, where the parser looks for the templates.
-    key = digest("helm-objects", context.plan_id, text, encode((release, chart.name, chart.root)))
-    return await context.tools.plan_cache.get_or_create(
-        key, partial(context.tools.isolation.run, read_release_output, text, release, chart)
+    """Parse one render only once. Most charts repeat it when the cluster's APIs change."""
+    # The parser also reads the templates in `chart.root`, so the result is valid for one run.
+    key = digest("helm-objects", text, encode((release, chart.name, chart.root)))
+    return await context.tools.run_cache.get_or_create(
+        context.plan_id,
+        key,
+        partial(context.tools.isolation.run, read_release_output, text, release, chart),
     )
 
 
@@ -242,7 +244,8 @@ async def _find_ci_settings(context: RenderContext, release: Release, chart: Cha
 
     arguments = context.root, origin.path, chart.info.name
     commands = await context.shared_state.fetches.get_or_create(
-        digest("ci-keys", context.plan_id, repr(arguments)),
+        context.plan_id,
+        digest("ci-keys", repr(arguments)),
         lambda: context.tools.isolation.run(read_chart_commands, *arguments),
     )
     return find_ci_settings(commands, release)
@@ -354,7 +357,7 @@ async def _fetch_and_build_chart(context: RenderContext, release: Release) -> Ch
             cache=cache,
             pull=context.pull,
             isolation=context.tools.isolation,
-            results=context.tools.cache,
+            results=context.tools.run_cache,
             plan_id=context.plan_id,
             pulls_dependencies=release.pulls_dependencies,
         )

@@ -148,6 +148,7 @@ class SourceFetcher:
         allowed = self._authorize_chart(reference)
         chart = allowed.reference
         key = [repr(chart), chart.url.user, chart.url.password]  # `repr` omits the credentials
+        key += [repr(allowed.is_listed), repr(self.base)]  # they decide on this machine's ones
         name = f"{noun} from {chart.url.server}"
         pulled = await self._fetch_once(name, key, partial(self._pull, allowed))
         self._fetched.add(pulled.version)
@@ -196,7 +197,7 @@ class SourceFetcher:
     async def _fetch_once(
         self, name: str, key: Sequence[str], fetch: Callable[[], Awaitable[F]]
     ) -> F:
-        """Call `fetch` once per plan and `key`. `name` describes the remote in error messages.
+        """Call `fetch` once per run and `key`. `name` describes the remote in error messages.
 
         An AgentError is cached as its message, and raises NotRenderable for every caller. That
         includes an outage that outlasts the retries, but not VersionNotFound or MachineFailure.
@@ -209,7 +210,7 @@ class SourceFetcher:
                 return RenderProblem(describe_fetch_error(error, name), Reason.NOT_FETCHED)
 
         fetched = await self.shared_state.fetches.get_or_create(
-            digest("fetch", self.plan_id, key), try_fetch
+            self.plan_id, digest("fetch", key), try_fetch
         )
         if isinstance(fetched, RenderProblem):
             raise NotRenderable(fetched.message, fetched.reason)

@@ -88,7 +88,7 @@ class RenderContext(SourceFetcher):
             )
 
         output = await self.shared_state.renders.get_or_create(
-            self._make_cache_key(source), lambda: self._fetch_and_dispatch(source)
+            self.plan_id, self._make_cache_key(source), lambda: self._fetch_and_dispatch(source)
         )
         self._fetched.update(output.remotes)  # a nested source's remotes are also its parent's
         return output
@@ -96,13 +96,12 @@ class RenderContext(SourceFetcher):
     def _make_cache_key(self, source: SourceSpec) -> str:
         """Return the key of a render. Add any new field that changes a renderer's output.
 
-        `plan_id` covers `base` and `assumes_sources`, which are constant within a plan. `clusters`
-        and `crd_apis` reach a renderer only through `source` and `cluster_apis`.
+        `clusters` and `crd_apis` reach a renderer only through `source` and `cluster_apis`.
         `unresolved_variables` applies after the render.
         """
         inputs = (
-            self.plan_id,
             self.settings_key,
+            encode((self.base, self.assumes_sources, self.is_listed, self.own_chart)),
             encode((str(self.root), self.compare, source, self.cluster_apis)),
             self.assumed_values,
             self.finds_random_values,
@@ -157,7 +156,7 @@ class RenderContext(SourceFetcher):
 
     async def open_chart(self, name: str, path: Path) -> Chart:
         """Read a chart that already contains its dependencies, such as a pulled archive."""
-        info = await self.tools.cache.get_or_create(
+        info = await self.tools.derived.get_or_create(
             digest("chart-content", str(path)), lambda: self.tools.isolation.run(read_chart, path)
         )
         return Chart(name, path, None, info)

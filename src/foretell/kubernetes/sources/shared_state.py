@@ -12,7 +12,7 @@ from foretell.kubernetes.helm.render import HelmRunner
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.specs import SourceSpec
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import PlanCache, RunCache
 
 _MAX_CACHED_FETCHES = 10_000
 _MAX_CACHED_RENDERS = 2000
@@ -33,21 +33,29 @@ class SharedRenderState(Frozen):
     """State that lives as long as the agent, across clusters and plans.
 
     Attributes:
-        fetches: Checkouts, charts and downloads. They have their own cache so that new renders
-            can't evict a checkout. The plan's other revision would then resolve the branch again,
-            and might get another commit.
+        fetches: The checkouts, charts and downloads that sources refer to. They have their own
+            cache so that new renders can't evict a checkout. The plan's other revision would then
+            resolve the branch again, and might get another commit.
+        checkouts: Likewise, those of the targets themselves.
         tool_semaphore: Hold it while running an external tool, such as kustomize.
     """
 
     renderers: Sequence[_Renderer]
-    fetches: MemoryCache = field(default_factory=lambda: MemoryCache(_MAX_CACHED_FETCHES))
-    renders: MemoryCache = field(
-        default_factory=lambda: MemoryCache(_MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES)
-    )
+    fetches: RunCache
+    renders: RunCache
+    checkouts: PlanCache = field(default_factory=lambda: PlanCache(_MAX_CACHED_FETCHES))
     helm: HelmRunner = field(default_factory=HelmRunner)
     tool_semaphore: asyncio.Semaphore = field(
         default_factory=lambda: asyncio.Semaphore(os.cpu_count() or 1)
     )
+
+    @classmethod
+    def create(cls, renderers: Sequence[_Renderer], *, is_one_run: bool) -> "SharedRenderState":
+        return cls(
+            renderers,
+            fetches=RunCache(_MAX_CACHED_FETCHES, is_one_run=is_one_run),
+            renders=RunCache(_MAX_CACHED_RENDERS, _MAX_CACHED_RENDER_BYTES, is_one_run=is_one_run),
+        )
 
     def find_renderer(self, source: SourceSpec) -> _Renderer:
         """Return the renderer for this type of source."""

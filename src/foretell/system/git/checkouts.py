@@ -43,7 +43,7 @@ from foretell.system.git.merge import merge_commits
 from foretell.system.git.mirrors import Mirrors, make_directory_name
 from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.isolation.scratch import make_staging_dir
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED, Network
 from foretell.system.output import tail
 from foretell.system.tree import is_inside_any, publish_read_only, safe_join_tree
@@ -96,7 +96,7 @@ class Checkouts:
         self._mirrors = Mirrors(cache_root / "mirrors", env=env, network=network, limit=limit)
         self._checkouts_dir = cache_root / "trees"
         self._env = env
-        self._extractions = MemoryCache(max_bytes=0)  # only running ones: checkouts get pruned
+        self._extractions = ContentCache(max_bytes=0)  # only running ones: checkouts get pruned
         self._next_prune_at = 0.0
 
     @classmethod

@@ -34,7 +34,7 @@ from foretell.system.git.command import (
 )
 from foretell.system.git.local import LocalRepository
 from foretell.system.isolation.process import CompletedProcess
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import PlanCache
 from foretell.system.net.allowed_servers import Network
 from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import Url, UrlOrPath
@@ -55,7 +55,7 @@ class Mirrors:
         self._env = env
         self._network = network
         self._cache_limit = limit
-        self._refs_by_plan = MemoryCache(max_bytes=_MAX_CACHED_REF_BYTES)
+        self._refs_by_plan = PlanCache(max_bytes=_MAX_CACHED_REF_BYTES)
 
     def get_path(self, url: Url) -> Path:
         """Return the mirror's directory, which may not exist yet."""
@@ -65,8 +65,8 @@ class Mirrors:
         """Return the commit of each reference. Calls with the same `plan_id` share one result."""
         if not plan_id:
             return await self._list_refs(url)
-        key = f"{plan_id} {make_directory_name(url)}"
-        return await self._refs_by_plan.get_or_create(key, partial(self._list_refs, url))
+        key = make_directory_name(url)
+        return await self._refs_by_plan.get_or_create(plan_id, key, partial(self._list_refs, url))
 
     async def resolve_name(self, url: Url, revision: str, plan_id: str) -> str | None:
         """Return the commit for a revision that isn't a full id, or None if there is none."""

@@ -25,7 +25,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr
 from foretell.model.digest import digest
 from foretell.system.isolation.sandbox import Isolation
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.tree import safe_join
 from foretell.terraform.cloud.terraformignore import IGNORE_FILE, TerraformIgnore, read_ignore_file
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
@@ -63,7 +63,7 @@ class ArchiveCache:
 
     def __init__(self, isolation: Isolation) -> None:
         self._isolation = isolation
-        self._cache = MemoryCache(max_results=4)
+        self._cache = ContentCache(max_results=4)
 
     async def pack(self, tree: Path, path: str, working_directory: str) -> Archive:
         """Return the archive of a checkout, for a workspace with this working directory."""

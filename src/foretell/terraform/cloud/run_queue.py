@@ -20,7 +20,7 @@ from foretell.errors import AgentError
 from foretell.frozen import Frozen
 from foretell.model.plan import InvocationId
 from foretell.system.clock import Clock
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.terraform.cloud.client import Capacity, CloudClient
 
 MAX_PENDING: Final = 10
@@ -58,7 +58,7 @@ class RunQueue:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._capacity_cache = MemoryCache(max_results=64)
+        self._capacity_cache = ContentCache(max_results=64)
         self._last_capacity: dict[str, Capacity | None] = {}
         self._slots: dict[InvocationId, _Slot] = {}
 

@@ -87,7 +87,7 @@ async def make_environment(
 
 async def is_isolation_available(tools: AgentTools) -> bool:
     """Return whether this machine can confine Terraform. The answer is cached."""
-    return await tools.cache.get_or_create("terraform-isolation", can_isolate)
+    return await tools.facts.get_or_create("terraform-isolation", can_isolate)
 
 
 def find_checkout(context: DispatchContext, url: str) -> Path:
@@ -121,7 +121,7 @@ async def _find_cli(requested: str | None, stack: Stack, tools: AgentTools) -> T
 
     if executable == TOFU.name:  # download OpenTofu only if it was chosen by name
         executable = str(await tools.toolchain.find(TOFU))
-    return await tools.cache.get_or_create(
+    return await tools.facts.get_or_create(
         f"terraform-cli:{executable}", lambda: find_terraform(executable)
     )
 
@@ -148,7 +148,7 @@ async def _find_unit_tools(
     """Find the tools for a Terragrunt unit, which is a directory with a `terragrunt.hcl`."""
     find = partial(find_terragrunt, tools.toolchain)
     return UnitTools(
-        terragrunt=await tools.cache.get_or_create("terragrunt", find),
+        terragrunt=await tools.facts.get_or_create("terragrunt", find),
         terraform=cli.path,
         checkout=find_checkout(context, config.repository.url),
         is_confined=await is_isolation_available(tools),

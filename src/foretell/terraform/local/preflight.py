@@ -44,7 +44,7 @@ async def run_preflight_checks(
     checkout = find_checkout(context, config.repository.url)
     if checkout.is_absolute():  # otherwise, the user has no work tree of this repository
         list_files = partial(list_ignored, checkout)
-        ignored_files = await tools.cache.get_or_create(f"ignored-files:{checkout}", list_files)
+        ignored_files = await tools.derived.get_or_create(f"ignored-files:{checkout}", list_files)
 
     return await tools.isolation.run(
         _list_problems,

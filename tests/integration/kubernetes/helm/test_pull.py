@@ -27,7 +27,7 @@ from foretell.kubernetes.sources.config import make_config_reader
 from foretell.model.inputs.context import Checkout
 from foretell.model.plan import WorkspaceId
 from foretell.system.checkout_provider import CheckoutProvider
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import RunCache
 from foretell.system.net import download
 from foretell.system.net.allowed_servers import UNRESTRICTED, TlsFiles
 from foretell.system.settings import make_settings
@@ -55,7 +55,9 @@ async def tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
 
 
 def start_run(tools: AgentTools, **settings: Any) -> AgentTools:
-    return replace(tools, downloads=MemoryCache(), settings=replace(tools.settings, **settings))
+    return replace(
+        tools, downloads=RunCache(is_one_run=False), settings=replace(tools.settings, **settings)
+    )
 
 
 async def pull(tools: AgentTools, chart: ChartReference, base: Path | None = None) -> PulledChart:

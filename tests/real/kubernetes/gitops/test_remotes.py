@@ -22,7 +22,7 @@ from foretell.model.results.result import Done
 from foretell.planning.local import plan_locally
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.reasons import Reason
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.settings import make_settings
 from foretell.system.tree import WORKTREE
 from foretell.testing.agents import plan_until_done
@@ -95,7 +95,7 @@ def moving_repository(planner: Planner) -> Iterator[str]:
 async def test_both_sides_get_the_same_commit_of_a_remote_base(
     planner: Planner, moving_repository: str, remote: FakeRemote, query: str, cache_size: int
 ) -> None:
-    planner = replace(planner, tools=replace(planner.tools, cache=MemoryCache(cache_size)))
+    planner = replace(planner, tools=replace(planner.tools, cache=ContentCache(cache_size)))
     remote.pages["/a.yaml"] = manifest("Service", "a").encode()
     base, file = f"{moving_repository}//base", f"{remote.url}/a.yaml"
     done = await planner.kustomize(

@@ -28,7 +28,7 @@ from foretell.model.results.change import Action
 from foretell.model.results.result import Done, KindResult
 from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import CopyingIsolation
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.settings import make_settings
 from foretell.testing.agents import (
     AgentCase,
@@ -340,7 +340,7 @@ async def test_a_server_and_a_command_line_give_the_same_result(
     }
     charts.write("charts/web/templates/hash.yaml", HASH)
     checkout, variables = charts.commit(), {"password": {"env": "TOKEN"}}
-    local = replace(tools, settings=replace(tools.settings, trusted=True), cache=MemoryCache())
+    local = replace(tools, settings=replace(tools.settings, trusted=True), cache=ContentCache())
     results = [
         (await run_plan(agent_tools, checkout=checkout, config=config, variables=variables)).results
         for agent_tools in (tools, local)
@@ -607,7 +607,7 @@ async def test_a_chart_is_read_once_for_targets_with_different_values(
     for context in contexts:
         results = await plan_results(replace(trusted, isolation=isolation), context)
         assert results[0].has_changes
-        assert results == await plan_results(replace(trusted, cache=MemoryCache()), context)
+        assert results == await plan_results(replace(trusted, cache=ContentCache()), context)
 
     # Two charts at two revisions.
     assert isolation.calls["open_chart"] == isolation.calls["find_dependencies_to_pull"] == 4

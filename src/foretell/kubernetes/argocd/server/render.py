@@ -41,7 +41,7 @@ from foretell.kubernetes.argocd.server.temporary_application import (
 from foretell.kubernetes.argocd.server.tracking import restore_tracking
 from foretell.model.digest import digest
 from foretell.model.plan import InvocationId
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 
 RENDERS = Metric("foretell_argocd_renders", "Render requests, by type of Application", ["of"])
 _SEPARATOR = "\n---\n"
@@ -78,7 +78,7 @@ class _TemporaryRenders:
 class ServerRenderer:
     """Renders each query once, and deletes every temporary Application that it creates."""
 
-    def __init__(self, cache: MemoryCache) -> None:
+    def __init__(self, cache: ContentCache) -> None:
         self._cache = cache
         self._running_tasks: set[asyncio.Task[Any]] = set()
         self._temporary_renders: dict[InvocationId, _TemporaryRenders] = {}

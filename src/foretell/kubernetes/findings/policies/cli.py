@@ -34,7 +34,7 @@ from foretell.model.digest import digest
 from foretell.system.isolation import landlock
 from foretell.system.isolation.process import CompletedProcess, Limits, can_isolate_network, run
 from foretell.system.isolation.scratch import get_scratch_directory
-from foretell.system.memory_cache import MemoryCache
+from foretell.system.memory_cache import ContentCache
 from foretell.system.toolchain import KYVERNO, Toolchain
 from foretell.text.exact_json import dumps
 
@@ -92,7 +92,7 @@ class _Report(msgspec.Struct):
 
 
 async def run_kyverno(
-    batches: Sequence[KyvernoBatch], toolchain: Toolchain, cache: MemoryCache
+    batches: Sequence[KyvernoBatch], toolchain: Toolchain, cache: ContentCache
 ) -> KyvernoRun:
     """Evaluate the batches, and repeat each once after a crash. Equal batches share a result."""
     if not (can_isolate_network() or landlock.can_confine()):
@@ -113,7 +113,7 @@ async def run_kyverno(
     return KyvernoRun(reports)
 
 
-async def _find_tool(toolchain: Toolchain, cache: MemoryCache) -> Path:
+async def _find_tool(toolchain: Toolchain, cache: ContentCache) -> Path:
     """Return the installed CLI, or the pinned one if that's missing or lacks needed options."""
     tool = await toolchain.find(KYVERNO)
     if toolchain.get_pinned_version(tool):

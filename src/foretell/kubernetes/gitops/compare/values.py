@@ -49,7 +49,7 @@ async def add_values_diff(
 
     names = get_name_patterns(target.dispatch.compare)
     hmac_key = derive_key_with_id(tools.secret_key, "content")
-    result = await tools.cache.get_or_create(
+    result = await tools.derived.get_or_create(
         digest("helm-values", vars(values), asdict(names)),
         partial(tools.isolation.run, compare_masked_values, values, names, hmac_key),
     )

@@ -246,7 +246,7 @@ async def _read_specs(
     if not deployers:
         return {}
     tools = tree.context.tools
-    readings = await tools.cache.get_or_create(
+    readings = await tools.derived.get_or_create(
         digest("specs", _make_cache_key(deployers), _make_cache_key(tree.definitions.objects)),
         lambda: tools.isolation.run(read_deployers, deployers, tree.definitions.objects),
     )

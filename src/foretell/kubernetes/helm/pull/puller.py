@@ -90,7 +90,9 @@ async def pull_chart(
         root = await checkouts.planned.check_out(base)
         host = reference.url.host
         named = await tools.downloads.get_or_create(
-            f"sources {root} {host}", partial(tools.isolation.run, list_named_sources, root, host)
+            plan_id,
+            f"sources {root} {host}",
+            partial(tools.isolation.run, list_named_sources, root, host),
         )
         url = str(reference.url).rstrip("/")
         # For `oci://ghcr.io/acme/web`, a HelmRepository names only `oci://ghcr.io/acme`.
@@ -228,8 +230,9 @@ class _Puller(Frozen):
                     raise
                 return error.with_traceback(None)  # its frames may hold a large response
 
-        scoped_key = digest("pull", "" if is_local else self.plan_id, key)
-        result = await self.tools.downloads.get_or_create(scoped_key, try_create)
+        result = await self.tools.downloads.get_or_create(
+            self.plan_id, digest("pull", key), try_create
+        )
         if isinstance(result, AgentError):
             raise result
         return result
