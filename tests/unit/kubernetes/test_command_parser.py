@@ -166,8 +166,8 @@ def test_the_grammar_is_loaded_only_for_helm(tmp_path: Path, command: str) -> No
     (tmp_path / "Makefile").write_text(f"up:\n\t{command}")
     code = (
         "import pathlib, sys\n"
-        "from foretell.kubernetes.releases.ci_commands import read_chart_commands\n"
-        "read_chart_commands(pathlib.Path(sys.argv[1]), 'chart', 'web')\n"
+        "from foretell.kubernetes.releases.ci_commands import read_ci_commands\n"
+        "read_ci_commands(pathlib.Path(sys.argv[1])).select('chart', 'web')\n"
         "print('tree_sitter_bash' in sys.modules)"
     )
 

@@ -60,11 +60,34 @@ class ChartCommands(Frozen):
     file_names: frozenset[str]
 
 
-def read_chart_commands(root: Path, directory: str, chart_name: str) -> ChartCommands:
-    """Search the checkout `root` for the commands of the chart in `directory`."""
-    files = RepositoryFiles([root])
-    commands = list(_list_commands_for(files, directory, chart_name))
-    return ChartCommands(commands, frozenset(map(posixpath.basename, files.files)))
+class CiCommands(Frozen):
+    """All helm commands of a checkout, the directories of its charts, and its files' base names."""
+
+    commands: list[HelmCommand]
+    charts: frozenset[str]
+    file_names: frozenset[str]
+
+    @classmethod
+    def find(cls, files: RepositoryFiles) -> "CiCommands":
+        paths = [posixpath.split(path) for path in files.files]
+        charts = frozenset(directory for directory, name in paths if name == "Chart.yaml")
+        return cls(list(list_helm_commands(files)), charts, frozenset(name for _, name in paths))
+
+    def select(self, directory: str, chart_name: str) -> ChartCommands:
+        """Return a chart's commands, even possible tests: missing one could hide a change."""
+
+        def is_for_chart(command: HelmCommand) -> bool:
+            chart = join(command.chart)
+            if chart in self.charts:
+                return chart == join(directory)
+            return command.may_install(directory) or command.may_install(chart_name)
+
+        return ChartCommands(list(filter(is_for_chart, self.commands)), self.file_names)
+
+
+def read_ci_commands(root: Path) -> CiCommands:
+    """Search the checkout `root` for helm commands."""
+    return CiCommands.find(RepositoryFiles([root]))
 
 
 def find_ci_settings(chart: ChartCommands, release: Release) -> CiSettings:
@@ -140,7 +163,7 @@ def _omit_other_releases(
 def may_set_in_file(root: Path, directory: str, chart_name: str, key: tuple[str, ...]) -> bool:
     """Return whether a CI command passes a values file that has a key, or that isn't in git."""
     files = RepositoryFiles([root])
-    for command in _list_commands_for(files, directory, chart_name):
+    for command in CiCommands.find(files).select(directory, chart_name).commands:
         for pattern in command.options.get("--values", ()):
             # The command can run in any directory, so compare only file names.
             name = posixpath.basename(pattern)
@@ -157,20 +180,6 @@ def sets_value(text: str | bytes, key: tuple[str, ...]) -> bool:
         documents = load_documents(text, source="values")
         return any(get_field(document.value, *key) is not None for document in documents)
     return False
-
-
-def _list_commands_for(
-    files: RepositoryFiles, directory: str, chart_name: str
-) -> Iterator[HelmCommand]:
-    """Yield all commands for a chart, even possible tests: missing one could hide a change."""
-    for command in list_helm_commands(files):
-        chart = join(command.chart)
-        if join(chart, "Chart.yaml") in files.files:
-            is_for_chart = chart == join(directory)
-        else:
-            is_for_chart = command.may_install(directory) or command.may_install(chart_name)
-        if is_for_chart:
-            yield command
 
 
 def list_helm_commands(files: RepositoryFiles) -> Iterator[HelmCommand]:

@@ -31,7 +31,7 @@ from foretell.kubernetes.kustomize.renderer import run_build
 from foretell.kubernetes.releases.ci_commands import (
     CiSettings,
     find_ci_settings,
-    read_chart_commands,
+    read_ci_commands,
 )
 from foretell.kubernetes.releases.helm_inputs import build_chart, read_artifact, read_inputs
 from foretell.kubernetes.releases.objects import read_release_output
@@ -242,13 +242,12 @@ async def _find_ci_settings(context: RenderContext, release: Release, chart: Cha
     if not (release.is_installed_by_ci and context.base and isinstance(origin, GitPath)):
         return CiSettings()
 
-    arguments = context.root, origin.path, chart.info.name
-    commands = await context.shared_state.fetches.get_or_create(
+    commands = await context.tools.run_cache.get_or_create(
         context.plan_id,
-        digest("ci-keys", repr(arguments)),
-        lambda: context.tools.isolation.run(read_chart_commands, *arguments),
+        digest("ci-commands", str(context.root)),
+        partial(context.tools.isolation.run, read_ci_commands, context.root),
     )
-    return find_ci_settings(commands, release)
+    return find_ci_settings(commands.select(origin.path, chart.info.name), release)
 
 
 def _find_assumed_names(inputs: HelmInputs, settings: CiSettings) -> dict[str, str]:
