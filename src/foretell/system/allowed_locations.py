@@ -31,7 +31,7 @@ class AllowedLocations(Frozen):
         """Return whether `location` is one of the entries, or below one."""
         return self.entries is None or any(_is_within(location, entry) for entry in self.entries)
 
-    def make_checkouts(self, settings: AgentSettings) -> Checkouts:
+    def make_checkouts(self, settings: AgentSettings, *, is_one_run: bool = False) -> Checkouts:
         """Return a checkout cache for the listed directories and hosts, public or not."""
         hosts = [entry.host for entry in self.entries or () if isinstance(entry, Url)]
         directories = [entry for entry in self.entries or () if isinstance(entry, Path)]
@@ -40,6 +40,7 @@ class AllowedLocations(Frozen):
             roots=None if self.entries is None else directories,
             network=Network.from_settings(settings, *hosts),
             limit=CacheLimit.from_settings(settings),
+            is_one_run=is_one_run,
         )
 
 

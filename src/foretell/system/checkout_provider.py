@@ -74,11 +74,11 @@ class CheckoutProvider:
     Methods raise AgentRejected if access isn't allowed, AgentUnavailable if a remote is down.
     """
 
-    def __init__(self, settings: AgentSettings) -> None:
+    def __init__(self, settings: AgentSettings, *, is_one_run: bool = False) -> None:
         self.cache_limit = CacheLimit.from_settings(settings)
         self.planned = PlannedCheckouts(settings)
         self._allow_list = AllowedLocations.from_settings(settings, settings.chart_roots)
-        self._checkouts = self._allow_list.make_checkouts(settings)
+        self._checkouts = self._allow_list.make_checkouts(settings, is_one_run=is_one_run)
         self._search_roots = (Path("/"),) if settings.trusted else settings.chart_roots
 
     async def find(

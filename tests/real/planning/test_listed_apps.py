@@ -1,5 +1,7 @@
 """`discovery.apps` gives exact plans, never hides a change, and can be edited by a pull request."""
 
+import asyncio
+import itertools
 from collections.abc import Awaitable, Callable
 
 import pytest
@@ -7,6 +9,8 @@ import pytest
 from foretell.kubernetes.sources.objects import RenderResult
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import SourceSpec
+from foretell.system.git.mirrors import Mirrors
+from foretell.text.urls import Url
 from tests.support.everyday.lists import (
     freeze,
     list_changes,
@@ -17,7 +21,8 @@ from tests.support.everyday.lists import (
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
-from tests.support.git import Files
+from tests.support.forges.git_server import serve_git
+from tests.support.git import Files, commit_files
 
 WEB, SCALED = write_deployment(), write_deployment(replicas=5)
 PROD = {"k8s/prod/web.yaml": WEB}
@@ -484,7 +489,7 @@ async def test_an_exclusion_does_not_hide_the_base_of_an_overlay(shop: Shop) -> 
     assert list_changes(run) == {"prod: modify Deployment/web"}
 
 
-# Cost
+# Shared renders
 
 
 async def test_each_listed_chart_is_rendered_once_for_all_paths_of_its_cluster(
@@ -513,3 +518,31 @@ async def test_each_listed_chart_is_rendered_once_for_all_paths_of_its_cluster(
 
     assert list_changes(run) == {f"prod: modify ConfigMap/{name}" for name in names}
     assert len(rendered) <= 4 * len(names), "each revision once as a target, and once as a peer"
+
+
+async def test_a_push_to_a_remote_base_during_the_command_invents_no_change(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    remote = shop.directory / "acme/base"
+    commit_files(remote, {"app/kustomization.yaml": "resources: [web.yaml]", "app/web.yaml": WEB})
+    list_refs, one_at_a_time, replicas = Mirrors._list_refs, asyncio.Lock(), itertools.count(10)
+
+    async def push_afterward(mirrors: Mirrors, url: Url) -> dict[str, str]:
+        async with one_at_a_time:
+            refs = await list_refs(mirrors, url)
+            commit_files(remote, {"app/web.yaml": write_deployment(replicas=next(replicas))})
+            return refs
+
+    monkeypatch.setattr(Mirrors, "_list_refs", push_afterward)
+    with serve_git(shop.directory) as host:
+        on_main = f"resources: ['{host}/acme/base//app?ref=main']\n"
+        files = {"k8s/a/kustomization.yaml": on_main, "k8s/b/kustomization.yaml": on_main}
+        paths = {"k8s/a": ["a"], "k8s/b": ["b"]}
+        edits = {
+            "k8s/a/kustomization.yaml": f"{on_main}# A comment.\n",
+            "k8s/b/kustomization.yaml": on_main.replace("ref=main", "ref=HEAD"),
+        }
+        shop.propose(files | write_inventory(paths, allowedSources=[f"{host}/acme/base"]), edits)
+        run = await shop.plan_on_laptop()
+
+    assert run.document["headline"].startswith("No changes")

@@ -85,7 +85,7 @@ class KubernetesAgent(Agent, Generic[C]):
         self.connection_keys = self.config_reader.connection_keys
         if self.unrecorded_keys is None and not self.connection_keys:
             self.unrecorded_keys = frozenset()  # it gets only placeholders, and no credential
-        self.checkouts = CheckoutProvider(tools.settings)
+        self.checkouts = CheckoutProvider(tools.settings, is_one_run=tools.is_one_run)
         self._diffs = PlanCache(max_bytes=_MAX_SHARED_DIFF_BYTES)
 
     @abstractmethod

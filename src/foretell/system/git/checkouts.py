@@ -78,6 +78,7 @@ class Checkouts:
         roots: On a server, the directories that must contain the git objects of a local
             repository. Revisions then can't be expressions like `main~1`. None lifts both
             restrictions, while an empty list allows no local repository.
+        is_one_run: All plans share one list of a remote's references, as they share their renders.
     """
 
     def __init__(
@@ -88,12 +89,15 @@ class Checkouts:
         roots: Sequence[Path] | None,
         network: Network,
         limit: CacheLimit = NO_CACHE_LIMIT,
+        is_one_run: bool = False,
     ) -> None:
         self._cache_limit = limit
         self._revision_pattern = _choose_revision_pattern(on_server=roots is not None)
         self._allowed_roots = roots
         self._cache_root = cache_root
-        self._mirrors = Mirrors(cache_root / "mirrors", env=env, network=network, limit=limit)
+        self._mirrors = Mirrors(
+            cache_root / "mirrors", env=env, network=network, limit=limit, is_one_run=is_one_run
+        )
         self._checkouts_dir = cache_root / "trees"
         self._env = env
         self._extractions = ContentCache(max_bytes=0)  # only running ones: checkouts get pruned

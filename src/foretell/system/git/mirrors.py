@@ -34,7 +34,7 @@ from foretell.system.git.command import (
 )
 from foretell.system.git.local import LocalRepository
 from foretell.system.isolation.process import CompletedProcess
-from foretell.system.memory_cache import PlanCache
+from foretell.system.memory_cache import RunCache
 from foretell.system.net.allowed_servers import Network
 from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import Url, UrlOrPath
@@ -49,24 +49,30 @@ class Mirrors:
     """The mirrors in `directory`. Methods raise AgentUnavailable if a retry may help."""
 
     def __init__(
-        self, directory: Path, *, env: Mapping[str, str], network: Network, limit: CacheLimit
+        self,
+        directory: Path,
+        *,
+        env: Mapping[str, str],
+        network: Network,
+        limit: CacheLimit,
+        is_one_run: bool,
     ) -> None:
         self.directory = directory
         self._env = env
         self._network = network
         self._cache_limit = limit
-        self._refs_by_plan = PlanCache(max_bytes=_MAX_CACHED_REF_BYTES)
+        self._refs = RunCache(max_bytes=_MAX_CACHED_REF_BYTES, is_one_run=is_one_run)
 
     def get_path(self, url: Url) -> Path:
         """Return the mirror's directory, which may not exist yet."""
         return self.directory / f"{make_directory_name(url)}.git"
 
     async def get_refs(self, url: Url, plan_id: str) -> dict[str, str]:
-        """Return the commit of each reference. Calls with the same `plan_id` share one result."""
+        """Return the commit of each reference. Calls with a `plan_id` share one result per run."""
         if not plan_id:
             return await self._list_refs(url)
         key = make_directory_name(url)
-        return await self._refs_by_plan.get_or_create(plan_id, key, partial(self._list_refs, url))
+        return await self._refs.get_or_create(plan_id, key, partial(self._list_refs, url))
 
     async def resolve_name(self, url: Url, revision: str, plan_id: str) -> str | None:
         """Return the commit for a revision that isn't a full id, or None if there is none."""
