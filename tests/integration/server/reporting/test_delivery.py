@@ -48,6 +48,20 @@ async def run_jobs(server: SteppedServer) -> None:
         await server.run_job()
 
 
+async def run_plan_command(server: SteppedServer, sha: str) -> int:
+    """Run `foretell plan` for a commit of the pull request, and return its exit code."""
+    options = f"-w team -d web --tag v2 --repo acme/shop --sha {sha} --pr 7 --token {server.token}"
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setattr("foretell.cli.plan.remote.OUTAGE_TIMEOUT_SECONDS", 3)
+        async with serve_locally(server.app) as address:
+            arguments = ["plan", "--server", address, *options.split()]
+            command = asyncio.create_task(asyncio.to_thread(run, arguments))
+            while not command.done():
+                await server.run_job()
+                await asyncio.sleep(0.01)
+    return command.result()
+
+
 def find_comment_url(server: SteppedServer) -> str:
     (comment,) = server.github.list_comments(REPOSITORY, 7)
     return f"https://github.com/acme/shop/pull/7#issuecomment-{comment.id}"
@@ -204,15 +218,17 @@ async def test_the_command_waits_for_it(
     if is_denied:
         await server.put_policy([("v2", ("web", "production"))])
 
-    options = f"-w team -d web --tag v2 --repo acme/shop --sha {SHA} --pr 7 --token {server.token}"
-    with pytest.MonkeyPatch.context() as monkeypatch:
-        monkeypatch.setattr("foretell.cli.plan.remote.OUTAGE_TIMEOUT_SECONDS", 3)
-        async with serve_locally(server.app) as address:
-            arguments = ["plan", "--server", address, *options.split()]
-            command = asyncio.create_task(asyncio.to_thread(run, arguments))
-            while not command.done():
-                await server.run_job()
-                await asyncio.sleep(0.01)
-
-    assert command.result() == code
+    assert await run_plan_command(server, SHA) == code
     assert text in capsys.readouterr().err
+
+
+async def test_the_command_fails_for_a_replaced_merge_commit(
+    server: SteppedServer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    replaced, current = "d" * 40, "e" * 40
+    for merge in (replaced, current):
+        server.github.merge(REPOSITORY, 7, merge)
+
+    assert await run_plan_command(server, replaced) == 1
+    assert "`github.event.pull_request.head.sha`" in capsys.readouterr().err
+    assert await run_plan_command(server, current) == 0
