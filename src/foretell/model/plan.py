@@ -84,8 +84,8 @@ class CommitRef:
 class WebhookContext:
     """Details for reporting a plan on GitHub. The server sets them; a client can't.
 
-    A plan from the API has only the first six attributes. `server/steps/pull_request/` sets the
-    others for plans that a webhook starts.
+    `server/steps/pull_request/` sets `pull_request_key` and the attributes listed after it, for
+    plans that a webhook starts. A plan from the API has only the others.
 
     Attributes:
         other_deployment_count: The number of other deployments that use the repository. None if
@@ -94,7 +94,8 @@ class WebhookContext:
             `server/plans/other_versions.py`.
         is_replaced_merge: That other commit is a merge commit of the head that GitHub has replaced.
             None if its parents can't be read.
-        verified_revisions: The version's commits, once they're known not to be another one.
+        verified_revisions: The version's commits, once GitHub has shown that they're the head
+            or its merge commit.
         confirmed_head: The pull request's head when GitHub confirmed the commit, for this plan or
             for one that it repeats. See `server/plans/superseding.py`.
         is_confirmed: Whether GitHub has confirmed the commit since this plan was requested.
@@ -167,7 +168,7 @@ class PlanRequest:
 
     @property
     def is_unconfirmed(self) -> bool:
-        """Whether GitHub can tell if its commit is the pull request's head, but hasn't said so."""
+        """Whether it needs GitHub's confirmation that it's for the head, and has none."""
         if self.github is None or self.github.pr_number is None or self.is_from_webhook:
             return False
         return self.webhook.other_deployment_count is not None and not self.webhook.is_confirmed
