@@ -135,7 +135,7 @@ class PlanRunner(Frozen):
     ) -> FinishedPlan:
         """Plan every target of one deployment."""
         prepared = await self.prepare(workspace_slug, request, inputs)
-        await self.introduce_peers([prepared])
+        await self.announce_targets([prepared])
         return await self.run_prepared(prepared, policies, on_progress)
 
     async def prepare(
@@ -159,10 +159,10 @@ class PlanRunner(Frozen):
             return PreparedPlan(workspace_slug, inputs, failed_plan)
         return PreparedPlan(workspace_slug, inputs, plan, targets)
 
-    async def introduce_peers(
+    async def announce_targets(
         self, plans: Sequence[PreparedPlan], unselected: Sequence[PlanInputs] = ()
     ) -> None:
-        """Give each agent that sets `has_peers` the inputs of all its targets, before any runs.
+        """Give each agent with `needs_all_targets` the inputs of its targets, before any runs.
 
         A Terraform stack can depend on a stack of another deployment, for example.
 
@@ -172,15 +172,15 @@ class PlanRunner(Frozen):
         """
         contexts = [context for plan in plans for context in plan.list_contexts()]
         agents = map(self.agents.find, {context.agent.type for context in contexts})
-        agents_with_peers = [agent for agent in agents if agent and agent.has_peers]
-        if not agents_with_peers:
+        interested = [agent for agent in agents if agent and agent.needs_all_targets]
+        if not interested:
             return
 
         prepare = partial(self.prepare, plans[0].workspace_slug, plans[0].plan.request)
         for unselected_plan in await asyncio.gather(*map(prepare, unselected)):
             contexts += unselected_plan.list_contexts()
-        for agent in agents_with_peers:
-            agent.set_peers([context for context in contexts if context.agent.type == agent.type])
+        for agent in interested:
+            agent.set_targets([context for context in contexts if context.agent.type == agent.type])
 
     async def run_prepared(
         self,

@@ -72,8 +72,8 @@ class PlanInputs:
             by resource identifier.
         amendments: Corrections of findings from the target branch's history, by `Target.key`.
         cluster_peers: The other listed paths in the cluster of each resource, by its identifier.
-        searches_policies: Only search for admission policies: see `planning/peer_policies.py`.
-        policy_peers: The deployments in which that search has found some, by `Target.key`.
+        searches_policies: Only search for admission policies: see `planning/other_policies.py`.
+        enforcing_deployments: The deployments in which that search has found some, by `Target.key`.
         shown_files: The changed files that some target shows: see `planning/unseen_edits.py`.
         to_destroy: The `Target.key` of each removed stack to destroy: see `planning/destroy.py`.
     """
@@ -93,7 +93,7 @@ class PlanInputs:
     amendments: Mapping[tuple[str, str], tuple[Amendment, ...]] = field(default_factory=dict)
     cluster_peers: Mapping[str, tuple[ClusterPeer, ...]] = field(default_factory=dict)
     searches_policies: bool = False
-    policy_peers: Mapping[tuple[str, str], tuple[str, ...]] = field(default_factory=dict)
+    enforcing_deployments: Mapping[tuple[str, str], tuple[str, ...]] = field(default_factory=dict)
     shown_files: tuple[str, ...] = ()
     to_destroy: frozenset[tuple[str, str]] = frozenset()
 

@@ -14,7 +14,7 @@ After `planner.py` has planned the known targets, these run in order:
 
     unseen_edits.py     accepts the edits that another target shows
     reverts.py          unblocks the revert of a change that the cluster has refused
-    peer_policies.py    notes the admission policies that other deployments may enforce
+    other_policies.py   notes the admission policies that other deployments may enforce
     guessed_targets.py  removes the targets that discovery guessed wrongly
     coverage.py         finds the changed files that no target reads
     fallback/           renders those files on assumptions

@@ -35,7 +35,7 @@ from foretell.planning.options import (
     LocalPlanOptions,
     PlanObserver,
 )
-from foretell.planning.peer_policies import note_peer_policies
+from foretell.planning.other_policies import note_other_policies
 from foretell.planning.planner import Planner
 from foretell.planning.reports import flag_unseen_files, list_targets
 from foretell.planning.reverts import exempt_reverts
@@ -68,7 +68,7 @@ async def plan_commit(
     ) as runner:
         await runner.sweep(change.agents_to_sweep)
         planner = Planner(runner, change.workspace, request, policies, progress=observer.progress)
-        first_round = await planner.plan(selected, peers=others)
+        first_round = await planner.plan(selected, unselected=others)
         report = await conclude_commit(change, planner, first_round, is_whole=not others)
         if runner.validator:
             await _warn_about_rules(runner.validator, policies, observer.log)
@@ -97,7 +97,7 @@ async def conclude_commit(
 
     change, reports = await accept_shown_edits(change, planner, first_round)
     reports = [await exempt_reverts(change, planner, report) for report in reports]
-    reports = await note_peer_policies(change, planner, reports)
+    reports = await note_other_policies(change, planner, reports)
 
     # Remove wrongly guessed targets before `compute_coverage`, or their files would count as read.
     reports = remove_unused_defaults(change, reports)

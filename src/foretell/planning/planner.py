@@ -48,14 +48,14 @@ class Planner:
         return self.runner.isolation
 
     async def plan(
-        self, all_inputs: Sequence[PlanInputs], peers: Sequence[PlanInputs] = ()
+        self, all_inputs: Sequence[PlanInputs], unselected: Sequence[PlanInputs] = ()
     ) -> list[PlanReport]:
         """Plan deployments concurrently, and return their reports in the same order.
 
-        `peers` are other deployments. They aren't planned, but Terraform stacks may depend on them.
+        The `unselected` deployments aren't planned, but Terraform stacks may depend on them.
         """
         prepared = await asyncio.gather(*map(self.prepare, all_inputs))
-        await self.runner.introduce_peers(prepared, peers)
+        await self.runner.announce_targets(prepared, unselected)
         for plan in prepared:
             requested = (one for one in plan.targets if one.target.key in plan.inputs.to_destroy)
             self.to_destroy.update(run.id for target in requested for run in target.invocations)

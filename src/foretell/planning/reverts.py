@@ -85,8 +85,8 @@ async def exempt_reverts(change: PlannedChange, planner: Planner, report: PlanRe
         return report
 
     amendments = _list_amendments(report.targets, replacements)
-    _, peers = change.select_deployments(report.deployment_slug)
-    (amended,) = await planner.plan([replace(inputs, amendments=amendments)], peers)
+    _, others = change.select_deployments(report.deployment_slug)
+    (amended,) = await planner.plan([replace(inputs, amendments=amendments)], others)
     has_crashed = any(rollup.has_crashed for rollup in amended.targets)
     if has_crashed or amended.status is PlanStatus.FAILED:
         return report  # the findings still block

@@ -71,7 +71,7 @@ class Agent(ABC):
     `detects_drift` implies this."""
     shares_renders: bool = False
     """Whether targets with the same config reuse cached work. One worker then plans them."""
-    has_peers: bool = False
+    needs_all_targets: bool = False
     """Whether one target's plan can depend on another's, even in another deployment."""
 
     request_keys: frozenset[str] = frozenset()
@@ -151,8 +151,8 @@ class Agent(ABC):
         """
         return None
 
-    def set_peers(self, contexts: Sequence[DispatchContext]) -> None:  # noqa: B027 (optional)
-        """Receive the contexts of all its targets before a local plan, if `has_peers` is set."""
+    def set_targets(self, contexts: Sequence[DispatchContext]) -> None:  # noqa: B027 (optional)
+        """Receive the contexts of its targets before a local plan, with `needs_all_targets`."""
 
     def reads_live_state(self, config: JsonObject) -> bool:
         """Return whether the agent queries the target for its state when no version is recorded.

@@ -151,7 +151,7 @@ class InvocationBuilder:
                 amendments=inputs.amendments.get(pair.target.key, ()),
                 cluster_peers=inputs.cluster_peers.get(pair.target.resource.identifier, ()),
                 searches_policies=inputs.searches_policies,
-                policy_peers=inputs.policy_peers.get(pair.target.key, ()),
+                enforcing_deployments=inputs.enforcing_deployments.get(pair.target.key, ()),
                 shown_files=inputs.shown_files,
             ),
             target_branch=inputs.target_branch,

@@ -158,7 +158,7 @@ class SourceAgent(KubernetesAgent[C]):
         if sources is None:
             return UNAFFECTED
         contexts = opened.map(lambda side: side.context)
-        if dispatch.hints.searches_policies:  # `planning/peer_policies.py` needs no diff
+        if dispatch.hints.searches_policies:  # `planning/other_policies.py` needs no diff
             pairs, _ = await walk_sources(sources, contexts, finder, dispatch)
             return replace(UNAFFECTED, enforces_policies=pairs.enforces_policies)
         (pairs, context), peer_diagnostics = await self._walk(sources, contexts, finder, dispatch)

@@ -34,8 +34,8 @@ class RoundHints:
         amendments: Replacements that the engine applies to the agent's findings.
         cluster_peers: The paths whose objects the checks look up too.
         searches_policies: Only `Evidence.enforces_policies` is needed.
-        policy_peers: The slugs of other deployments that may enforce admission policies in the
-            same cluster.
+        enforcing_deployments: The slugs of other deployments that may enforce admission policies
+            in the same cluster.
         shown_files: The changed files that an earlier round has seen an effect of, on any target.
     """
 
@@ -43,7 +43,7 @@ class RoundHints:
     amendments: tuple[Amendment, ...] = ()
     cluster_peers: tuple[ClusterPeer, ...] = ()
     searches_policies: bool = False
-    policy_peers: tuple[str, ...] = ()
+    enforcing_deployments: tuple[str, ...] = ()
     shown_files: tuple[str, ...] = ()
 
 

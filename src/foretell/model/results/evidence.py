@@ -163,7 +163,7 @@ class Evidence:
     """The page of the run in another system, such as HCP Terraform. The web UI links to it, so the
     planned files must not control it."""
     enforces_policies: bool = False
-    """For `planning/peer_policies.py`: a source seems to have an enforced admission policy."""
+    """For `planning/other_policies.py`: a source seems to have an enforced admission policy."""
 
     def __post_init__(self) -> None:
         if self.notes:

@@ -341,20 +341,20 @@ class Destinations:
         if len(names) == 1:
             return [quote_name(names[0])]
 
-        peers = self._find_peers(targets)
+        comparable = self._find_comparable(targets)
         environments: dict[str, str] = {}  # by destination
         for environment in dict.fromkeys(rollup.target.environment_name for rollup in targets):
-            members = self._by_environment[environment] & peers
+            members = self._by_environment[environment] & comparable
             # The name of an environment adds nothing if it has one destination, or all of them.
             is_whole = members <= set(names) - environments.keys()
-            if not (is_whole and 1 < len(members) < len(peers)):
+            if not (is_whole and 1 < len(members) < len(comparable)):
                 continue
             # In `clusters/fleet/{staging,production}`, the environment `fleet` is only a directory.
             if is_production(environment) or not any(map(is_production, members)):
                 environments |= dict.fromkeys(members, environment)
         return list(dict.fromkeys(quote_name(environments.get(name, name)) for name in names))
 
-    def _find_peers(self, targets: Sequence[TargetRollup]) -> set[str]:
+    def _find_comparable(self, targets: Sequence[TargetRollup]) -> set[str]:
         """Return all destinations of the same type as these targets: stacks, clusters or both."""
         if all(map(is_stack, targets)):
             return self._stack_destinations

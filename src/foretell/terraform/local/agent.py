@@ -1,7 +1,7 @@
 """The `terraform` agent: plan stacks with a local `terraform` or `tofu`.
 
 The engine calls `plan` once for each target. If it compares two revisions of a repository, it first
-passes all targets to `set_peers`. These *peers* share one `StackSchedule`, which plans each stack
+passes all targets to `set_targets`. They share one `StackSchedule`, which plans each stack
 after the stacks whose outputs it reads. Any other target is planned on its own.
 
 Invariant: Terraform runs code of the pull request, so in a pipeline that comments, it can't read
@@ -98,7 +98,7 @@ class TerraformAgent(Agent):
 
     type = "terraform"
     timeout = timedelta(minutes=30)
-    has_peers = True
+    needs_all_targets = True
     detects_drift = True
     config_reader = CONFIG
     source_keys = ("repository",)
@@ -114,14 +114,16 @@ class TerraformAgent(Agent):
         self._providers = ProviderCache(cache / "terraform" / "providers")
         self.runner = StackRunner(tools, self._plans, self._providers)
         self._slots = PlanSlots()
-        self._peers: Sequence[DispatchContext] = ()
-        # All peers map to the same task, which creates their shared schedule.
+        self._targets: Sequence[DispatchContext] = ()
+        # All targets map to the same task, which creates their shared schedule.
         self._schedules: dict[InvocationId, asyncio.Task[StackSchedule]] = {}
         self._phases: dict[InvocationId, PhaseTimer] = {}
 
-    def set_peers(self, contexts: Sequence[DispatchContext]) -> None:
+    def set_targets(self, contexts: Sequence[DispatchContext]) -> None:
         """Remember the stacks among which `plan` looks for upstreams."""
-        self._peers = [context for context in contexts if context.mode is ComparisonMode.REVISIONS]
+        self._targets = [
+            context for context in contexts if context.mode is ComparisonMode.REVISIONS
+        ]
 
     def find_config_errors(self, config: JsonObject, *, partial: bool) -> Sequence[FieldError]:
         """Return the errors in `config`; see `docs/reference/agents.md`."""
@@ -193,7 +195,7 @@ class TerraformAgent(Agent):
         target = TargetStack(context)
         try:
             with limit_attempts(context.attempt, is_local=self._tools.settings.is_local):
-                if all(peer.invocation_id != context.invocation_id for peer in self._peers):
+                if all(other.invocation_id != context.invocation_id for other in self._targets):
                     return await self._plan_standalone(context), target
 
                 schedule = await self._get_schedule(context)
@@ -220,10 +222,10 @@ class TerraformAgent(Agent):
         return StackOutcome(run, (_SERVER_NOTE,) if reads_state else ())
 
     async def _get_schedule(self, context: DispatchContext) -> StackSchedule:
-        """Return the peers' schedule. The first caller creates it; a failure is retried."""
+        """Return the targets' schedule. The first caller creates it; a failure is retried."""
 
         async def create() -> StackSchedule:
-            stacks = await read_stacks(self._peers, self._tools)
+            stacks = await read_stacks(self._targets, self._tools)
             plans_all = await self._plans_all(context)
             return StackSchedule(
                 stacks, self._tools, self._start_run, self._list_state, plans_all=plans_all
@@ -232,8 +234,8 @@ class TerraformAgent(Agent):
         task = self._schedules.get(context.invocation_id)
         if task is None or (task.done() and task.exception()):
             task = asyncio.create_task(create())
-            self._schedules |= {peer.invocation_id: task for peer in self._peers}
-        return await asyncio.shield(task)  # canceling one peer must not cancel it for the others
+            self._schedules |= {other.invocation_id: task for other in self._targets}
+        return await asyncio.shield(task)  # canceling one target must not cancel it for the others
 
     async def _plans_all(self, context: DispatchContext) -> bool:
         """Return whether to plan unaffected stacks too: on request, or if nothing changed."""

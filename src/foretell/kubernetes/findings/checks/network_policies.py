@@ -46,8 +46,8 @@ def find_blocked_dns(state: ClusterState) -> Iterator[RawFinding]:
 
 def _may_allow_dns(rule: KubeObject) -> bool:
     # The DNS server is in another namespace, which a `podSelector` alone can't reach.
-    peers = get_maps(rule, "to")
-    if peers and all(peer.keys() <= {"podSelector"} for peer in peers):
+    destinations = get_maps(rule, "to")
+    if destinations and all(destination.keys() <= {"podSelector"} for destination in destinations):
         return False
 
     ports = get_maps(rule, "ports")

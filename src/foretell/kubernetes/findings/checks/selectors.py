@@ -248,15 +248,15 @@ def _list_lost_matches(
     aren't lost if another of its rules, or a changed policy in its namespace, selects them.
     """
     namespace = subject.identity.namespace
-    peers = (
-        peer
-        for peer in cluster.head.list_kind(subject.identity.group_kind)
-        if peer == subject or (cluster.is_changed(peer) and peer.identity.namespace == namespace)
+    candidates = (
+        other
+        for other in cluster.head.list_kind(subject.identity.group_kind)
+        if other == subject or (cluster.is_changed(other) and other.identity.namespace == namespace)
     )
     selected = set[ClusterObject]()
-    for peer in peers:
-        for path in find_by_pointer(peer.value, field.pointer):
-            selector = get_at(peer.value, path)
+    for other in candidates:
+        for path in find_by_pointer(other.value, field.pointer):
+            selector = get_at(other.value, path)
             if isinstance(selector, dict):
                 selected.update(cluster.head.select(namespace, selector, field.selected_kinds))
 

@@ -53,9 +53,9 @@ def list_caveats(
         if is_tolerant or not _is_enforced(refusal):
             yield "The tool that deploys it may still apply it"
 
-    peer = next((old.resource for old in base_refusals if old.is_like(refusal)), None)
-    if peer and peer != candidate.old:
-        yield compose("The current {} has this problem too", peer)
+    similar = next((old.resource for old in base_refusals if old.is_like(refusal)), None)
+    if similar and similar != candidate.old:
+        yield compose("The current {} has this problem too", similar)
     if is_cluster_newer and problem.reason in (UNKNOWN_FIELD, "unsupported value"):
         yield "Your cluster is newer, and may accept it"
     if _needs_feature_gate(refusal):

@@ -57,7 +57,7 @@ from foretell.kubernetes.objects.identity import (
 from foretell.text.nested import find_strings, get_map
 
 _NAMESPACE_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?")
-_MAX_PEERS = 5
+_MAX_SIMILAR = 5
 """How many current objects of a refused object's kind the baseline includes."""
 _COUNTED = (CLAIM, SERVICE, ("", "ConfigMap"), ("", "Secret"))
 """The kinds that quotas commonly count, besides pods."""
@@ -144,9 +144,9 @@ def match_baseline_errors(
 
 
 def _list_baseline(cluster: Transition, result: DryRunResult) -> list[ClusterObject]:
-    """Return the current version of each refused object, and some peers of the same kind.
+    """Return the current version of each refused object, and some others of the same kind.
 
-    If a deployed peer has the same problem, the real cluster probably allows it.
+    If a deployed one has the same problem, the real cluster probably allows it.
     """
     objects = []
     for candidate, failure, _ in match_results(cluster, result):
@@ -155,9 +155,9 @@ def _list_baseline(cluster: Transition, result: DryRunResult) -> list[ClusterObj
         if candidate.old:
             objects.append(candidate.old)
         identity = candidate.new.identity
-        peers = cluster.base.list_kind(identity.group_kind)
-        peers.sort(key=lambda peer: peer.identity.namespace != identity.namespace)  # nearest first
-        objects += peers[:_MAX_PEERS]
+        similar = cluster.base.list_kind(identity.group_kind)
+        similar.sort(key=lambda old: old.identity.namespace != identity.namespace)  # nearest first
+        objects += similar[:_MAX_SIMILAR]
     return [old for old in dict.fromkeys(objects) if not is_encrypted(old)]
 
 

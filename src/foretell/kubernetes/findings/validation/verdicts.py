@@ -267,8 +267,8 @@ class _ResultReader:
             return _Verdict(skip_reason=None if is_flux_or_argo else NO_SCHEMA)
 
         api_version = new.value["apiVersion"]
-        peers = self.cluster.base.list_kind(new.identity.group_kind)
-        is_in_use = any(peer.value["apiVersion"] == api_version for peer in peers)
+        deployed = self.cluster.base.list_kind(new.identity.group_kind)
+        is_in_use = any(old.value["apiVersion"] == api_version for old in deployed)
         server = f"kube-apiserver {self.result.version}"
         versions_differ = self._version_skew is not _Skew.NONE_KNOWN
         if missing_api is MissingApi.PRERELEASE or is_in_use or versions_differ:

@@ -406,7 +406,9 @@ async def _add_findings(
         lacks_related_sources = cluster in pairs.skipped_related_sources
         kube_version = target.config.kube_version if cluster == OWN_CLUSTER else None
         unrendered = pairs.unrendered_policies.get(cluster, NO_UNRENDERED_POLICIES)
-        peers = (f"the deployment `{slug}`" for slug in target.dispatch.hints.policy_peers)
+        others = (
+            f"the deployment `{slug}`" for slug in target.dispatch.hints.enforcing_deployments
+        )
         cluster_input = ClusterInput(
             compared,
             target.dispatch.compare,
@@ -419,7 +421,7 @@ async def _add_findings(
             placeholders=target.placeholders,
             rendered_deployers=fully_rendered,
             argo_objects=argo_objects,
-            unrendered_policies=replace(unrendered, sources=[*unrendered.sources, *peers]),
+            unrendered_policies=replace(unrendered, sources=[*unrendered.sources, *others]),
             managed_namespaces=find_managed_namespaces(pairs, cluster, compared),
         )
         review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)

@@ -77,8 +77,10 @@ def name_cluster(application: ApplicationObjects, configured: Sequence[ClusterCo
         if entry.environment and not {entry.name, _normalize(entry.server)}.isdisjoint(
             destinations
         ):
-            peers = {other.server for other in configured if other.environment == entry.environment}
-            return entry.name if len(peers) > 1 else ""
+            servers = {
+                other.server for other in configured if other.environment == entry.environment
+            }
+            return entry.name if len(servers) > 1 else ""
     return ""
 
 

@@ -1,12 +1,12 @@
 """Don't rate an update as routine if another deployment may bring policies to its cluster.
 
 An agent evaluates only the admission policies of its own deployment. But without a Flux or Argo CD
-root above both, these are two deployments, and the first is a *peer* of the second:
+root above both, these are two deployments:
 
     policies/overlays/prod    has a ClusterPolicy, and isn't affected
     web/overlays/prod         gets a new image
 
-Only a peer's agent can list its files, so the peers are planned again to search them for policies.
+Only a deployment's agent can list its files, so the others are planned again to find policies.
 That happens only if it can change the risk, and if some file seems to have a policy.
 """
 
@@ -30,10 +30,10 @@ _SOURCE_AGENTS = {"helm", "helmfile", "jsonnet", "kustomize", "manifests"}
 _POLICY_HINT = re.compile(rb"kyverno[.-]|constraints\.gatekeeper\.sh")
 
 
-async def note_peer_policies(
+async def note_other_policies(
     change: PlannedChange, planner: Planner, reports: Sequence[PlanReport]
 ) -> list[PlanReport]:
-    """Return the reports, with `policy-not-evaluated` on each update that a peer may refuse."""
+    """Return the reports, with `policy-not-evaluated` on each update that a policy may refuse."""
     rated = remove_unused_defaults(change, reports)
     affected = select_affected(rollup for report in rated for rollup in report.targets)
     if len(reports) < 2 or not is_routine_update(affected):
@@ -43,44 +43,44 @@ async def note_peer_policies(
     changed = [
         report for report in supported if any(rollup.has_changes for rollup in report.targets)
     ]
-    peers = [
-        replace(change.get_inputs(peer.deployment_slug), searches_policies=True)
-        for peer in supported
-        if any(_match_clusters(report, [peer]) for report in changed)
+    to_search = [
+        replace(change.get_inputs(other.deployment_slug), searches_policies=True)
+        for other in supported
+        if any(_match_clusters(report, [other]) for report in changed)
     ]
-    if not peers or not await planner.isolation.run(_mentions_policies, change.changes.head):
+    if not to_search or not await planner.isolation.run(_mentions_policies, change.changes.head):
         return list(reports)
 
-    searched = await planner.for_internal_use().only_affected().plan(peers)
+    searched = await planner.for_internal_use().only_affected().plan(to_search)
     enforcing = [
-        replace(peer, targets=tuple(filter(_may_enforce, peer.targets))) for peer in searched
+        replace(other, targets=tuple(filter(_may_enforce, other.targets))) for other in searched
     ]
 
     # The agent writes the note, so that rules and the configured severity apply to it.
     by_slug = {report.deployment_slug: report for report in reports}
     for report in changed:
-        if policy_peers := _match_clusters(report, enforcing):
-            inputs = replace(change.get_inputs(report.deployment_slug), policy_peers=policy_peers)
+        if slugs := _match_clusters(report, enforcing):
+            inputs = replace(change.get_inputs(report.deployment_slug), enforcing_deployments=slugs)
             (by_slug[report.deployment_slug],) = await planner.plan([inputs])
     return list(by_slug.values())
 
 
 def _match_clusters(
-    report: PlanReport, peers: Sequence[PlanReport]
+    report: PlanReport, candidates: Sequence[PlanReport]
 ) -> dict[tuple[str, str], tuple[str, ...]]:
-    """Map the `Target.key` of each changed cluster to the slugs of the peers that may share it."""
+    """Map the `Target.key` of each changed cluster to the candidates that may share it."""
     # An application has no agent of its own: the agent of its cluster plans it.
     changed = (rollup.target for rollup in report.targets if rollup.has_changes)
     cluster_ids = {target.parent_id or target.id for target in changed}
-    others = [peer for peer in peers if peer.deployment_slug != report.deployment_slug]
+    others = [other for other in candidates if other.deployment_slug != report.deployment_slug]
 
     matches = {}
     for rollup in report.targets:
         target = rollup.target
         if target.id not in cluster_ids or _is_in_listed_cluster(rollup):
             continue
-        sharing = (peer for peer in others if _may_share_cluster(rollup, peer.targets))
-        if slugs := tuple(sorted(peer.deployment_slug for peer in sharing)):
+        sharing = (other for other in others if _may_share_cluster(rollup, other.targets))
+        if slugs := tuple(sorted(other.deployment_slug for other in sharing)):
             matches[target.environment_name, target.resource_identifier] = slugs
     return matches
 
