@@ -25,7 +25,7 @@ from foretell.inventory.load import DiscoveredItems
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.inventory.template import render_in_process
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD
-from foretell.model.inputs.hints import ClusterPeer
+from foretell.model.inputs.hints import ClusterMember, ListedPath
 from foretell.model.inputs.inventory import Guesses
 from foretell.text.nested import get_map
 
@@ -108,7 +108,7 @@ def describe_targets(
 
 def describe_peers(
     targets: Sequence[DiscoveredTarget], settings: DiscoveryModel
-) -> dict[str, tuple[ClusterPeer, ...]]:
+) -> dict[str, ClusterMember]:
     """Return for each listed target, by identifier, the other paths and releases of its cluster."""
     clusters: dict[str, dict[str, list[DiscoveredTarget]]] = {}
     for target in targets:
@@ -116,17 +116,17 @@ def describe_peers(
             members = clusters.setdefault(target.cluster, {})
             members.setdefault(target.identifier, []).append(target)
 
-    peers_by_identifier = {}
+    by_identifier = {}
     for members in clusters.values():
         if len(members) > 1:
-            peers = {key: _describe_peer(versions, settings) for key, versions in members.items()}
-            for identifier, own in peers.items():
-                others = (peer for peer in peers.values() if peer is not own)
-                peers_by_identifier[identifier] = tuple(others)
-    return peers_by_identifier
+            paths = tuple(_describe_path(versions, settings) for versions in members.values())
+            for index, identifier in enumerate(members):
+                peers = paths[:index] + paths[index + 1 :]
+                by_identifier[identifier] = ClusterMember(paths[index], peers)
+    return by_identifier
 
 
-def _describe_peer(versions: Sequence[DiscoveredTarget], settings: DiscoveryModel) -> ClusterPeer:
+def _describe_path(versions: Sequence[DiscoveredTarget], settings: DiscoveryModel) -> ListedPath:
     """Describe a target, given its version in each revision that has it."""
     target = max(versions, key=lambda version: version.revision)
     if target.tool is Tool.HELM:  # so that every peer has the settings for Flux and Argo CD
@@ -136,7 +136,7 @@ def _describe_peer(versions: Sequence[DiscoveredTarget], settings: DiscoveryMode
     config = render_in_process(agent["config"], {"resource": _describe_resource(target)})
     revisions = {version.revision for version in versions}
     path = target.path or "."
-    return ClusterPeer(
+    return ListedPath(
         f"{path} ({target.release})" if target.release else path,
         str(agent["type"]),
         config,

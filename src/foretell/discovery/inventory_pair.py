@@ -23,7 +23,7 @@ from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RepositoryFiles
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inputs.context import Checkout
-from foretell.model.inputs.hints import ClusterPeer
+from foretell.model.inputs.hints import ClusterMember
 from foretell.model.inputs.inventory import Deployment, Inventory, Policy, Resource
 from foretell.prose import compose
 from foretell.system.reads import Changes
@@ -55,7 +55,7 @@ class RevisionInventories(Frozen):
     newcomers: frozenset[str] = frozenset()
     is_discovered: bool = False
     guessed_defaults: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    cluster_peers: Mapping[str, tuple[ClusterPeer, ...]] = field(default_factory=dict)
+    cluster_peers: Mapping[str, ClusterMember] = field(default_factory=dict)
     list_review: ListReview = ListReview()
     original: "RevisionInventories | None" = None
 

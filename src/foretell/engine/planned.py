@@ -18,7 +18,7 @@ from foretell.model.inputs.context import (
     TargetBranch,
     TargetIdentity,
 )
-from foretell.model.inputs.hints import ClusterPeer
+from foretell.model.inputs.hints import ClusterMember
 from foretell.model.inputs.inventory import Deployment, Environment, Inventory
 from foretell.model.inputs.target import Target
 from foretell.model.invocation import Status
@@ -91,7 +91,7 @@ class PlanInputs:
     target_branch: TargetBranch | None = None
     assumptions: Mapping[str, Assumption] = field(default_factory=dict)
     amendments: Mapping[tuple[str, str], tuple[Amendment, ...]] = field(default_factory=dict)
-    cluster_peers: Mapping[str, tuple[ClusterPeer, ...]] = field(default_factory=dict)
+    cluster_peers: Mapping[str, ClusterMember] = field(default_factory=dict)
     searches_policies: bool = False
     enforcing_deployments: Mapping[tuple[str, str], tuple[str, ...]] = field(default_factory=dict)
     shown_files: tuple[str, ...] = ()

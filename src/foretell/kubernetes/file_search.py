@@ -67,6 +67,11 @@ def _select_by_name(paths: frozenset[str], endings: tuple[str, ...]) -> frozense
     return frozenset(path for path in paths if path.endswith(endings))
 
 
+def split_words(text: str) -> list[bytes]:
+    """Return the words of a text."""
+    return text.encode(errors="replace").translate(ONLY_WORDS).split()
+
+
 def join_words(text: bytes) -> bytes:
     """Return the distinct words of a text, each with a space before and after it."""
     return pad_word(b" ".join(set(text.translate(ONLY_WORDS).split())))

@@ -23,11 +23,11 @@ from typing import TypeVar
 
 from foretell.frozen import Frozen, NoRepr, get_fields, has_fields
 from foretell.kubernetes.file_search import (
-    ONLY_WORDS,
     Extractor,
     SearchableCheckout,
     join_words,
     pad_word,
+    split_words,
 )
 from foretell.model.digest import digest
 from foretell.system.ids import new_id
@@ -187,8 +187,7 @@ class TokenIndex:
 
     def mentions(self, *names: str) -> bool:
         """Return whether each word of `names` occurs somewhere: `web` and `db` for `web-db`."""
-        words = " ".join(names).encode(errors="replace").translate(ONLY_WORDS).split()
-        return all(map(self._has_word, words))
+        return all(map(self._has_word, split_words(" ".join(names))))
 
     def _find_word(self, word: bytes) -> bool:
         is_in_settings = pad_word(word) in self._words_of_settings

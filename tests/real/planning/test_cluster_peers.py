@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from foretell.kubernetes.findings.collect import collect_findings
 from foretell.kubernetes.gitops.render import render_source
 from foretell.kubernetes.helmfile.build import build_helmfile
 from foretell.reasons import Reason
@@ -286,26 +287,100 @@ async def test_a_helmfile_is_evaluated_once_as_a_target_and_as_a_peer(
     assert build.call_count == 4  # two helmfiles at two revisions
 
 
-async def test_an_affected_source_is_rendered_only_in_the_walk_with_peers(
-    shop: Shop, monkeypatch
-) -> None:
+def write_workloads(count: int, **container: Any) -> dict[str, str]:
+    """Return a path for each of some Deployments, which share a namespace."""
+    text = write_deployment(**container)
+    return {f"k8s/p{n}/web.yaml": text.replace("web", f"web{n}") for n in range(count)}
+
+
+async def test_a_cluster_is_walked_once_for_all_its_paths(shop: Shop, monkeypatch) -> None:
     render = AsyncMock(wraps=render_source)
     monkeypatch.setattr("foretell.kubernetes.gitops.walk.loop.render_source", render)
+    files = write_workloads(6) | write_inventory({"k8s/*": ["prod"]})
 
-    run = await shop.plan(FILES | write_inventory(TOGETHER), DELETION)
+    run = await shop.plan(files, write_workloads(6, args=["--verbose"]))
+
+    assert len(list_changes(run)) == 6
+    assert render.call_count == 6 * 4  # each revision once in the cluster, and once as a target
+
+
+async def test_the_checks_get_no_changed_peer_that_no_lookup_matches(
+    shop: Shop, monkeypatch
+) -> None:
+    collect = AsyncMock(wraps=collect_findings)
+    monkeypatch.setattr("foretell.kubernetes.gitops.compare.comparer.collect_findings", collect)
+    files = write_workloads(4) | write_inventory({"k8s/*": ["prod"]})
+
+    await shop.plan(files, write_workloads(4, args=["--verbose"]))
+
+    related = [call.args[0].related_objects for call in collect.call_args_list]
+    assert related == [[], [], [], []]
+
+
+async def test_a_changed_peer_shows_that_a_removed_api_is_served(shop: Shop) -> None:
+    def write_job(namespace: str, schedule: str) -> str:
+        spec = {"schedule": schedule}
+        return write_manifest("batch/v1beta1", "CronJob", namespace, namespace, spec=spec)
+
+    files = {"k8s/a/other.yaml": OTHER, "k8s/b/job.yaml": write_job("old", "@daily")}
+    edits = {
+        "k8s/a/job.yaml": write_job("fresh", "@daily"),
+        "k8s/b/job.yaml": write_job("old", "@hourly"),
+    }
+    run = await shop.plan(files | write_inventory(TOGETHER), edits)
+
+    assert [(f["check"], f["severity"]) for f in run.findings] == [("removed-api", "note")]
+
+
+async def test_a_chart_gets_the_apis_of_another_path(shop: Shop) -> None:
+    spec = {
+        "group": "a.example",
+        "names": {"kind": "Pet"},
+        "versions": [{"name": "v1", "served": True, "schema": {"openAPIV3Schema": {}}}],
+    }
+    crd = write_manifest("apiextensions.k8s.io/v1", "CustomResourceDefinition", "pets", spec=spec)
+    template = '{{ if .Capabilities.APIVersions.Has "a.example/v1" }}\n%s\n{{ end }}'
+    files = lay_out("helm", "k8s/a", {"a.yaml": template % SETTINGS}) | {"k8s/b/crd.yaml": crd}
+    edits = {"k8s/a/templates/a.yaml": template % SETTINGS.replace("red", "blue")}
+
+    run = await shop.plan(files | write_inventory(TOGETHER), edits)
+
+    assert list_changes(run) == {"prod: modify ConfigMap/settings"}
+
+
+async def test_an_edited_entry_finds_the_peers_that_its_own_render_needs(shop: Shop) -> None:
+    def list_paths(name: str) -> dict[str, str]:
+        entry = {"environments": ["prod/west"], "values": {"name": name}}
+        return write_inventory({"k8s/a": ["prod/west"], "k8s/b": entry})
+
+    template = SETTINGS.replace("settings", "{{ .Values.name }}")
+    files = {"k8s/a/web.yaml": READER} | lay_out("helm", "k8s/b", {"a.yaml": template})
+
+    assert list_breakages(await shop.plan(files | list_paths("settings"), list_paths("options")))
+
+
+async def test_a_finding_masks_the_secret_of_a_changed_peer_that_no_lookup_matches(
+    shop: Shop,
+) -> None:
+    canary = "q8zt1vnr4klwx"
+    secret = write_manifest("v1", "Secret", "db", "data", stringData={"a": canary, "b": "old"})
+    files = FILES | {"k8s/a/web.yaml": READER.replace("web", f"web-{canary}")}
+    files |= {"k8s/c/secret.yaml": secret} | write_inventory({"k8s/*": ["prod"]})
+
+    run = await shop.plan(files, {**DELETION, "k8s/c/secret.yaml": secret.replace("old", "new")})
 
     assert list_breakages(run)
-    assert render.call_count == 3  # both revisions of the target, and its peer
+    assert canary not in run.text
 
 
 async def test_a_target_is_walked_to_its_end_if_its_peers_exceed_a_limit(
     shop: Shop, monkeypatch
 ) -> None:
-    async def exceed_limit(own: Any, peers: Any, *, contexts: Any, **_: Any) -> None:
+    async def exceed_limit(roots: Any, contexts: Any, *_: Any, **__: Any) -> None:
         while True:  # until it raises
-            await contexts.head.render(own.head[0].spec.sources[0])
+            await contexts.head.render(roots.head[-1].spec.sources[0])
 
-    monkeypatch.setattr("foretell.kubernetes.gitops.agent.walk_with_peers", exceed_limit)
+    monkeypatch.setattr("foretell.kubernetes.gitops.peers.walk_sources", exceed_limit)
     spec = {"source": {"repoURL": URL, "path": "web"}, "destination": {"name": "in-cluster"}}
     files = {
         "k8s/a/other.yaml": OTHER,

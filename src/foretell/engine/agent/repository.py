@@ -11,6 +11,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import InvalidRequest
 from foretell.frozen import asdict, replace
 from foretell.model.inputs.context import Checkout, DispatchContext, Revisions, Side
+from foretell.model.inputs.hints import ListedPath
 from foretell.model.inputs.inventory import Deployment, RepositorySettings
 from foretell.model.inputs.secret_reference import reject_secret_references
 from foretell.model.plan import JsonObject
@@ -84,11 +85,15 @@ def restrict_context(
         checks=(*context.compare.checks, *trusted.checks),  # the last entry for a check wins
         mask_names=(*trusted.mask_names, *context.compare.mask_names),
     )
-    peers = tuple(
-        replace(peer, config=_with_workspace_urls(peer.config, _URL_KEYS, settings))
-        for peer in context.hints.cluster_peers
+
+    def restrict(path: ListedPath) -> ListedPath:
+        return replace(path, config=_with_workspace_urls(path.config, _URL_KEYS, settings))
+
+    hints = replace(
+        context.hints,
+        listed_as=context.hints.listed_as and restrict(context.hints.listed_as),
+        cluster_peers=tuple(map(restrict, context.hints.cluster_peers)),
     )
-    hints = replace(context.hints, cluster_peers=peers)
     return replace(context, current=current, proposed=proposed, compare=compare, hints=hints)
 
 

@@ -133,6 +133,7 @@ class InvocationBuilder:
         if inputs.base_checkout and inputs.checkout:
             revisions = Revisions(inputs.base_checkout, inputs.checkout)
 
+        member = inputs.cluster_peers.get(pair.target.resource.identifier)
         return DispatchContext(
             invocation_id=invocation.id,
             plan_id=self._plan.id,
@@ -149,7 +150,8 @@ class InvocationBuilder:
             record_diagnostics=record_diagnostics,
             hints=RoundHints(
                 amendments=inputs.amendments.get(pair.target.key, ()),
-                cluster_peers=inputs.cluster_peers.get(pair.target.resource.identifier, ()),
+                listed_as=member.listed_as if member else None,
+                cluster_peers=member.peers if member else (),
                 searches_policies=inputs.searches_policies,
                 enforcing_deployments=inputs.enforcing_deployments.get(pair.target.key, ()),
                 shown_files=inputs.shown_files,

@@ -75,8 +75,10 @@ class ConfiguredSides(Sides[ConfiguredSide[C]]):
 
     def digest(self) -> str:
         """Return a cache key for all of an agent's inputs, except for the target's identity."""
+        hints = self.dispatch.hints
         shared_dispatch = replace(
             self.dispatch,
+            hints=replace(hints, cluster_peers=()),  # hundreds of them are slow to encode
             current=None,
             proposed=None,
             attempt=0,
@@ -84,7 +86,7 @@ class ConfiguredSides(Sides[ConfiguredSide[C]]):
             invocation_id=InvocationId(""),
         )
         sides = [_list_inputs(side) if side else None for side in (self.base, self.head)]
-        return digest("inputs", encode([shared_dispatch, sides]))
+        return digest("inputs", hints.cluster_key, encode([shared_dispatch, sides]))
 
 
 def _list_inputs(side: ConfiguredSide[C]) -> list[object]:

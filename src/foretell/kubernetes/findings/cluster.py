@@ -143,6 +143,7 @@ class ClusterInput(Frozen):
     Attributes:
         related_objects: Unchanged objects from outside the compared applications.
         related_values: The Helm values and Flux variables behind those objects, for masking.
+        secrets: Further values to mask.
         restarted_by_peers: The related workloads whose pod template another target changes.
         has_render_problems: A relevant directory or chart wasn't rendered, so an object that
             seems to be missing may exist.
@@ -161,6 +162,7 @@ class ClusterInput(Frozen):
     settings: CompareSettings = COMPARE_ALL
     related_objects: NoRepr[Sequence[KubeObject]] = ()
     related_values: NoRepr[Sequence[Mapping[str, object]]] = ()
+    secrets: NoRepr[frozenset[str]] = frozenset()
     restarted_by_peers: Collection[Identity] = ()
     has_render_problems: bool = False
     lacks_related_sources: bool = False

@@ -15,6 +15,7 @@ functions for that, which `lookups.py` defines.
 from collections.abc import Iterator, Sequence
 
 from foretell.kubernetes.findings.checks.references import list_undefined_namespaces
+from foretell.kubernetes.findings.checks.refusals import uses_removed_api
 from foretell.kubernetes.findings.cluster import (
     NO_MANAGED_NAMESPACES,
     ClusterObject,
@@ -84,6 +85,9 @@ def list_lookup_keys(
 
         resource = new or base.objects[identity]
         keys.update(_list_other_definitions(resource))
+        if new and uses_removed_api(new) and not (old and uses_removed_api(old)):
+            # Another object with this API suggests that the cluster still serves it.
+            keys.add(LookupKey(names=(new.value["apiVersion"], identity.kind)))
         if validates:
             if is_image_update(old, new, head):
                 keys.update(_list_image_update_keys(resource))

@@ -104,7 +104,7 @@ class Transition:
     @cached_property
     def secrets(self) -> Secrets:
         """The values that no finding may show."""
-        values = set(self._find_secrets_in_related_values())
+        values = {*self.input.secrets, *self._find_secrets_in_related_values()}
         for application in self.input.applications:
             values.update(application.unmasked.secrets)
 

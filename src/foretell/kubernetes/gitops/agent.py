@@ -11,7 +11,7 @@ import asyncio
 from abc import abstractmethod
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import cached_property
 from typing import TypeVar
 
 from pydantic import BaseModel
@@ -48,7 +48,7 @@ from foretell.kubernetes.gitops.installs import list_installs, render_installs
 from foretell.kubernetes.gitops.name_references import align_references
 from foretell.kubernetes.gitops.origins import add_origins
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render, SourcePair, SourcePairs
-from foretell.kubernetes.gitops.peers import OpenPeer, needs_peers, walk_with_peers
+from foretell.kubernetes.gitops.peers import ClusterWalker, OpenPath, needs_peers
 from foretell.kubernetes.gitops.walk.loop import Walk, walk_sources, walk_unless_affected
 from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.kubernetes.renderers import list_renderers
@@ -59,21 +59,20 @@ from foretell.kubernetes.sources.shared_state import SharedRenderState
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.inputs.context import Checkout, ComparisonMode, DispatchContext, Revisions
-from foretell.model.inputs.hints import ClusterPeer
+from foretell.model.inputs.hints import ListedPath
 from foretell.model.results.baseline import ComparedRevisions
 from foretell.model.results.result import Done
 from foretell.model.sides import Sides
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.git.versions import GitSource
-from foretell.system.memory_cache import ContentCache, PlanCache
+from foretell.system.memory_cache import ContentCache, RunCache
 from foretell.system.reads import compare_directories
 from foretell.system.tree import is_empty_directory, safe_join
 
 C = TypeVar("C", bound=BaseModel)
 _MAX_FINDERS = 4
 """A worker plans only a few commits at a time."""
-_MAX_CACHED_PEERS = 2_000
 _PEERS_NOT_CHECKED = Diagnostic(
     Reason.NOT_CHECKED,
     "the cluster's paths are too large to check together, so the checks saw only this one",
@@ -107,7 +106,7 @@ class SourceAgent(KubernetesAgent[C]):
         super().__init__(tools)
         self.shared = SharedRenderState.create(list_renderers(), is_one_run=tools.is_one_run)
         self._finders = ContentCache(_MAX_FINDERS)
-        self._peers = PlanCache(_MAX_CACHED_PEERS)
+        self._clusters = RunCache(is_one_run=tools.is_one_run)
 
     @cached_property
     def _peer_agents(self) -> Registry:
@@ -159,9 +158,9 @@ class SourceAgent(KubernetesAgent[C]):
             return UNAFFECTED
         contexts = opened.map(lambda side: side.context)
         if dispatch.hints.searches_policies:  # `planning/other_policies.py` needs no diff
-            pairs, _ = await walk_sources(sources, contexts, finder, dispatch)
-            return replace(UNAFFECTED, enforces_policies=pairs.enforces_policies)
-        (pairs, context), peer_diagnostics = await self._walk(sources, contexts, finder, dispatch)
+            walk = await walk_sources(sources, contexts, finder, dispatch)
+            return replace(UNAFFECTED, enforces_policies=walk.pairs.enforces_policies)
+        (pairs, context, _), peer_diagnostics = await self._walk(sides, sources, contexts, finder)
         if dispatch.mode is ComparisonMode.VERSIONS:
             _raise_error_of_root(pairs.root, sides)
         is_live = False
@@ -209,15 +208,16 @@ class SourceAgent(KubernetesAgent[C]):
 
     async def _walk(
         self,
+        sides: ConfiguredSides[C],
         sources: Sides[Sequence[ObjectSource]],
         contexts: Sides[RenderContext],
         finder: InputFinder | None,
-        dispatch: DispatchContext,
     ) -> tuple[Walk, list[Diagnostic]]:
         """Walk the target's sources, with the cluster's other paths if the change may affect it.
 
         The checks need those paths, and a deployer may read one of their objects.
         """
+        dispatch = sides.dispatch
         if finder is None or not dispatch.hints.cluster_peers:
             return await walk_sources(sources, contexts, finder, dispatch), []
 
@@ -226,49 +226,49 @@ class SourceAgent(KubernetesAgent[C]):
             return own, []
 
         diagnostics = []
-        if peers := await self._open_peers(dispatch, finder):
-            try:
-                return await walk_with_peers(
-                    sources, peers, contexts=contexts, finder=finder, dispatch=dispatch
-                ), []
-            except AgentRejected:  # together, they exceed a limit
-                diagnostics.append(_PEERS_NOT_CHECKED)
+        if paths := await self._open_cluster(dispatch, finder):
+            walker = ClusterWalker(paths, contexts, finder, dispatch, self._clusters)
+            # An unaffected target gets here only because of its Flux or Argo CD objects.
+            may_share = own is None and _is_as_listed(sides)
+            if walk := await walker.walk(sources, may_share=may_share):
+                return walk, []
+            diagnostics.append(_PEERS_NOT_CHECKED)
+        return own or await walk_sources(sources, contexts, finder, dispatch), diagnostics
 
-        if own is None:
-            contexts = contexts.map(RenderContext.reset_limit)  # the peers may have used it up
-            own = await walk_sources(sources, contexts, finder, dispatch)
-        return own, diagnostics
+    async def _open_cluster(self, dispatch: DispatchContext, finder: InputFinder) -> list[OpenPath]:
+        """Return the listed paths of the target's cluster. A broken one reports its own error."""
 
-    async def _open_peers(self, dispatch: DispatchContext, finder: InputFinder) -> list[OpenPeer]:
-        """Return the other listed paths of the cluster. A broken one reports its own error."""
-        peers = []
-        for peer in dispatch.hints.cluster_peers:
-            key = digest("peer", encode(peer), dispatch.has_mandatory_rules)
-            agent = self._peer_agents.find(peer.agent_type)
-            assert isinstance(agent, SourceAgent), "discovery only uses the built-in agents"
-            with suppress(AgentRejected):
-                open_peer = partial(agent.open_as_peer, peer, dispatch, finder)
-                peers.append(await self._peers.get_or_create(dispatch.plan_id, key, open_peer))
-        return peers
+        async def open_paths() -> list[OpenPath]:
+            opened = []
+            for path in dispatch.hints.cluster_paths:
+                agent = self._peer_agents.find(path.agent_type)
+                assert isinstance(agent, SourceAgent), "discovery only uses the built-in agents"
+                with suppress(AgentRejected):
+                    opened.append(await agent.open_listed_path(path, dispatch, finder))
+            return opened
 
-    async def open_as_peer(
-        self, peer: ClusterPeer, dispatch: DispatchContext, finder: InputFinder
-    ) -> OpenPeer:
-        """List the sources of a path of this agent's type, for the plan of another target."""
+        settings = encode((dispatch.revisions, dispatch.compare, dispatch.has_mandatory_rules))
+        key = digest("paths", dispatch.hints.cluster_key, settings)
+        return await self._clusters.get_or_create(dispatch.plan_id, key, open_paths)
+
+    async def open_listed_path(
+        self, path: ListedPath, dispatch: DispatchContext, finder: InputFinder
+    ) -> OpenPath:
+        """List the sources of a path of this agent's type, for any target of its cluster."""
         revisions = dispatch.revisions
         assert revisions is not None, "there is a finder"
-        side = replace(dispatch.side, agent_config=peer.config, request_config={})
+        side = replace(dispatch.side, agent_config=path.config, request_config={})
         dispatch = replace(
             dispatch,
-            current=replace(side, checkout=revisions.base) if peer.is_in_base else None,
-            proposed=replace(side, checkout=revisions.head) if peer.is_in_head else None,
+            current=replace(side, checkout=revisions.base) if path.is_in_base else None,
+            proposed=replace(side, checkout=revisions.head) if path.is_in_head else None,
             plans_all=True,  # or an untouched helmfile would list no sources
         )
         sides = await self._configure_sides(dispatch)
         opened = await self._open_sides(sides)
         sources = await self.list_sources(sides, opened, finder)
         assert sources is not None, "nothing is skipped with `plans_all`"
-        return OpenPeer(peer.path, opened.head_or_base.context.config, sources)
+        return OpenPath(path.path, opened.head_or_base.context.config, sources)
 
     async def _compare_without_left_out(
         self,
@@ -386,6 +386,16 @@ class SourceAgent(KubernetesAgent[C]):
             base=dispatch.base,
             is_listed=dispatch.is_listed,
         )
+
+
+def _is_as_listed(sides: ConfiguredSides[C]) -> bool:
+    """Return whether a target has one config, in the same revisions as its peers assume."""
+    listed = sides.dispatch.hints.listed_as
+    if listed is None:
+        return False
+    configs = {encode(side.config.model_dump()) for side in sides}
+    revisions = sides.base is not None, sides.head is not None
+    return len(configs) == 1 and revisions == (listed.is_in_base, listed.is_in_head)
 
 
 def _is_created_since_merge_base(sides: ConfiguredSides[C], opened: Sides[OpenSide]) -> bool:

@@ -32,8 +32,8 @@ from foretell.prose import ObjectKey
 
 DeployerKey = tuple[str, ObjectKey | None]
 """The cluster of a deployer's objects, and the deployer, which is None for the root."""
-PEER_KIND = "Path"
-"""The kind of the deployer that stands for another listed path of the cluster: see `peers.py`."""
+PATH_KIND = "Path"
+"""The kind of the deployer that stands for a listed path of the cluster: see `peers.py`."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -91,9 +91,10 @@ class ObjectSource:
         return bool(self.deployer and self.deployer.text)
 
     @property
-    def is_of_peer(self) -> bool:
-        """Whether another listed path of the cluster deploys it."""
-        return any(deployer and deployer.kind == PEER_KIND for deployer in self.deployers)
+    def listed_path(self) -> str | None:
+        """The listed path that deploys it, or None if the root of the walk does."""
+        paths = (key.name for key in self.deployers if key and key.kind == PATH_KIND)
+        return next(paths, None)
 
     @property
     def helm_release(self) -> Release | None:
@@ -254,6 +255,20 @@ class SourcePair(Sides[Render]):
         return self.head_or_base.source
 
 
+class Peers(Frozen):
+    """The sources of the other listed paths in a target's cluster.
+
+    Attributes:
+        pairs: All of them, in which the target's diff looks for secrets to mask.
+        related: Those that the checks get, without the objects that the target has too.
+        secrets: The secrets in the rendered ones, which no finding may show.
+    """
+
+    pairs: Sequence[SourcePair] = ()
+    related: Sequence[SourcePair] = ()
+    secrets: NoRepr[frozenset[str]] = frozenset()
+
+
 @dataclass(frozen=True)
 class SourcePairs:
     """All sources of a target.
@@ -271,7 +286,6 @@ class SourcePairs:
             used, but that exceeded the limit.
         assumed_repositories: The GitRepositories that no file defines, and that the walk has
             guessed to be this repository.
-        peers: The sources of the cluster's other listed paths. Only the checks get their objects.
     """
 
     pairs: Sequence[SourcePair]
@@ -283,7 +297,7 @@ class SourcePairs:
     unrendered_policies: Mapping[str, UnrenderedPolicies] = field(default_factory=dict)
     skipped_related_sources: Mapping[str, int] = field(default_factory=dict)
     assumed_repositories: frozenset[str] = frozenset()
-    peers: Sequence[SourcePair] = ()
+    peers: Peers = field(default_factory=Peers)
 
     @property
     def root(self) -> SourcePair:

@@ -7,13 +7,16 @@ cluster refer to each other:
     k8s/web: [prod/west]       its pods read that ConfigMap: rendered once, for the checks
     k8s/batch: [prod/west]     unrelated: skipped
 
-So a target that may be affected walks its sources a second time, with each peer as a further root.
-The first walk therefore stops at the first affected source. The second renders only the peers that
-the change affects, that a check needs, or that define a variable or source for the target's Flux
-objects.
+So the cluster is walked once, with each path as a root. That renders only the paths that the change
+affects or that a check needs. Each affected target then walks its own sources, and takes its peers
+from the cluster's walk.
 
-The peers' objects go to the checks and to the search for secrets. The target's diff gets only those
-that its own change *carries along*:
+Two types of targets walk the cluster again, with their own sources in place of their path: those
+with Flux or Argo CD objects, which can read the objects of a peer, and those that differ from their
+path, for example because the pull request edits their entry.
+
+The search for secrets gets all peers, and the checks those that `peer_index.py` selects. The
+target's diff gets only the objects that its own change *carries along*:
 
 - An object that moves between the target and a peer. Both show it as modified, so that the rules of
   both evaluate it.
@@ -21,33 +24,41 @@ that its own change *carries along*:
 """
 
 from collections.abc import Iterable, Iterator, Sequence, Set
-from functools import partial
+from dataclasses import dataclass
+from functools import cached_property, partial
 from typing import NamedTuple
 
-from foretell.frozen import Frozen, replace
+from foretell.errors import AgentRejected
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.argocd.application_sets.clusters import may_use_clusters
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.pairs import (
-    PEER_KIND,
+    PATH_KIND,
     ObjectSource,
+    Peers,
     Render,
     SourcePair,
     SourcePairs,
     list_objects,
 )
+from foretell.kubernetes.gitops.peer_index import IndexedPair, collect_secrets, select_related
+from foretell.kubernetes.gitops.walk.cluster_facts import ClusterFacts
 from foretell.kubernetes.gitops.walk.loop import Walk, walk_sources
-from foretell.kubernetes.inputs import InputFinder
+from foretell.kubernetes.inputs import InputFinder, encode
 from foretell.kubernetes.sources.config import DirectoryConfig
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import DeploySpec
+from foretell.model.digest import digest
 from foretell.model.inputs.context import DispatchContext
 from foretell.model.sides import Sides
 from foretell.system.isolation.sandbox import Isolation
+from foretell.system.memory_cache import RunCache
 
 _ObjectKey = tuple[str, ...]
+_Sources = Sides[Sequence[ObjectSource]]
 _GITOPS_SETTINGS = ("repo_aliases", "branch", "allowed_sources", "clusters", "plugins", "follow")
 
 
@@ -56,12 +67,26 @@ class _Keys(NamedTuple):
     head: set[_ObjectKey]
 
 
-class OpenPeer(Frozen):
-    """A peer's config, and its sources in each revision that has it."""
+class OpenPath(Frozen):
+    """A listed path's config, and its sources in each revision that has it."""
 
     path: str
     config: DirectoryConfig
-    sources: Sides[Sequence[ObjectSource]]
+    sources: _Sources
+
+
+class _WalkedCluster(Frozen):
+    """The result of a walk that has listed paths below its root.
+
+    Attributes:
+        listed: The pairs of those paths.
+        secrets: See `Peers.secrets`.
+    """
+
+    pairs: SourcePairs
+    facts: ClusterFacts
+    listed: Sequence[IndexedPair]
+    secrets: NoRepr[frozenset[str]]
 
 
 def needs_peers(pairs: SourcePairs) -> bool:
@@ -72,67 +97,177 @@ def needs_peers(pairs: SourcePairs) -> bool:
     )
 
 
-async def walk_with_peers(
-    own: Sides[Sequence[ObjectSource]],
-    peers: Sequence[OpenPeer],
-    *,
-    contexts: Sides[RenderContext],
-    finder: InputFinder,
-    dispatch: DispatchContext,
-) -> Walk:
-    """Like `walk_sources`, but the result also has `SourcePairs.peers`."""
-    # Even if the target is new or removed, its peers have both revisions.
-    empty_root = ObjectSource(None, DeploySpec((), "default"), own.head_or_base[0].rules)
-    base_roots = list(own.base or [empty_root])
-    head_roots = list(own.head or [empty_root])
-    for peer in peers:
-        base_roots += _place_under(peer.path, peer.sources.base or ())
-        head_roots += _place_under(peer.path, peer.sources.head or ())
-    both_contexts = Sides(
-        contexts.base or replace(contexts.head_or_base, root=finder.changes.base),
-        contexts.head or replace(contexts.head_or_base, root=finder.changes.head),
-    )
+@dataclass(frozen=True)
+class ClusterWalker:
+    """Walks the sources of one target together with its peers.
 
-    follows_own = contexts.head_or_base.config.follow
-    if not follows_own:  # the `helm` agent has no settings for Flux and Argo CD objects
-        both_contexts = both_contexts.map(partial(_with_gitops_settings, peers[0].config))
-    roots = Sides[Sequence[ObjectSource]](base_roots, head_roots)
-    whole, context = await walk_sources(roots, both_contexts, finder, dispatch)
+    Attributes:
+        paths: The cluster's paths, including that of the target.
+        own_contexts: Those of the target's sides.
+    """
 
-    own_pairs = []
-    peer_pairs = []
-    for pair in whole.pairs:
-        if all(render.source.is_of_peer for render in pair):
-            peer_pairs.append(pair)
-        elif follows_own or pair is whole.root:
-            own_pairs.append(pair)
-    pairs = replace(whole, pairs=own_pairs)
+    paths: Sequence[OpenPath]
+    own_contexts: Sides[RenderContext]
+    finder: InputFinder
+    dispatch: DispatchContext
+    cache: RunCache
 
-    carried = _find_moved(own_pairs, peer_pairs)
-    if not carried:  # a target that exchanges objects is compared, even if it's new or removed
-        pairs = _omit_missing_side(pairs, own)
-    carried |= await _find_in_deleted_scopes(
-        _with_objects(pairs, peer_pairs, carried), peer_pairs, context.tools.isolation
-    )
+    async def walk(self, own: _Sources, *, may_share: bool) -> Walk | None:
+        """Like `walk_sources`, but with `SourcePairs.peers`. None if the cluster is too large.
 
-    # If both define an object, the checks get the target's version.
-    own_keys = _collect_keys(own_pairs).head
-    peer_keys = _collect_keys(peer_pairs)
-    remaining = (peer_keys.base | peer_keys.head) - carried - own_keys
-    others = [_select_objects(pair, remaining) for pair in peer_pairs]
-    return Walk(replace(_with_objects(pairs, peer_pairs, carried), peers=others), context)
+        Args:
+            may_share: Try the cluster's shared walk first.
+        """
+        try:
+            if may_share:
+                cluster = await self._get_shared_walk(own)
+                if cluster is None:
+                    return None
+                if walk := await self._walk_beside(own, cluster):
+                    return walk
+            return await self._walk_in_place(own)
+        except AgentRejected:  # together, the paths exceed a limit
+            return None
+
+    @cached_property
+    def _contexts(self) -> Sides[RenderContext]:
+        """The contexts of both revisions. The peers have both, even if the target doesn't."""
+        own = self.own_contexts
+        contexts = Sides(
+            own.base or replace(own.head_or_base, root=self.finder.changes.base),
+            own.head or replace(own.head_or_base, root=self.finder.changes.head),
+        )
+        if own.head_or_base.config.follow:
+            return contexts
+        # The `helm` agent has no settings for Flux and Argo CD objects.
+        return contexts.map(partial(_with_gitops_settings, self.paths[0].config))
+
+    async def _get_shared_walk(self, own: _Sources) -> _WalkedCluster | None:
+        """Return the walk of all paths, or None if they exceed a limit. Both are cached."""
+
+        async def walk_all_paths() -> _WalkedCluster | None:
+            try:
+                walk = await self._walk_roots(_Sources(None, [_make_empty_root(own)]), self.paths)
+            except AgentRejected:
+                return None
+            return await self._index(walk)
+
+        dispatch = self.dispatch
+        settings = [
+            (context.settings_key, context.config.clusters, context.config.cluster_secrets)
+            for context in self._contexts
+        ]
+        flags = dispatch.plans_all, dispatch.has_mandatory_rules, dispatch.needs_all_objects
+        inputs = dispatch.revisions, dispatch.compare, dispatch.assumes_sources, flags, settings
+        key = digest("walk", dispatch.hints.cluster_key, encode(inputs))
+        return await self.cache.get_or_create(dispatch.plan_id, key, walk_all_paths)
+
+    async def _walk_beside(self, own: _Sources, cluster: _WalkedCluster) -> Walk | None:
+        """Walk only the target. Return None unless the cluster's walk has all that it needs."""
+        path = self.dispatch.hints.own_path
+        as_listed = [entry.pair for entry in cluster.listed if entry.path == path]
+        has_deployers = any(pair.source.has_manifest for pair in as_listed)
+        if has_deployers or cluster.pairs.root.problems:
+            return None
+
+        walk = await self._walk_roots(own, paths=(), facts=cluster.facts.for_one_path())
+        # The cluster's walk has selected the related sources for the objects of the path.
+        if _list_affected_texts(walk.pairs.pairs) != _list_affected_texts(as_listed):
+            return None
+
+        # The unaffected releases of a helmfile can relate to it through a peer, so they stay.
+        peers = [
+            entry for entry in cluster.listed if entry.path != path or not entry.pair.is_affected
+        ]
+        pairs = replace(cluster.pairs, pairs=walk.pairs.pairs)
+        pairs = await self._add_peers(pairs, own, replace(cluster, listed=peers))
+        # The root has the values from before a restart of the walk, which must be masked too.
+        with_root = replace(pairs.peers, pairs=[*pairs.peers.pairs, cluster.pairs.root])
+        return walk._replace(pairs=replace(pairs, peers=with_root))
+
+    async def _walk_in_place(self, own: _Sources) -> Walk:
+        """Walk the cluster with the target's own sources in place of its path."""
+        peers = [path for path in self.paths if path.path != self.dispatch.hints.own_path]
+        walk = await self._walk_roots(own, peers)
+
+        whole = walk.pairs
+        own_pairs = [whole.root]
+        if self.own_contexts.head_or_base.config.follow:
+            own_pairs = [pair for pair in whole.pairs if _find_path(pair) is None]
+        pairs = await self._add_peers(replace(whole, pairs=own_pairs), own, await self._index(walk))
+        return walk._replace(pairs=pairs)
+
+    async def _walk_roots(
+        self, own: _Sources, paths: Iterable[OpenPath], facts: ClusterFacts | None = None
+    ) -> Walk:
+        base = list(own.base or [_make_empty_root(own)])
+        head = list(own.head or [_make_empty_root(own)])
+        for path in paths:
+            base += _place_under(path.path, path.sources.base or ())
+            head += _place_under(path.path, path.sources.head or ())
+        contexts = self._contexts.map(RenderContext.reset_limit)
+        return await walk_sources(
+            _Sources(base, head), contexts, self.finder, self.dispatch, facts=facts
+        )
+
+    async def _index(self, walk: Walk) -> _WalkedCluster:
+        pairs = walk.pairs.pairs
+        listed = [IndexedPair(pair, path) for pair in pairs if (path := _find_path(pair))]
+        secrets = await collect_secrets(
+            [entry.pair for entry in listed], self.dispatch.compare, self.finder.isolation
+        )
+        return _WalkedCluster(walk.pairs, walk.facts, listed, secrets)
+
+    async def _add_peers(
+        self, pairs: SourcePairs, own: _Sources, cluster: _WalkedCluster
+    ) -> SourcePairs:
+        """Return the target's pairs with its `peers`, and the objects that it carries along."""
+        own_keys = _collect_keys(pairs.pairs)
+        peer_pairs = [entry.pair for entry in cluster.listed]
+        carried = _find_moved(own_keys, peer_pairs)
+        if not carried:  # a target that exchanges objects is compared, even if it's new or removed
+            pairs = _omit_missing_side(pairs, own)
+        carried |= await _find_in_deleted_scopes(
+            _with_objects(pairs, peer_pairs, carried), peer_pairs, self.finder.isolation
+        )
+        pairs = _with_objects(pairs, peer_pairs, carried)
+
+        related = peer_pairs
+        if not self.dispatch.plans_all:
+            related = await select_related(pairs, cluster.listed, self.finder)
+        # If both define an object, the checks get the target's version.
+        remaining = set[_ObjectKey]().union(*_collect_keys(related)) - carried - own_keys.head
+        related = [_select_objects(pair, remaining) for pair in related]
+        return replace(pairs, peers=Peers(peer_pairs, related, cluster.secrets))
+
+
+def _make_empty_root(own: _Sources) -> ObjectSource:
+    return ObjectSource(None, DeploySpec((), "default"), own.head_or_base[0].rules)
 
 
 def _place_under(path: str, sources: Iterable[ObjectSource]) -> Iterator[ObjectSource]:
-    """Give the sources of a peer a common deployer, which tells them from the target's own."""
-    peer = RenderedObject("foretell", PEER_KIND, namespace="", name=path, text="", value={})
+    """Give the sources of a path a common deployer, which tells them from those of the others."""
+    parent = RenderedObject("foretell", PATH_KIND, namespace="", name=path, text="", value={})
     for source in sources:
         if source.deployer:  # a helmfile's release
-            deployer = replace(source.deployer, deployers=(None, peer.object_key))
+            deployer = replace(source.deployer, deployers=(None, parent.object_key))
             yield replace(source, deployer=deployer)
         else:
-            rules = source.rules and replace(source.rules, deployer=peer.object_key)
-            yield replace(source, deployer=peer, rules=rules)
+            rules = source.rules and replace(source.rules, deployer=parent.object_key)
+            yield replace(source, deployer=parent, rules=rules)
+
+
+def _find_path(pair: SourcePair) -> str | None:
+    """Return the listed path of a source, or None if the root deploys it in any revision."""
+    paths = [render.source.listed_path for render in pair]
+    return paths[-1] if all(paths) else None
+
+
+def _list_affected_texts(pairs: Iterable[SourcePair]) -> set[str]:
+    """Return the affected objects of the head, or of the base if the head has none."""
+    affected = [pair for pair in pairs if pair.is_affected]
+    head = list_objects(pair.head for pair in affected if pair.head)
+    return {obj.text for obj in head or list_objects(pair.base for pair in affected if pair.base)}
 
 
 def _with_gitops_settings(config: DirectoryConfig, context: RenderContext) -> RenderContext:
@@ -140,10 +275,9 @@ def _with_gitops_settings(config: DirectoryConfig, context: RenderContext) -> Re
     return replace(context, config=context.config.model_copy(update=settings))
 
 
-def _find_moved(
-    own_pairs: Sequence[SourcePair], peer_pairs: Sequence[SourcePair]
-) -> set[_ObjectKey]:
-    own = _collect_keys(own_pairs)
+def _find_moved(own: _Keys, peer_pairs: Sequence[SourcePair]) -> set[_ObjectKey]:
+    if own.base == own.head:
+        return set()
     peers = _collect_keys(peer_pairs)
     given = (own.base - own.head) & (peers.head - peers.base)
     taken = (own.head - own.base) & (peers.base - peers.head)
@@ -155,6 +289,8 @@ async def _find_in_deleted_scopes(
 ) -> set[_ObjectKey]:
     """Return the peers' objects whose Namespace or CRD the target deletes."""
     scopes = (await follow_cascade(pairs, isolation)).deleted_scopes
+    if not scopes:
+        return set()
     own_keys = {obj.key for obj in list_objects(pairs.renders)}
     return {
         obj.key
@@ -178,6 +314,8 @@ def _with_objects(
         source = replace(render.source, notes=())
         return Render(source, render.objects, render.second_render, values=render.values)
 
+    if not keys:
+        return own
     added = []
     for pair in peer_pairs:
         renders = _select_objects(pair, keys).map(keep_only_objects)
@@ -200,7 +338,7 @@ def _select_objects(pair: SourcePair, keys: Set[_ObjectKey]) -> SourcePair:
     return replace(pair, base=renders.base, head=renders.head)
 
 
-def _omit_missing_side(pairs: SourcePairs, own: Sides[Sequence[ObjectSource]]) -> SourcePairs:
+def _omit_missing_side(pairs: SourcePairs, own: _Sources) -> SourcePairs:
     """Remove the empty side that a new or removed target has had for the walk."""
     if own.base is None:
         new = [replace(pair, base=None) for pair in pairs.pairs if pair.head]

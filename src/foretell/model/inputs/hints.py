@@ -4,17 +4,21 @@ Unlike the rest of a `DispatchContext`, these are no public API. A server stores
 """
 
 from dataclasses import dataclass
+from functools import cached_property
+from operator import attrgetter
+from typing import NamedTuple
 
+from foretell.model.digest import digest
 from foretell.model.finding import Amendment
 from foretell.model.plan import JsonObject
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterPeer:
-    """Another path that `discovery.apps` lists for a target's cluster.
+@dataclass(frozen=True)
+class ListedPath:
+    """A path that `discovery.apps` lists for a cluster. The cluster's other paths are its *peers*.
 
     Attributes:
-        path: Identifies the peer, so a release has its name appended: `charts/service (orders)`.
+        path: Unique in the cluster, so a release has its name appended: `charts/service (orders)`.
         config: The config of its agent, with the values of its resource filled in.
     """
 
@@ -24,6 +28,18 @@ class ClusterPeer:
     is_in_base: bool
     is_in_head: bool
 
+    @cached_property
+    def key(self) -> str:
+        """A digest of all fields. It's cached, because each of its peers needs it."""
+        return digest("listed-path", repr(self))
+
+
+class ClusterMember(NamedTuple):
+    """A listed target, and its peers."""
+
+    listed_as: ListedPath
+    peers: tuple[ListedPath, ...]
+
 
 @dataclass(frozen=True, slots=True)
 class RoundHints:
@@ -32,6 +48,7 @@ class RoundHints:
     Attributes:
         is_base_config: Only the base's inventory defines the invocation. It's never applied.
         amendments: Replacements that the engine applies to the agent's findings.
+        listed_as: The target as its peers see it, if it has any.
         cluster_peers: The paths whose objects the checks look up too.
         searches_policies: Only `Evidence.enforces_policies` is needed.
         enforcing_deployments: The slugs of other deployments that may enforce admission policies
@@ -41,10 +58,27 @@ class RoundHints:
 
     is_base_config: bool = False
     amendments: tuple[Amendment, ...] = ()
-    cluster_peers: tuple[ClusterPeer, ...] = ()
+    listed_as: ListedPath | None = None
+    cluster_peers: tuple[ListedPath, ...] = ()
     searches_policies: bool = False
     enforcing_deployments: tuple[str, ...] = ()
     shown_files: tuple[str, ...] = ()
+
+    @property
+    def own_path(self) -> str:
+        """The target's `ListedPath.path`, or "" if it has no peers."""
+        return self.listed_as.path if self.listed_as else ""
+
+    @property
+    def cluster_paths(self) -> list[ListedPath]:
+        """The target and its peers, in an order that is the same for all of them."""
+        paths = filter(None, (self.listed_as, *self.cluster_peers))
+        return sorted(paths, key=attrgetter("path"))
+
+    @property
+    def cluster_key(self) -> str:
+        """A cache key for `cluster_paths`."""
+        return digest("listed-cluster", " ".join(path.key for path in self.cluster_paths))
 
 
 NO_HINTS = RoundHints()

@@ -129,6 +129,11 @@ def _find_caveat(old: ClusterObject, new: ClusterObject, path: str) -> str | Non
     return None
 
 
+def uses_removed_api(resource: ClusterObject) -> bool:
+    """Return whether any version of Kubernetes has removed the object's API."""
+    return _read_type(resource) in _REMOVED_APIS
+
+
 def check_removed_apis(cluster: Transition) -> Iterator[RawFinding]:
     """Find objects that start to use an API which Kubernetes has removed.
 

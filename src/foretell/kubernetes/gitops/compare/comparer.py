@@ -386,20 +386,28 @@ async def _add_findings(
     for application in unaffected:
         for obj in application.head_or_base.objects:
             unaffected_by_cluster[obj.cluster].append(obj)
-    for obj in list_objects(peer.head for peer in pairs.peers if peer.head):
-        unaffected_by_cluster[obj.cluster].append(obj)
-    pairs = replace(pairs, pairs=[*pairs.pairs, *pairs.peers])
 
-    # Only affected sources count, so that `--all`, which renders the others too, finds the same.
-    lacks_objects = any(pair.head and pair.head.lacks_objects for pair in pairs.affected)
-    fully_rendered = {
-        render.source.deployed_by for render in pairs.head if not render.lacks_objects
-    }
-    argo_objects = [
-        obj.value
-        for obj in list_objects(pairs.head)
-        if obj.identity.group_kind in (APPLICATION, PROJECT)
+    peers = pairs.peers
+    peer_renders = [peer.head for peer in peers.related if peer.head]
+    peer_objects = list_objects(peer_renders)
+    # `peers.secrets` has the secrets in their values. But a Secret is searched with its inputs.
+    secret_inputs = [
+        values
+        for render in peer_renders
+        if any(obj.kind == "Secret" for obj in render.objects)
+        for values in render.values
     ]
+
+    whole = replace(pairs, pairs=[*pairs.pairs, *peers.pairs])
+    renders = [*(peer.head for peer in peers.pairs if peer.head), *pairs.head]
+    # Only affected sources count, so that `--all`, which renders the others too, finds the same.
+    lacks_objects = any(pair.head and pair.head.lacks_objects for pair in whole.affected)
+    fully_rendered = {render.source.deployed_by for render in renders if not render.lacks_objects}
+    argo_objects = {
+        obj.key: obj.value
+        for obj in list_objects(renders)
+        if (obj.group, obj.kind) in (APPLICATION, PROJECT)
+    }
 
     outcomes = dict(outcomes)
     for cluster, compared in compared_by_cluster.items():
@@ -409,20 +417,22 @@ async def _add_findings(
         others = (
             f"the deployment `{slug}`" for slug in target.dispatch.hints.enforcing_deployments
         )
+        related = unaffected_by_cluster[cluster]
         cluster_input = ClusterInput(
             compared,
             target.dispatch.compare,
-            [obj.value for obj in unaffected_by_cluster[cluster]],
-            related_values=list_input_values(pairs, unaffected_by_cluster[cluster]),
-            restarted_by_peers=_find_restarts(pairs.peers, cluster),
+            [obj.value for obj in (*related, *peer_objects) if obj.cluster == cluster],
+            related_values=[*list_input_values(pairs, related), *secret_inputs],
+            secrets=peers.secrets,
+            restarted_by_peers=_find_restarts(peers.related, cluster),
             has_render_problems=lacks_objects or lacks_related_sources,
             lacks_related_sources=lacks_related_sources,
             kube_version=kube_version or "",
             placeholders=target.placeholders,
             rendered_deployers=fully_rendered,
-            argo_objects=argo_objects,
+            argo_objects=list(argo_objects.values()),
             unrendered_policies=replace(unrendered, sources=[*unrendered.sources, *others]),
-            managed_namespaces=find_managed_namespaces(pairs, cluster, compared),
+            managed_namespaces=find_managed_namespaces(whole, cluster, compared),
         )
         review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)
 

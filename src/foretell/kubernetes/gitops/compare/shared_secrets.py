@@ -36,7 +36,7 @@ async def find_shared_secrets(
     application_objects = {
         application.name: _list_application_objects(application)
         for application in applications
-        if application.name != NO_APPLICATION or pairs.peers
+        if application.name != NO_APPLICATION or pairs.peers.pairs
     }
     if not application_objects:
         return {}
@@ -80,7 +80,7 @@ def list_secret_manifests(pairs: SourcePairs) -> list[Mapping[str, object]]:
 
 
 def _list_renders_with_peers(pairs: SourcePairs) -> list[Render]:
-    return [*pairs.renders, *(render for peer in pairs.peers for render in peer)]
+    return [*pairs.renders, *(render for peer in pairs.peers.pairs for render in peer)]
 
 
 async def guess_transformed_secrets(

@@ -36,7 +36,7 @@ async def add_values_diff(
         layers = [layer for render in root for layer in render.values]
         secrets |= await tools.isolation.run(find_transformed_secrets, [], layers)
 
-    of_peers = list_secret_manifests(pairs) if pairs.peers else []
+    of_peers = list_secret_manifests(pairs) if pairs.peers.pairs else []
     values = ComparedValues(
         base=root.base.merged_values if root.base else None,
         head=root.head.merged_values if root.head else None,

@@ -49,12 +49,14 @@ class ClusterFacts(Frozen):
         clusters: Argo CD's clusters. If neither side has any, they're unknown, because they may be
             registered outside of git.
         crd_apis: The APIs that the CRDs of each cluster serve.
+        has_all_apis: `crd_apis` comes from a walk of the whole cluster, so no render adds to it.
         unresolved_variables: By Flux Kustomization, the variables that stay `${NAME}`.
         assumed_values: The Helm values that get a placeholder, such as `("image", "tag")`.
     """
 
     clusters: Sides[list[ArgoCluster]]
     crd_apis: Sides[_ApisByCluster]
+    has_all_apis: bool = False
     unresolved_variables: Mapping[str, Sequence[str]] = field(default_factory=dict)
     assumed_values: tuple[tuple[str, ...], ...] = ()
 
@@ -62,6 +64,10 @@ class ClusterFacts(Frozen):
     def from_configs(cls, contexts: Sides[RenderContext]) -> Self:
         """Return the initial facts: only the clusters that the config lists."""
         return cls(contexts.map(_list_configured_clusters), crd_apis=contexts.map(lambda _: {}))
+
+    def for_one_path(self) -> Self:
+        """Return the initial facts for a path of the cluster that has these final facts."""
+        return type(self)(self.clusters, self.crd_apis, has_all_apis=True)
 
     def apply(self, contexts: Sides[RenderContext]) -> Sides[RenderContext]:
         """Return a copy of each side's context with these facts."""
@@ -93,7 +99,7 @@ class ClusterFacts(Frozen):
     def _learn_apis(self, pairs: SourcePairs) -> Sides[_ApisByCluster]:
         """Return the APIs of the rendered CRDs, or the old ones if no render would change."""
         renders = pairs.renders
-        if not any(map(reads_cluster_apis, renders)):
+        if self.has_all_apis or not any(map(reads_cluster_apis, renders)):
             return self.crd_apis
         apis = _list_objects_by_revision(pairs).map(_list_apis)
         changed = _find_changed_apis(self.crd_apis, apis)

@@ -58,6 +58,7 @@ class Walk(NamedTuple):
 
     pairs: SourcePairs
     context: RenderContext
+    facts: ClusterFacts
 
 
 async def walk_sources(
@@ -65,6 +66,8 @@ async def walk_sources(
     contexts: Sides[RenderContext],
     finder: InputFinder | None,
     dispatch: DispatchContext,
+    *,
+    facts: ClusterFacts | None = None,
 ) -> Walk:
     """Follow Flux and Argo CD objects to their sources, and render those that the plan needs.
 
@@ -73,12 +76,13 @@ async def walk_sources(
     Args:
         roots: The sources that the target's config names.
         finder: None if the changed files are unknown. Every source then counts as affected.
+        facts: The facts to start with, instead of those in the config.
 
     Raises:
         AgentRejected: A side is too large.
         AgentUnavailable, MachineFailure: A render failed for a reason other than its source.
     """
-    walk = await _walk(roots, contexts, finder, dispatch, stops_if_affected=False)
+    walk = await _walk(roots, contexts, finder, dispatch, facts=facts)
     assert walk is not None
     return walk
 
@@ -99,9 +103,10 @@ async def _walk(
     finder: InputFinder | None,
     dispatch: DispatchContext,
     *,
-    stops_if_affected: bool,
+    facts: ClusterFacts | None = None,
+    stops_if_affected: bool = False,
 ) -> Walk | None:
-    facts = ClusterFacts.from_configs(contexts)
+    facts = facts or ClusterFacts.from_configs(contexts)
     state = WalkState(dispatch, await start_trees(roots, facts.apply(contexts), finder), facts)
 
     while True:
@@ -120,7 +125,7 @@ async def _walk(
             state = await _start_over(state, facts)
 
     pairs = await build_result(state, has_final_facts=facts == state.facts)
-    return Walk(pairs, state.contexts.head_or_base)
+    return Walk(pairs, state.contexts.head_or_base, state.facts)
 
 
 async def _render_pending(state: WalkState) -> WalkState:

@@ -98,8 +98,8 @@ async def select_crd_charts(state: WalkState) -> Reasons:
     for cluster in sorted(clusters):
         groups = await state.isolation.run(
             list_groups_without_crd,
-            _list_manifests(state.pairs.base, cluster),
-            _list_manifests(state.pairs.head, cluster),
+            list_manifests(state.pairs.base, cluster),
+            list_manifests(state.pairs.head, cluster),
         )
         if not groups:
             continue
@@ -146,8 +146,8 @@ async def _find_related(state: WalkState, cluster: str) -> Reasons:
     """Return the skipped sources that match a lookup key, with the most relevant first."""
     lookup_keys = await state.isolation.run(
         list_lookup_keys,
-        _list_manifests(state.pairs.base, cluster),
-        _list_manifests(state.pairs.head, cluster),
+        list_manifests(state.pairs.base, cluster),
+        list_manifests(state.pairs.head, cluster),
         validates=_has_api_server(state),
         managed=find_managed_namespaces(state.pairs, cluster),
     )
@@ -168,8 +168,8 @@ async def _find_related(state: WalkState, cluster: str) -> Reasons:
 async def _concerns_policies(state: WalkState, cluster: str) -> bool:
     return await state.isolation.run(
         concerns_policies,
-        _list_manifests(state.pairs.base, cluster),
-        _list_manifests(state.pairs.head, cluster),
+        list_manifests(state.pairs.base, cluster),
+        list_manifests(state.pairs.head, cluster),
         find_managed_namespaces(state.pairs, cluster),
     )
 
@@ -190,7 +190,7 @@ def _has_api_server(state: WalkState) -> bool:
     return bool(state.finder and state.finder.validates)
 
 
-def _list_manifests(renders: Iterable[Render], cluster: str) -> list[KubeObject]:
+def list_manifests(renders: Iterable[Render], cluster: str) -> list[KubeObject]:
     """Return a cluster's objects without large CRD schemas, which are slow to copy to a sandbox."""
     objects = list_objects(renders)
     return [make_crd_stub(manifest).value for manifest in objects if manifest.cluster == cluster]

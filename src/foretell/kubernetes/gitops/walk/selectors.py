@@ -23,7 +23,7 @@ from foretell.kubernetes.flux.references import (
 )
 from foretell.kubernetes.gitops.cascade import follow_cascade
 from foretell.kubernetes.gitops.compare.application_names import APPLICATION_KINDS
-from foretell.kubernetes.gitops.pairs import PEER_KIND, list_objects
+from foretell.kubernetes.gitops.pairs import PATH_KIND, list_objects
 from foretell.kubernetes.gitops.problem_changes import list_differing_problems
 from foretell.kubernetes.gitops.walk.cluster_facts import reads_cluster_apis
 from foretell.kubernetes.gitops.walk.own_repositories import find_missing_repositories
@@ -307,7 +307,7 @@ def _find_application(tree: Tree, node: Node) -> ObjectKey | None:
 
     None stands for the target itself, which has all objects outside of any application.
     """
-    kinds = {PEER_KIND, *APPLICATION_KINDS} if tree.context.config.application_rows else {PEER_KIND}
+    kinds = {PATH_KIND, *APPLICATION_KINDS} if tree.context.config.application_rows else {PATH_KIND}
     for deployer in reversed(node.source.deployers):
         if deployer and deployer.kind in kinds:
             return deployer
