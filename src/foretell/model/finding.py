@@ -109,6 +109,11 @@ class Finding(Message):
         message = f"{text}{_format_ending(self.validator, self.snippet)}"
         return replace(self, text=text, message=message)
 
+    @property
+    def problem_key(self) -> tuple[str, str, str]:
+        """Is equal for findings about one problem, even if their severity or message differs."""
+        return self.check, self.object, self.field
+
     def masked(self, mask: Mask) -> "Finding":
         """Return the finding without secrets."""
         masked = Finding.of(

@@ -394,3 +394,107 @@ async def test_a_target_is_walked_to_its_end_if_its_peers_exceed_a_limit(
     assert list_breakages(run)
     assert list_changes(run) == {"prod: delete ConfigMap/settings"}
     assert "too large" in run.get_diagnostic(Reason.NOT_CHECKED).detail
+
+
+# Breaks that several paths cause together
+
+
+def write_service(app: str, **fields: Any) -> str:
+    spec = {"selector": {"app": app}, "ports": [{"port": 80}], **fields}
+    return write_manifest("v1", "Service", "shop", spec=spec)
+
+
+def write_pods(app: str, name: str = "web", **container: Any) -> str:
+    """Return a Deployment whose pods have the label `app`, which its selector doesn't use."""
+    text = write_deployment(name, **container).replace('"app"', '"name"')
+    return text.replace('"metadata": {"labels": {', f'"metadata": {{"labels": {{"app": "{app}", ')
+
+
+def list_blamed(run: Run) -> dict[str, list[str]]:
+    """Return the checks that each deployment breaks or fails."""
+    blamed = {}
+    for plan in run.plans:
+        findings = (finding for target in plan["targets"] for finding in target["findings"])
+        if checks := [finding["check"] for finding in findings if finding["severity"] != "note"]:
+            blamed[plan["deployment"]["slug"]] = checks
+    return blamed
+
+
+SHOP = {
+    "k8s/a/other.yaml": write_pods("other", "other"),
+    "k8s/b/service.yaml": write_service("shop"),
+    "k8s/c/web.yaml": write_pods("shop"),
+    "k8s/d/other.yaml": OTHER,
+    **write_inventory({"k8s/*": ["prod"]}),
+}
+BYSTANDERS = {
+    "k8s/a/other.yaml": write_pods("another", "other"),
+    "k8s/d/settings.yaml": SETTINGS,
+}
+
+
+async def test_two_paths_report_a_break_that_each_would_also_cause_alone(
+    shop: Shop, database: str
+) -> None:
+    edits = {"k8s/b/service.yaml": write_service("store"), "k8s/c/web.yaml": write_pods("stroe")}
+    run = await plan_in_both(shop, database, shop.propose(SHOP, edits | BYSTANDERS))
+
+    assert list_blamed(run) == {"b": ["empty-selector"], "c": ["empty-selector"]}
+
+
+async def test_two_paths_that_change_together_break_nothing(shop: Shop) -> None:
+    edits = {"k8s/b/service.yaml": write_service("store"), "k8s/c/web.yaml": write_pods("store")}
+    assert list_blamed(await shop.plan(SHOP, edits | BYSTANDERS)) == {}
+
+
+async def test_a_harmless_edit_of_the_broken_object_is_not_blamed(shop: Shop) -> None:
+    edits = {
+        "k8s/b/service.yaml": write_service("shop", sessionAffinity="ClientIP"),
+        "k8s/c/web.yaml": write_pods("stroe"),
+    }
+    assert list_blamed(await shop.plan(SHOP, edits)) == {"c": ["empty-selector"]}
+
+
+async def test_a_peer_that_fails_to_render_breaks_no_other_path(shop: Shop) -> None:
+    edits = {"k8s/b/service.yaml": write_service("store"), "k8s/c/web.yaml": "kind: ["}
+    assert "b" not in list_blamed(await shop.plan(SHOP, edits))
+
+
+async def test_two_paths_do_not_excuse_each_others_removed_api(shop: Shop) -> None:
+    edits = {
+        f"k8s/{name}/job.yaml": write_manifest("batch/v1beta1", "CronJob", name, spec={})
+        for name in "ab"
+    }
+    assert list_blamed(await shop.plan(SHOP, edits)) == {"a": ["removed-api"], "b": ["removed-api"]}
+
+
+async def test_a_break_that_needs_only_some_of_five_paths_is_reported(shop: Shop) -> None:
+    def scale(replicas: int) -> dict[str, str]:
+        return {f"k8s/p{n}/web.yaml": write_deployment(f"web{n}", replicas) for n in range(5)}
+
+    quota = write_manifest("v1", "ResourceQuota", "pods", spec={"hard": {"pods": 10}})
+    inventory = json.loads(write_inventory({"k8s/*": ["prod"]})["foretell.yaml"])
+    inventory["checks"] = {"refused-pods": "breaks"}
+    files = scale(1) | {"k8s/q/quota.yaml": quota, "foretell.yaml": json.dumps(inventory)}
+
+    assert list_blamed(await shop.plan(files, scale(3))) == {"p2": ["refused-pods"]}
+
+
+async def test_a_joint_break_masks_the_secrets_in_the_values_of_a_peer(shop: Shop) -> None:
+    canary = "q8zt1vnr4klwx"
+
+    def write_chart(app: str) -> dict[str, str]:
+        pods = write_pods(app).replace(
+            '{"name": "web"}', '{"name": "web-{{ .Values.password }}"}', 1
+        )
+        return lay_out("helm", "k8s/c", {"web.yaml": pods})
+
+    files = {path: text for path, text in SHOP.items() if path != "k8s/c/web.yaml"}
+    files |= write_chart("shop") | {"k8s/c/values.yaml": f"password: {canary}"}
+
+    run = await shop.plan(
+        files, {"k8s/b/service.yaml": write_service("store")} | write_chart("stroe")
+    )
+
+    assert list_blamed(run).keys() == {"b", "c"}
+    assert canary not in run.text

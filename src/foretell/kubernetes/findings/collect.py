@@ -55,6 +55,17 @@ class Review(Frozen):
         """Return the changes, with no field marked as immutable in the `accepted` objects."""
         return _correct(changes, self.accepted)
 
+    def extend(self, findings: Mapping[str, Sequence[Finding]]) -> "Review":
+        """Return a copy with more findings, which replace those about the same problems."""
+        replaced = {finding.problem_key for added in findings.values() for finding in added}
+        merged = {
+            name: tuple(finding for finding in old if finding.problem_key not in replaced)
+            for name, old in self.findings.items()
+        }
+        for name, added in findings.items():
+            merged[name] = (*merged.get(name, ()), *added)
+        return replace(self, findings=merged)
+
     def add_to(self, result: KindResult, application: str = "") -> KindResult:
         """Return an application's result with its findings and corrected changes."""
         findings = sort_findings((*result.findings, *self.findings.get(application, ())))

@@ -8,6 +8,7 @@ deploys. Start reading at `comparer.py`, whose `ApplicationComparer.compare` run
     shared_secrets.py      find the secrets that one application copies from another
     failed_sources.py      mask and show the inputs of sources that can't be rendered
     cluster_diff.py        compare an application's objects in one cluster
+    joint_breaks.py        find the breaks that it causes together with other listed paths
     uses.py                record how it uses the changed files, for the fallback renderer
 
 `comparer.py` itself combines an application's clusters, and then checks all applications of a

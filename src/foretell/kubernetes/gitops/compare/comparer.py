@@ -41,6 +41,7 @@ from foretell.kubernetes.gitops.compare.environments import (
     name_cluster,
 )
 from foretell.kubernetes.gitops.compare.failed_sources import UNKNOWN_RESULT, FailedSources
+from foretell.kubernetes.gitops.compare.joint_breaks import JointCheck
 from foretell.kubernetes.gitops.compare.shared_secrets import (
     find_shared_secrets,
     guess_transformed_secrets,
@@ -435,6 +436,9 @@ async def _add_findings(
             managed_namespaces=find_managed_namespaces(whole, cluster, compared),
         )
         review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)
+        own_path = target.dispatch.hints.own_path
+        joint = JointCheck(tools, pairs, own_path, cluster, cluster_input, unaffected=related)
+        review = review.extend(await joint.find_breaks())
 
         for name in {application.name for application in compared}:
             main_result, *other_results = outcomes[name].results
