@@ -154,6 +154,25 @@ def make_overlays(directory: Path) -> Fleet:
     return Fleet(directory, commands, {"one-app": 1})
 
 
+def make_list(directory: Path, count: int, *, has_charts: bool) -> Fleet:
+    """Return a cluster of listed charts or plain directories. The branch `all` changes each."""
+    apps = [f"app{number}" for number in range(count)]
+    paths = {"apps/*": ["east"]}
+    files = {"foretell.yaml": dump({"discovery": {"apps": {"paths": paths}}})}
+    edits = []
+    for app in apps:
+        path = f"apps/{app}/objects.yaml"
+        if has_charts:
+            path = f"apps/{app}/templates/objects.yaml"
+            files[f"apps/{app}/Chart.yaml"] = f"{{apiVersion: v2, name: {app}, version: 1.0.0}}"
+        pod = {"spec": {"containers": [{"name": app, "image": "web:1"}]}}
+        files[path] = _make_object("apps/v1 Deployment", app, spec={"template": pod})
+        files[path] += _make_object("v1 Service", app, spec={"ports": [{"port": 80}]})
+        edits.append((path, "web:1", "web:2"))
+    _commit(directory, files, {"all": edits})
+    return Fleet(directory, [], {"all": count})
+
+
 def make_bundle(directory: Path) -> Fleet:
     """Return a cluster with large CRDs, and a policy that guards them, as Gateway API has.
 

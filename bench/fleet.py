@@ -45,6 +45,8 @@ COMMENT_GOAL = 0.24
 """For one app: twice a local plan, because the files are read in a sandbox."""
 FLATE_GOAL = 2.4
 FLATE_BRANCHES = ("one-app", "upgrades")
+GROWTH_GOAL = 4**0.25
+"""An exponent of 1.25. Linear growth gives the ratio 1, and quadratic growth gives 4."""
 MAX_MEMORY_MB = 300
 MAX_GIT_PROCESSES = 20
 
@@ -139,6 +141,8 @@ def run() -> Iterator[Line]:
             yield from _measure_flux(bench, int(count))
         yield from _measure_overlays(bench)
         yield _measure_bundle(bench)
+        yield _measure_growth(bench, "charts", size=16, has_charts=True)
+        yield _measure_growth(bench, "directories", size=32, has_charts=False)
 
 
 def _measure_flux(bench: Bench, app_count: int) -> Iterator[Line]:
@@ -152,9 +156,11 @@ def _measure_flux(bench: Bench, app_count: int) -> Iterator[Line]:
             note = _describe(usage, started, unit)
             yield Line(f"fleet-{app_count}-{branch}", usage.cpu_seconds / unit, goal, note)
             if branch in FLATE_BRANCHES and (flate := shutil.which("flate")):
-                peer = bench.run_flate(flate, fleet.path, branch)
+                seconds = bench.run_flate(flate, fleet.path, branch)
                 name = f"fleet-{app_count}-{branch}-flate"
-                yield Line(name, usage.cpu_seconds / peer, FLATE_GOAL, f"flate: {peer:.1f} CPU s")
+                yield Line(
+                    name, usage.cpu_seconds / seconds, FLATE_GOAL, f"flate: {seconds:.1f} CPU s"
+                )
         changes = fleet.changed_targets["one-app"]
         usage, started = run_async(bench.comment(fleet.path, "one-app", changes))
         note = _describe(usage, started, unit)
@@ -177,6 +183,18 @@ def _measure_bundle(bench: Bench) -> Line:
     unit = bench.run_bare(fleet.path, fleet.commands)
     usage, started = bench.plan(fleet.path, "one-app", fleet.changed_targets["one-app"])
     return Line("fleet-bundle", usage.cpu_seconds / unit, 0.4, _describe(usage, started, unit))
+
+
+def _measure_growth(bench: Bench, name: str, *, size: int, has_charts: bool) -> Line:
+    """Compare the cost of one more listed path in a cluster of `size` and of four times as many."""
+    seconds = {}
+    for count in (1, size, 4 * size):
+        fleet = _fleets.make_list(bench.directory / f"{name}-{count}", count, has_charts=has_charts)
+        seconds[count] = bench.plan(fleet.path, "all", count)[0].cpu_seconds
+
+    small, large = ((seconds[count] - seconds[1]) / (count - 1) for count in (size, 4 * size))
+    note = ", ".join(f"{count}: {cost:.1f} CPU s" for count, cost in seconds.items())
+    return Line(f"fleet-listed-{name}", large / small, GROWTH_GOAL, note)
 
 
 def _describe(usage: _Usage, started: Counter[str], unit: float) -> str:
