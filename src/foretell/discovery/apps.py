@@ -56,8 +56,12 @@ from foretell.inventory.template import render_in_process
 from foretell.inventory.validation import find_closest
 from foretell.kubernetes.helm.values import merge_values, nest_value
 from foretell.kubernetes.sources.files.both_revisions import RevisionIndex, RevisionTree
-from foretell.kubernetes.sources.set_values import format_placeholder, is_named_like_switch
-from foretell.model.inputs.secret_reference import find_secret_references
+from foretell.kubernetes.sources.set_values import (
+    format_placeholder,
+    is_named_like_switch,
+    is_single_key,
+)
+from foretell.model.inputs.secret_reference import find_secret_references, read_secret_reference
 from foretell.text.globs import has_wildcard
 from foretell.text.paths import join
 from foretell.text.wording import join_names
@@ -133,7 +137,7 @@ class AppList:
 
         for target in targets:
             subject = _name_entry(target.path, target.release)
-            for file in set(target.files) - tree.files:
+            for file in set(target.input_files) - tree.files:
                 problems["missing", target.path, target.release, file] = (
                     f"{subject} has the values file `{file}`, which doesn't "
                     "exist: correct or remove it. A path starts in the chart's directory, or with "
@@ -187,7 +191,7 @@ class AppList:
             for key in entry.releases or ():
                 with suppress(InvalidRequest):  # `_add_entry` records it
                     for target in self._build_targets(path, entry, key, other_values=()):
-                        yield from target.files
+                        yield from target.input_files
 
     def _add_entry(self, path: str, entry: AppPathModel, other_values: Sequence[str]) -> None:
         """Add an entry's targets and errors. A wrong release doesn't affect the other releases."""
@@ -244,7 +248,7 @@ class AppList:
         in_chart = list(files.list_files(targets[0].path))
         templates = [file for file in in_chart if "/templates/" in f"/{file}"]
         values = {file for file in in_chart if posixpath.basename(file) == "values.yaml"}
-        values.update(file for target in targets for file in target.files)
+        values.update(file for target in targets for file in target.input_files)
 
         # The templates of a packed or downloaded dependency can't be searched, but its values can.
         definition = self._layout.charts[targets[0].path]
@@ -299,23 +303,31 @@ class AppList:
         if not source.is_chart:
             return target
 
+        is_remote = source.tool is Tool.REMOTE_CHART
+        directory = "" if is_remote else source.path
+        set_files = {key: _locate(directory, file) for key, file in options.set_files.items()}
+        other_values = [file for file in other_values if file not in set_files.values()]
         if options.values_files is None and other_values:
             raise InvalidRequest(
                 f"must set `valuesFiles`, because the chart also has {join_names(other_values)}. "
                 "If you deploy it with none of them, write `valuesFiles: []`"
             )
-        is_remote = source.tool is Tool.REMOTE_CHART
         if is_remote and not options.version:
             raise InvalidRequest("must set `version`, because its chart is downloaded")
 
-        directory = "" if is_remote else source.path
         return replace(
             target,
             release_name=options.release_name or make_slug(declared_name or source.release_name),
-            files=tuple(join(directory, file).lstrip("/") for file in options.values_files or ()),
+            files=tuple(_locate(directory, file) for file in options.values_files or ()),
+            set_files=set_files,
             values=merge_values(_make_placeholders(options.placeholders), options.values),
             chart_version=options.version if is_remote else "",
         )
+
+
+def _locate(directory: str, file: str) -> str:
+    """Return the repository path of a file in an entry, where `/` starts at the top."""
+    return join(directory, file).lstrip("/")
 
 
 def _name_entry(path: str, release: str) -> str:
@@ -393,7 +405,9 @@ def _build_helmfile(
 def _reject_unusable_options(source: DiscoveredTarget, layers: _OptionLayers) -> None:
     # The defaults may be meant for other paths.
     for layer in (layers.entry, layers.release, layers.environment):
-        if not source.is_chart and (layer.values or layer.values_files or layer.placeholders):
+        if not source.is_chart and (
+            layer.values or layer.values_files or layer.placeholders or layer.set_files
+        ):
             raise InvalidRequest("has no Chart.yaml, and only a chart takes values: remove them")
         if layer.version and source.tool is not Tool.REMOTE_CHART:
             raise InvalidRequest("isn't the URL of a chart, so it takes no `version`: remove that")
@@ -418,7 +432,21 @@ def _render_options(path: str, names: PathNames, layers: _OptionLayers) -> AppOp
             "has a map with only `env` or `file`, which would refer to a secret: put that value "
             "into one of the `valuesFiles`"
         )
+    _check_set_files(options.set_files)
     return options
+
+
+def _check_set_files(set_files: Mapping[str, str]) -> None:
+    if reference := read_secret_reference(set_files):
+        raise InvalidRequest(
+            f"has only the key `{reference.kind}` in `setFiles`, which would refer to a secret: "
+            f"write it as `\\{reference.kind}`, which is the same key for helm"
+        )
+    for key in set_files:
+        if not is_single_key(key):
+            raise InvalidRequest(
+                "has an invalid key in `setFiles`: expected one like `config.routes`"
+            )
 
 
 def _describe_unmatched(key: str, tree: RevisionTree) -> str:

@@ -53,6 +53,8 @@ def _list_helm_arguments(target: DiscoveredTarget) -> list[str]:
         words += ["-f", file]
     for assignment in _list_assignments(Secrets().mask_value(dict(target.values))):
         words += ["--set-json", assignment]
+    for key, file in sorted(target.set_files.items()):
+        words += ["--set-file", f"{key}={file}"]
     return words
 
 

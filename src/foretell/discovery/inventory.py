@@ -39,6 +39,7 @@ _RELEASE = {
     "releaseName": "{{ resource.config.releaseName }}",
     "valuesFiles": _FILES,
     "values": "{{ resource.config.helmValues }}",
+    "setFiles": "{{ resource.config.setFiles }}",
 }
 _AGENT_CONFIGS: dict[Tool, dict[str, object]] = {
     Tool.HELM: {"chart": _PATH, **_RELEASE},
@@ -192,6 +193,7 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, object]:
                 "releaseName": target.release_name,
                 "files": list(target.files),
                 "helmValues": dict(target.values),
+                "setFiles": dict(target.set_files),
             }
         case Tool.TERRAFORM:
             config |= target.variant.describe(target.path)

@@ -95,7 +95,7 @@ def pair_targets(
         was_invalid = old is not None and (target.path, target.release) in old.errors
         is_newly_listed = baseline is None and (was_invalid or target.path not in old_paths)
         # A remote chart without values files leaves no trace of having been deployed.
-        has_files = target.tool is not Tool.REMOTE_CHART or bool(target.files)
+        has_files = target.tool is not Tool.REMOTE_CHART or bool(target.input_files)
         if is_repaired or (is_newly_listed and has_files):
             baseline = as_if_listed.get(slot)
 
@@ -169,11 +169,11 @@ def _pop_predecessor(
 
 
 def _identify_source(target: DiscoveredTarget) -> Hashable:
-    return target.path, target.release, target.files, target.helmfile_environment
+    return target.path, target.release, target.input_files, target.helmfile_environment
 
 
 def _has_its_files(target: DiscoveredTarget, files: RepositoryFiles) -> bool:
-    return files.revisions[target.revision].files.issuperset(target.files)
+    return files.revisions[target.revision].files.issuperset(target.input_files)
 
 
 def follow_renames(
@@ -198,49 +198,66 @@ def follow_renames(
         if target.revision == BASE
     }
     in_head = {target.identifier for target in original if target.revision == HEAD}
-    follow = partial(_follow_values_files, files=files, has_rules=has_rules)
+    follow = partial(_follow_input_files, files=files, has_rules=has_rules)
 
     for old in original:
         new = new_by_identifier.get(old.identifier) or new_by_old_source.get(_identify_source(old))
         if not (old.is_listed and new and new.is_listed):
             yield old
         elif old.revision == HEAD:
-            yield replace(old, files=follow(old, new))
+            yield follow(old, new)
         else:
             yield old
             if old.identifier not in in_head and old.path != new.path and old.tool is new.tool:
-                moved = _move(old, new)
-                yield replace(moved, files=follow(moved, new))
+                yield follow(_move(old, new), new)
 
 
 def _move(old: DiscoveredTarget, new: DiscoveredTarget) -> DiscoveredTarget:
     """Return the head's version of `old` at the path of `new`, with the values files inside it."""
     prefix = f"{old.path}/" if old.path else ""
-    values_files = tuple(
-        join(new.path, file.removeprefix(prefix)) if file.startswith(prefix) else file
-        for file in old.files
+
+    def move(file: str) -> str:
+        return join(new.path, file.removeprefix(prefix)) if file.startswith(prefix) else file
+
+    return replace(
+        old,
+        revision=HEAD,
+        path=new.path,
+        files=tuple(map(move, old.files)),
+        set_files={key: move(file) for key, file in old.set_files.items()},
+        exclude=new.exclude,
     )
-    return replace(old, revision=HEAD, path=new.path, files=values_files, exclude=new.exclude)
 
 
-def _follow_values_files(
+def _follow_input_files(
     old: DiscoveredTarget, new: DiscoveredTarget, files: RepositoryFiles, *, has_rules: bool
-) -> tuple[str, ...]:
-    """Return the values files of `old`, with a file of `new` in the place of each renamed one."""
+) -> DiscoveredTarget:
+    """Return `old`, with a file of `new` in the place of each renamed one."""
     base, head = files.revisions
-    deleted = [file for file in old.files if file in base.files and file not in head.files]
-    added = [file for file in new.files if file not in old.files]
-
-    successors = {}
-    for file in deleted:
-        successors[file] = next((copy for copy in added if head.read(copy) == base.read(file)), "")
+    deleted = {file for file in old.input_files if file in base.files and file not in head.files}
+    added = {file for file in new.input_files if file not in old.input_files}
 
     # A file with other content could undo an edit of the chart, or of another values file.
-    inputs = {*old.files, *files.list_files(old.path)}.difference(deleted, added)
-    if not (has_rules and any(map(files.has_changed, inputs))):
-        unmatched = (file for file in added if file not in successors.values())
-        successors = {file: copy or next(unmatched, "") for file, copy in successors.items()}
-    return tuple(filter(None, (successors.get(file, file) for file in old.files)))
+    inputs = {*old.input_files, *files.list_files(old.path)} - deleted - added
+    needs_copy = has_rules and any(map(files.has_changed, inputs))
+
+    def follow(old_files: Sequence[str], new_files: Sequence[str]) -> tuple[str, ...]:
+        candidates = [file for file in new_files if file in added]
+        successors = {}
+        for file in filter(deleted.__contains__, old_files):
+            copies = (copy for copy in candidates if head.read(copy) == base.read(file))
+            successors[file] = next(copies, "")
+        if not needs_copy:
+            unmatched = (file for file in candidates if file not in successors.values())
+            successors = {file: copy or next(unmatched, "") for file, copy in successors.items()}
+        return tuple(filter(None, (successors.get(file, file) for file in old_files)))
+
+    set_files = {
+        key: successor
+        for key, file in old.set_files.items()
+        for successor in follow([file], [new.set_files.get(key, "")])
+    }
+    return replace(old, files=follow(old.files, new.files), set_files=set_files)
 
 
 def compare_targets(

@@ -10,7 +10,7 @@ from foretell.model.inputs.config_merge import merge_config
 from foretell.model.plan import JsonObject
 from foretell.text.nested import get_map
 
-_RELEASE_KEYS = ("releaseName", "values", "valuesFiles")
+_RELEASE_KEYS = ("releaseName", "setFiles", "values", "valuesFiles")
 _HELM_ONLY_KEYS = ("chart", "kubeconfig")
 """The `manifests` agent would reject these."""
 
@@ -75,7 +75,7 @@ def has_only_defaults(target: DiscoveredTarget, settings: DiscoveryModel) -> boo
     if target.tool is not Tool.HELM or target.files or target.is_listed:
         return False
     config = read_agent_config(target, settings)
-    return {"values", "valuesFiles"}.isdisjoint(config)
+    return {"setFiles", "values", "valuesFiles"}.isdisjoint(config)
 
 
 def is_denied_credentials(target: DiscoveredTarget, settings: DiscoveryModel) -> bool:

@@ -42,6 +42,7 @@ class DiscoveredTarget:
         path: Relative to the repository, whose root is "". For a remote chart, its URL.
         original_path: For plain manifests, `path` before it's widened to cover a moved deployer.
         files: Helm values files or Terraform variables files, relative to the repository.
+        set_files: The file for each key of helm's `--set-file`, relative to the repository.
         exclude: Globs to leave out of a directory of manifests, relative to `path`.
         variant: The workspace, variables and backend of a Terraform stack.
         cluster_secrets: Paths in other targets that register clusters with its Argo CD.
@@ -69,6 +70,7 @@ class DiscoveredTarget:
     environment: str = ""
     resource: str = ""
     files: tuple[str, ...] = ()
+    set_files: Mapping[str, str] = field(default_factory=dict, hash=False)
     exclude: tuple[str, ...] = ()
     release_name: str = ""
     helmfile_environment: str = ""
@@ -92,6 +94,11 @@ class DiscoveredTarget:
     @property
     def is_chart(self) -> bool:
         return self.tool in (Tool.HELM, Tool.APP_OF_APPS, Tool.REMOTE_CHART)
+
+    @property
+    def input_files(self) -> tuple[str, ...]:
+        """The files that it takes values from."""
+        return (*self.files, *self.set_files.values())
 
     @property
     def excluded_paths(self) -> set[str]:

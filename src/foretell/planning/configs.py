@@ -218,7 +218,7 @@ def _identify(target: DiscoveredTarget) -> Hashable:
         target.names,
         tool,
         target.original_path or target.path,
-        target.files,
+        target.input_files,
         target.variant.state,
     )
 
@@ -226,5 +226,5 @@ def _identify(target: DiscoveredTarget) -> Hashable:
 def _has_its_files(target: DiscoveredTarget, paths: frozenset[str]) -> bool:
     marker_names = _MARKER_FILES.get(target.tool, ())
     markers = [posixpath.join(target.path, name) for name in marker_names] or [target.path]
-    inputs = [*target.files, *target.variant.backend_files]
+    inputs = [*target.input_files, *target.variant.backend_files]
     return any(marker in paths for marker in markers) and paths.issuperset(inputs)

@@ -35,7 +35,7 @@ async def choose_example_change(
     if not await _read_git(root, "rev-parse", "HEAD"):
         return None
 
-    paths = {path or "." for target in targets for path in (target.path, *target.files)}
+    paths = {path or "." for target in targets for path in (target.path, *target.input_files)}
     pathspecs = list(paths)
     if any(target.tool is not Tool.HELM for target in targets):
         # Kustomizations, Flux and Argo CD can refer to YAML files anywhere in the repository.

@@ -36,7 +36,7 @@ def print_deployments(repository: DiscoveredRepository) -> None:
 
 
 def _make_row(target: DiscoveredTarget, repository: DiscoveredRepository) -> tuple[str, ...]:
-    paths = " ".join((target.path or ".", *target.files))
+    paths = " ".join((target.path or ".", *target.input_files))
     return (
         target.deployment,
         target.environment,

@@ -144,7 +144,7 @@ def _may_be_unused_values_file(
         return False
 
     is_rendered = any(target.path == chart for target in targets)
-    is_passed = any(file in target.files for target in targets)
+    is_passed = any(file in target.input_files for target in targets)
     is_unused = (
         is_rendered and not is_passed and is_data_file(posixpath.relpath(file, chart or "."))
     )

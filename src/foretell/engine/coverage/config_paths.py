@@ -29,7 +29,10 @@ from foretell.text.paths import list_parents
 _ROOT = ""
 _WILDCARD = "*"
 _THIS_REPOSITORY_URL = "."
-_PATH_KEYS = ("chart", "path", "valuesFiles", "helm.valuesFiles", "repository.path")
+_PATH_KEYS = (
+    *("chart", "path", "repository.path"),
+    *("setFiles", "valuesFiles", "helm.setFiles", "helm.valuesFiles"),
+)
 _EXPRESSION = re.compile(r"\{\{([^{}]*)\}\}")
 _APPLICATION_PATH = re.compile(r"""\bpath: *["']?([^\s"',}]+)""")
 """Matches `path: apps/web` in the text of an Argo CD Application."""

@@ -423,6 +423,9 @@ class AppOptionsModel(StrictModel):
     required if the chart has other values files than `values.yaml`, and can be `[]`."""
     values: JsonMap = {}
     """The values that your pipeline passes with `--set`. Don't put secrets here."""
+    set_files: dict[str, str] = {}
+    """The keys that your pipeline passes with `--set-file`, each with its file. The paths are like
+    those of `valuesFiles`."""
     placeholders: list[str] = []
     """The `--set` keys whose values vary or are secret, such as `image.tag`. Each is rendered with
     a placeholder text. A number, or a switch such as `tls.enabled`, belongs in `values`."""

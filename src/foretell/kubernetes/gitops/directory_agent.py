@@ -141,6 +141,7 @@ class DirectoryAgent(SourceAgent[DirectoryConfig]):
                 name=helm.release_name,
                 namespace=config.namespace,
                 values=(*map(GitPath, helm.values_files), helm.values),
+                set_files={key: GitPath(path) for key, path in helm.set_files.items()},
                 deployer_rules=HELM,
                 is_installed_by_ci=True,
             )

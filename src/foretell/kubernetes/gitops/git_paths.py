@@ -25,7 +25,7 @@ def list_git_paths(source: ObjectSource) -> Sequence[GitPath]:
         elif isinstance(entry.location, GitPath):
             paths.append(entry.location)
             if isinstance(entry, Release):
-                paths += entry.values_files
+                paths += entry.input_files
     return paths
 
 

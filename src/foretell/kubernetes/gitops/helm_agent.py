@@ -75,6 +75,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
     repository_keys = optional_request_keys | {
         "chart",
         "revision",
+        "setFiles",
         "timeout",
         "values",
         "valuesFiles",
@@ -135,9 +136,10 @@ class HelmAgent(SourceAgent[HelmConfig]):
                 "a repository's own inventory can't pull a chart on a server: commit the "
                 "chart, or add the deployment to the workspace's inventory"
             )
-        if config.values_files and not repository:
+        files = [*config.values_files, *config.set_files.values()]
+        if files and not repository:
             raise AgentRejected(
-                f"cannot read values file {config.values_files[0]}: {reference.name} does not come "
+                f"cannot read values file {files[0]}: {reference.name} does not come "
                 "from a repository"
             )
 
@@ -169,6 +171,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
             _choose_release_name(side),
             config.namespace,
             (*map(GitPath, config.values_files), config.values),
+            set_files={key: GitPath(path) for key, path in config.set_files.items()},
             # Test hooks are rendered in two cases: a live release lists them, so they would look
             # deleted, and a rule that can block the merge must see what `helm test` would create.
             skips_tests=config.kubeconfig is None and not dispatch.has_mandatory_rules,

@@ -97,6 +97,13 @@ class ObjectSource:
         return next(paths, None)
 
     @property
+    def set_files(self) -> list[tuple[str, str]]:
+        """The key and the path of each `--set-file` option of its releases."""
+        specs = self.spec.sources if isinstance(self.spec, DeploySpec) else ()
+        releases = (spec for spec in specs if isinstance(spec, Release))
+        return [(key, file.path) for release in releases for key, file in release.set_files.items()]
+
+    @property
     def helm_release(self) -> Release | None:
         """Its release, if Helm itself installs it."""
         if isinstance(self.spec, DeploySpec):

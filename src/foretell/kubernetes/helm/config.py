@@ -34,6 +34,12 @@ Revision = Annotated[
     OneLine,
     make_pattern_validator(r"[^-].*", "a branch, a tag, a commit, or the version of a chart"),
 ]
+SetKey = Annotated[
+    str,
+    make_pattern_validator(
+        r"(?:[^\\,=\s]|\\\S){1,300}", "a key such as `config.routes`, as for `--set-file`"
+    ),
+]
 
 
 class HelmConfig(BaseModel):
@@ -61,6 +67,9 @@ class HelmConfig(BaseModel):
     """Helm values. They override `valuesFiles`."""
     values_files: list[OneLine] = []
     """Values files, relative to the repository's root. Later files override earlier ones."""
+    set_files: dict[SetKey, OneLine] = {}
+    """Maps a key to the file whose text is its value, as with `--set-file`. They override `values`,
+    and the paths are relative to the repository's root."""
     kubeconfig: Annotated[str, Field(min_length=1)] | None = None
     """A secret reference to a kubeconfig. Foretell compares with the live release only if there is
     no base revision and no recorded version."""
@@ -78,7 +87,7 @@ CONFIG: Final = ConfigReader(
     HelmConfig,
     secrets=(("kubeconfig",),),
     version_keys=("revision", "values"),
-    protected_fields=("chart", "namespace", "releaseName", "repoURL", "valuesFiles"),
+    protected_fields=("chart", "namespace", "releaseName", "repoURL", "setFiles", "valuesFiles"),
     connection_keys=("chart", "repoURL", "revision"),
 )
 

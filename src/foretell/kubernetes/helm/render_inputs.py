@@ -139,6 +139,14 @@ def make_helm_inputs(
 
 def read_values_file(chart: Chart, name: str) -> ValuesFile:
     """Parse a values file. Raises AgentRejected if the file doesn't exist or isn't a map."""
+    content = read_input_file(chart, name)
+    value = parse_single_map(content, f"values file {name}")
+    check_value_count(value, f"values file {name}")
+    return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))
+
+
+def read_input_file(chart: Chart, name: str) -> bytes:
+    """Return a file with values. Raises AgentRejected if it's missing, or outside `chart.root`."""
     if chart.root is None:
         raise AgentRejected(
             f"cannot read values file {name}: {chart.name} does not come from a repository"
@@ -154,6 +162,4 @@ def read_values_file(chart: Chart, name: str) -> ValuesFile:
     content = path.read_bytes()
     if content.startswith(GIT_CRYPT_HEADER):
         raise NotRenderable(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
-    value = parse_single_map(content, f"values file {name}")
-    check_value_count(value, f"values file {name}")
-    return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))
+    return content

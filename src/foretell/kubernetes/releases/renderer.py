@@ -46,6 +46,7 @@ from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.kubernetes.sources.set_values import set_text
 from foretell.kubernetes.sources.specs import EncryptedValues, GitPath, Release, RemoteChart
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
@@ -73,7 +74,7 @@ class ReleaseRenderer(Renderer[Release]):
         finder = inspector.finder
         root = inspector.context.root
         chart = source.chart
-        paths = [file.path for file in source.values_files if inspector.may_be_local(file)]
+        paths = [file.path for file in source.input_files if inspector.may_be_local(file)]
         inputs = await finder.find_files(root, paths)
         if isinstance(chart, RemoteChart) or not inspector.may_be_local(chart):
             return inputs | Inputs(has_remote_charts=True)
@@ -156,7 +157,7 @@ async def _describe(
     directory = None
     if isinstance(location, GitPath) and context.is_local(location):
         directory = join(location.path)
-    values_files = (file.path for file in release.values_files if context.is_local(file))
+    values_files = (file.path for file in release.input_files if context.is_local(file))
     return replace(
         description,
         # Editing the list of `valuesFiles` gives the chart a new version: see `VersionMetadata` in
@@ -227,7 +228,7 @@ async def _parse_text(
 async def _load_chart_and_values(context: RenderContext, release: Release) -> HelmInputs:
     config = _make_helm_config(context, release)
     chart = await _fetch_and_build_chart(context, release)
-    checkouts = {file: await context.check_out(file) for file in release.values_files}
+    checkouts = {file: await context.check_out(file) for file in release.input_files}
     inputs = await context.tools.isolation.run(read_inputs, release, config, chart, checkouts)
 
     apis: tuple[str, ...] = ()
@@ -263,6 +264,7 @@ def _find_assumed_names(inputs: HelmInputs, settings: CiSettings) -> dict[str, s
 def _list_ci_keys(release: Release, settings: CiSettings) -> list[ValuePath]:
     """Return the values that this revision's CI passes with `--set`, and the inventory doesn't."""
     configured = [layer for layer in release.values if isinstance(layer, Mapping)]
+    configured += (set_text({}, key, "") for key in release.set_files)
     missing = {
         key for key in settings.keys if all(get_field(layer, *key) is None for layer in configured)
     }

@@ -18,6 +18,7 @@ from foretell.kubernetes.helm.config import (
     Namespace,
     ReleaseName,
     Revision,
+    SetKey,
 )
 
 _Tool = Literal["kustomize", "helm", "directory", "jsonnet"]
@@ -38,6 +39,8 @@ class ReleaseConfig(BaseModel):
     """Values files. Later ones override earlier ones."""
     values: dict[str, Any] = {}
     """Helm values. They override `valuesFiles`."""
+    set_files: dict[SetKey, OneLine] = {}
+    """Maps a key to the file whose text is its value, as with `--set-file`."""
 
 
 class ClusterConfig(BaseModel):
@@ -98,6 +101,7 @@ class DirectoryConfig(BaseModel):
         "kustomization.resources",
         "helm.chart",
         "helm.releaseName",
+        "helm.setFiles",
         "helm.valuesFiles",
         "clusters",
         "clusterSecrets",

@@ -45,6 +45,28 @@ def set_values(
         raise AgentRejected(f"{source} isn't valid for `helm --set`: {error}") from None
 
 
+def set_text(values: dict[str, Any], key: str, text: str) -> dict[str, Any]:
+    r"""Edit `values` in place as `helm --set-file` does with a file's text, and return them.
+
+    >>> set_text({}, r"files.app\.conf", "a,b")
+    {'files': {'app.conf': 'a,b'}}
+    """
+    set_values(values, f"{key}={escape_value(text)}", "setFiles", force_string=True)
+    return values
+
+
+def is_single_key(key: str) -> bool:
+    """Return whether a text is one key in the syntax of `--set`.
+
+    >>> [is_single_key(key) for key in ("hosts[0].name", "a,b", "a=b", "a[")]
+    [True, False, False, False]
+    """
+    try:
+        return [value for _, value in _parse_assignments(f"{key}=text")] == ["text"]
+    except ValueError:
+        return False
+
+
 def escape_value(text: str) -> str:
     """Return the text as a value that `set_values` reads unchanged."""
     return re.sub(r"[\\,{]", r"\\\g<0>", text)

@@ -111,6 +111,7 @@ class Release(Frozen):
     Attributes:
         values: Values files and inline values. Later ones override earlier ones.
         assignments: `--set` arguments, which are applied after `values` are merged.
+        set_files: The file for each key of `--set-file`, which is applied last.
         default_values: Files that replace the chart's own `values.yaml`. The paths are in the
             chart's git repository, or else in the packed chart.
         post_renderers: Kustomize `patches` and `images` to apply to Helm's output.
@@ -131,6 +132,7 @@ class Release(Frozen):
     namespace: str
     values: NoRepr[tuple[GitPath | EncryptedValues | Mapping[str, Any], ...]] = ()
     assignments: tuple[Assignment, ...] = ()
+    set_files: Mapping[str, GitPath] = msgspec.field(default_factory=dict)
     default_values: tuple[str, ...] = ()
     ignores_missing_files: bool = False
     skips_schema_validation: bool = False
@@ -159,6 +161,11 @@ class Release(Frozen):
             layer.file if isinstance(layer, EncryptedValues) else layer for layer in self.values
         )
         return [layer for layer in layers if isinstance(layer, GitPath)]
+
+    @property
+    def input_files(self) -> list[GitPath]:
+        """All files that it takes values from."""
+        return [*self.values_files, *self.set_files.values()]
 
 
 class Directory(Frozen):

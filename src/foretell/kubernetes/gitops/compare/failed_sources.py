@@ -119,6 +119,7 @@ class FailedSources:
             values=[values for render in renders for values in render.values],
             related=join_unique(obj for obj in list_objects(renders) if obj.kind == "Secret"),
             generates_secrets=any(pair.generates_secrets for pair in pairs),
+            set_files=[file for render in renders for file in render.source.set_files],
         )
 
 

@@ -21,7 +21,12 @@ from foretell.kubernetes.gitops.walk.unrendered_policies import (
     find_unrendered_policies,
     has_enforcing_source,
 )
-from foretell.kubernetes.gitops.walk.values import ValueFiles, list_values, read_possible_secrets
+from foretell.kubernetes.gitops.walk.values import (
+    ValueFiles,
+    list_values,
+    read_possible_secrets,
+    read_set_files,
+)
 from foretell.kubernetes.gitops.walk.word_search import may_generate_secrets
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.problems import RenderProblem
@@ -157,6 +162,9 @@ async def _read_values(
         values[node] = list(list_values(node.source))
         for path in sorted(documents.keys() & node.inputs.paths):
             values[node] += documents[path]
+        if set_files := node.source.set_files:
+            _, set_values = await finder.run(tree.context.root, read_set_files, set_files)
+            values[node].append(set_values)
     return values
 
 

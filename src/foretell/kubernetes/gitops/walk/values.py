@@ -15,6 +15,7 @@ from foretell.frozen import Frozen
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.set_values import set_text
 from foretell.kubernetes.sources.specs import ArgoSource, Release, ResourceSet
 from foretell.secrets.names import SecretNames
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -61,6 +62,16 @@ def list_values(source: ObjectSource) -> Iterator[Mapping[str, Any]]:
             yield from source_spec.inputs
         elif isinstance(source_spec, Release):
             yield from (layer for layer in source_spec.values if isinstance(layer, Mapping))
+
+
+def read_set_files(reads: Reads, set_files: Iterable[tuple[str, str]]) -> dict[str, Any]:
+    """Return the values that some `--set-file` options give. An unreadable file gives none."""
+    values: dict[str, Any] = {}
+    for key, name in set_files:
+        with suppress(ForetellError):
+            if path := reads.add(name):
+                set_text(values, key, read_input(reads.root, path).decode(errors="replace"))
+    return values
 
 
 def is_fully_parsed(path: str, content: bytes) -> bool:
