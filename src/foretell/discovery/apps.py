@@ -55,6 +55,7 @@ from foretell.inventory.load.schema import (
 from foretell.inventory.template import render_in_process
 from foretell.inventory.validation import find_closest
 from foretell.kubernetes.helm.values import merge_values, nest_value
+from foretell.kubernetes.helmfile.stated_inputs import check_variables
 from foretell.kubernetes.sources.files.both_revisions import RevisionIndex, RevisionTree
 from foretell.kubernetes.sources.set_values import (
     format_placeholder,
@@ -289,6 +290,8 @@ class AppList:
         names = PathNames(declared_name or source.deployment, environment, cluster)
 
         _reject_unusable_options(source, layers)
+        if source.tool is Tool.HELMFILE:  # the values for all paths are meant for charts
+            layers = layers._replace(defaults=_omit_values(layers.defaults))
         options = _render_options(source.path, names, layers)
         target = replace(
             source,
@@ -300,6 +303,8 @@ class AppList:
             cluster=None if label == UNNAMED_ENVIRONMENT else label,
             has_declared_name=bool(declared_name),
         )
+        if source.tool is Tool.HELMFILE:
+            return _add_helmfile_inputs(target, options)
         if not source.is_chart:
             return target
 
@@ -323,6 +328,29 @@ class AppList:
             values=merge_values(_make_placeholders(options.placeholders), options.values),
             chart_version=options.version if is_remote else "",
         )
+
+
+def _add_helmfile_inputs(target: DiscoveredTarget, options: AppOptionsModel) -> DiscoveredTarget:
+    variables = options.environment_variables
+    if read_secret_reference(variables or {}):
+        raise InvalidRequest("has a secret reference in `environmentVariables`: remove it")
+    try:
+        check_variables(variables or {})
+    except ValueError as error:
+        raise InvalidRequest(f"has invalid `environmentVariables`: {error}") from None
+
+    directory = posixpath.dirname(target.path)  # also for `helmfile.d`
+    return replace(
+        target,
+        files=tuple(_locate(directory, file) for file in options.values_files or ()),
+        values=merge_values(_make_placeholders(options.placeholders), options.values),
+        variables=variables,
+    )
+
+
+def _omit_values(options: AppOptionsModel) -> AppOptionsModel:
+    kept = options.model_fields_set & {"namespace", "environment_variables"}
+    return AppOptionsModel.model_validate(options.model_dump(include=kept, by_alias=True))
 
 
 def _locate(directory: str, file: str) -> str:
@@ -405,10 +433,17 @@ def _build_helmfile(
 def _reject_unusable_options(source: DiscoveredTarget, layers: _OptionLayers) -> None:
     # The defaults may be meant for other paths.
     for layer in (layers.entry, layers.release, layers.environment):
-        if not source.is_chart and (
-            layer.values or layer.values_files or layer.placeholders or layer.set_files
-        ):
-            raise InvalidRequest("has no Chart.yaml, and only a chart takes values: remove them")
+        has_values = layer.values or layer.values_files or layer.placeholders
+        if has_values and not (source.is_chart or source.tool is Tool.HELMFILE):
+            raise InvalidRequest(
+                "has no Chart.yaml, and only a chart or a helmfile takes values: remove them"
+            )
+        if layer.set_files and not source.is_chart:
+            raise InvalidRequest("has no Chart.yaml, so it takes no `setFiles`: remove them")
+        if layer.environment_variables is not None and source.tool is not Tool.HELMFILE:
+            raise InvalidRequest(
+                "isn't a helmfile, so it takes no `environmentVariables`: remove them"
+            )
         if layer.version and source.tool is not Tool.REMOTE_CHART:
             raise InvalidRequest("isn't the URL of a chart, so it takes no `version`: remove that")
 

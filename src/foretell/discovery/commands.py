@@ -1,6 +1,7 @@
 """Write the shell command that renders a target, for users to compare with their pipeline."""
 
 import json
+import posixpath
 import re
 import shlex
 from collections.abc import Iterator, Mapping
@@ -9,6 +10,7 @@ from foretell.discovery.overrides import read_agent_config
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.secrets.masking import Secrets
+from foretell.text.nested import find_scalars
 from foretell.text.wording import join_names
 
 _SPECIAL_CHARACTER = re.compile(r"[.,=\[\\]")
@@ -23,7 +25,7 @@ def format_render_command(target: DiscoveredTarget, settings: DiscoveryModel) ->
         case Tool.KUSTOMIZE:
             words = ["kustomize", "build", path]
         case Tool.HELMFILE:
-            words = ["helmfile", "template", "-f", path, "-e", target.helmfile_environment]
+            words = _list_helmfile_arguments(target)
         case Tool.JSONNET:
             words = ["jsonnet", path] if path.endswith(".jsonnet") else ["tk", "show", path]
         case _:
@@ -51,22 +53,48 @@ def _list_helm_arguments(target: DiscoveredTarget) -> list[str]:
     words += ["-n", target.namespace]
     for file in target.files:
         words += ["-f", file]
-    for assignment in _list_assignments(Secrets().mask_value(dict(target.values))):
-        words += ["--set-json", assignment]
+    for key, value in _list_leaves(Secrets().mask_value(dict(target.values))):
+        words += ["--set-json", f"{key}={json.dumps(value)}"]
     for key, file in sorted(target.set_files.items()):
         words += ["--set-file", f"{key}={file}"]
     return words
 
 
-def _list_assignments(values: Mapping[str, object], prefix: str = "") -> Iterator[str]:
-    r"""Yield one assignment for each leaf. Setting a whole map would replace that of a file.
+def _list_helmfile_arguments(target: DiscoveredTarget) -> list[str]:
+    secrets = Secrets()
+    words = []
+    if variables := secrets.mask_value(dict(target.variables or {})):
+        words = ["env", *(f"{name}={value}" for name, value in variables.items())]
+    words += ["helmfile", "template", "-f", target.path, "-e", target.helmfile_environment]
 
-    >>> print(*_list_assignments({"ingress": {"enabled": True, "a.b/c": ["d"]}}))
-    ingress.enabled=true ingress.a\.b/c=["d"]
+    # helmfile looks for these files in its own directory.
+    is_directory = target.path.endswith("helmfile.d")
+    directory = target.path if is_directory else posixpath.dirname(target.path) or "."
+    for file in target.files:
+        words += ["--state-values-file", posixpath.relpath(file, directory)]
+    for path, value in find_scalars(secrets.mask_value(dict(target.values))):
+        steps = (f"[{step}]" if isinstance(step, int) else f".{_escape(step)}" for step in path)
+        key = "".join(steps).removeprefix(".")
+        if isinstance(value, str):
+            words += ["--state-values-set-string", f"{key}={value}"]
+        else:
+            words += ["--state-values-set", f"{key}={json.dumps(value)}"]
+    return words
+
+
+def _list_leaves(values: Mapping[str, object], prefix: str = "") -> Iterator[tuple[str, object]]:
+    r"""Yield each leaf with its key. Setting a whole map would replace that of a file.
+
+    >>> print(*dict(_list_leaves({"ingress": {"enabled": True, "a.b/c": ["d"]}})))
+    ingress.enabled ingress.a\.b/c
     """
     for name, value in values.items():
-        key = prefix + _SPECIAL_CHARACTER.sub(r"\\\g<0>", name)
+        key = prefix + _escape(name)
         if isinstance(value, Mapping):
-            yield from _list_assignments(value, f"{key}.")
+            yield from _list_leaves(value, f"{key}.")
         else:
-            yield f"{key}={json.dumps(value)}"
+            yield key, value
+
+
+def _escape(name: str) -> str:
+    return _SPECIAL_CHARACTER.sub(r"\\\g<0>", name)

@@ -53,7 +53,13 @@ _AGENT_CONFIGS: dict[Tool, dict[str, object]] = {
         },
     },
     Tool.MANIFESTS: {"path": _PATH, "exclude": "{{ resource.config.exclude }}"},
-    Tool.HELMFILE: {"path": _PATH, "environment": "{{ resource.config.environment }}"},
+    Tool.HELMFILE: {
+        "path": _PATH,
+        "environment": "{{ resource.config.environment }}",
+        "valuesFiles": _FILES,
+        "values": "{{ resource.config.stateValues }}",
+        "environmentVariables": "{{ resource.config.environmentVariables }}",
+    },
     Tool.TERRAFORM: {
         "repository": {"url": ".", "path": _PATH},
         "varFiles": _FILES,
@@ -198,7 +204,14 @@ def _describe_resource(target: DiscoveredTarget) -> dict[str, object]:
         case Tool.TERRAFORM:
             config |= target.variant.describe(target.path)
         case Tool.HELMFILE:
-            config["environment"] = target.helmfile_environment
+            config |= {
+                "environment": target.helmfile_environment,
+                "files": list(target.files),
+                "stateValues": dict(target.values),
+                "environmentVariables": None
+                if target.variables is None
+                else dict(target.variables),
+            }
         case Tool.MANIFESTS:
             config["exclude"] = list(target.exclude)
         case _:

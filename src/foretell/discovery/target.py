@@ -50,7 +50,8 @@ class DiscoveredTarget:
         has_releases: Such a path contains HelmReleases.
         is_newcomer: Only the head puts the stack's directory into its environment, so it must not
             get that environment's credentials.
-        values: Inline Helm values.
+        values: Inline Helm values, or a helmfile's state values.
+        variables: A helmfile's environment variables, or None if its entry doesn't state them.
         chart_version: The version of a remote chart.
         is_listed: It comes from an entry of `discovery.apps`, and so isn't a guess.
         cluster: That entry's name for its cluster, such as `prod` or `prod/eu`. It's None for
@@ -81,6 +82,7 @@ class DiscoveredTarget:
     is_newcomer: bool = False
     namespace: str = "default"
     values: Mapping[str, Any] = field(default_factory=dict, hash=False, repr=False)
+    variables: Mapping[str, str] | None = field(default=None, hash=False, repr=False)
     chart_version: str = ""
     is_listed: bool = False
     cluster: str | None = None

@@ -36,7 +36,7 @@ async def test_an_edit_of_the_file_changes_the_objects(shop: Shop, database: str
     assert "to: shop" in run.comment
 
 
-def test_the_printed_command_renders_the_same_as_the_plan(shop: Shop, real_tool) -> None:
+def test_the_printed_command_has_the_files_of_all_levels(shop: Shop, real_tool) -> None:
     environment = {"name": "prod", "setFiles": {r"config.app\.conf": "app.conf"}}
     values = {"config": {"routes": "overridden", "color": "red"}}
     inventory = list_chart(SET_ROUTES, environments=[environment], values=values)

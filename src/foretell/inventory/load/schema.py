@@ -419,16 +419,19 @@ class AppOptionsModel(StrictModel):
     version: str = ""
     """The version of a chart that the entry names by its URL."""
     values_files: list[str] | None = None
-    """Values files, relative to the chart. Start a path with `/` for the repository's root. It's
-    required if the chart has other values files than `values.yaml`, and can be `[]`."""
+    """Values files, relative to the chart or the helmfile. Start a path with `/` for the
+    repository's root. It's required if a chart has other values files than `values.yaml`, and can
+    be `[]`."""
     values: JsonMap = {}
-    """The values that your pipeline passes with `--set`. Don't put secrets here."""
+    """The values that your pipeline passes with `--set` or `--state-values-set`, except secrets."""
     set_files: dict[str, str] = {}
     """The keys that your pipeline passes with `--set-file`, each with its file. The paths are like
     those of `valuesFiles`."""
     placeholders: list[str] = []
     """The `--set` keys whose values vary or are secret, such as `image.tag`. Each is rendered with
     a placeholder text. A number, or a switch such as `tls.enabled`, belongs in `values`."""
+    environment_variables: dict[str, str] | None = None
+    """All environment variables that a helmfile reads in your pipeline, except for secrets."""
 
 
 class AppEnvironmentModel(AppOptionsModel):

@@ -445,7 +445,7 @@ def _diagnose_sources(
     for pair in pairs.pairs:
         if pair.is_affected or dispatch.plans_all:
             diagnostics += find_diagnostics(pair, change)
-            diagnostics += diagnose_edits(pair, dispatch)
+            diagnostics += diagnose_edits(pair, pairs, dispatch)
     return diagnostics
 
 

@@ -67,7 +67,8 @@ class EditTracer(Frozen):
                 effects = replace(effects, shown=effects.shown | others, changes_only_charts=False)
             elif others and (edited := await self._run(select_edited, sorted(others))):
                 effects = replace(effects, changes_only_charts=False)
-                if changes_values or (self.dispatch.is_guessed and not pair.source.has_manifest):
+                is_guessed = self.dispatch.is_guessed and not pair.source.has_manifest
+                if changes_values or is_guessed or pair.source.pipeline:
                     effects = replace(effects, unseen=effects.unseen | edited)
             traced.append(replace(pair, effects=effects))
         return replace(pairs, pairs=traced)

@@ -36,6 +36,18 @@ PATH_KIND = "Path"
 """The kind of the deployer that stands for a listed path of the cluster: see `peers.py`."""
 
 
+class PipelineInputs(Frozen):
+    """Marks a helmfile whose result depends on inputs that only its entry states.
+
+    Attributes:
+        placeholders: Its features that still get placeholders, such as "requiredEnv", or "".
+        switches: The state values for which a placeholder isn't enough.
+    """
+
+    placeholders: str
+    switches: frozenset[str]
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class ObjectSource:
     """The description of a source in one revision.
@@ -47,6 +59,7 @@ class ObjectSource:
         inputs: The files that an agent read to compute this source, such as a helmfile.
         notes: The agent's notes about this source, for the report.
         settings: The config values whose diff is shown if the source can't be rendered.
+        values: Other inputs whose secrets must be masked, such as a helmfile's state values.
     """
 
     deployer: RenderedObject | None
@@ -55,6 +68,8 @@ class ObjectSource:
     inputs: Inputs = field(default_factory=Inputs)
     notes: tuple[Diagnostic, ...] = ()
     settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    values: Sequence[Mapping[str, Any]] = field(default=(), repr=False)
+    pipeline: PipelineInputs | None = None
 
     @property
     def deployed_by(self) -> ObjectKey | None:

@@ -7,5 +7,5 @@ A helmfile can run commands, and a pull request can edit it. So each revision ta
 3. `build.py` then runs `helmfile build` on the copy, confined by `command.py`.
 4. `translate.py` turns its output into releases, and `sources.py` hands those to `gitops/`.
 
-Start reading at `agent.py`.
+Start reading at `agent.py`. `stated_inputs.py` has the values and variables from a pipeline.
 """

@@ -9,21 +9,20 @@ change. helmfile then always runs, and each new use of a value that a plan can't
 
 import asyncio
 import os
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from pathlib import Path
 
-from pydantic import field_validator
-
-from foretell.engine.agent.field_types import OneLine
 from foretell.engine.agent.interface import AgentTools
+from foretell.errors import AgentRejected
 from foretell.frozen import replace
-from foretell.kubernetes.agent.sides import ConfiguredSides
+from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.gitops.agent import OpenSide
 from foretell.kubernetes.gitops.directory_agent import DirectoryAgent
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.gitops.walk.word_search import may_deploy_files
 from foretell.kubernetes.helmfile.build import build_helmfile
+from foretell.kubernetes.helmfile.config import HELMFILE_KEYS, HelmfileConfig, read_stated_inputs
 from foretell.kubernetes.helmfile.inputs import add_named_inputs
 from foretell.kubernetes.helmfile.releases import NO_RELEASE, ReleaseSet, UnevaluatedStep
 from foretell.kubernetes.helmfile.sources import HelmfileSources
@@ -42,25 +41,10 @@ from foretell.text.wording import join_names
 
 _NEW_USE = RenderProblem(
     "the helmfile has a new use of a variable, a secret or `tpl`, whose value policy rules can't "
-    "check",
+    "check. If it's a variable, add it to `environmentVariables` on the target branch",
     Reason.NEW_USE,
     lacks_objects=False,
 )
-
-
-class HelmfileConfig(DirectoryConfig):
-    """The keys in `docs/reference/agents.md`."""
-
-    source_fields = (*DirectoryConfig.source_fields, "environment")
-    protected_fields = (*DirectoryConfig.protected_fields, "environment")
-
-    environment: OneLine = "default"
-    """The helmfile environment to render."""
-
-    @field_validator("exclude", "images", "kustomization", "substitute", "helm")
-    @classmethod
-    def _reject_directory_key(cls, value: object) -> object:
-        raise ValueError("this key doesn't apply to a helmfile: remove it")
 
 
 class HelmfileAgent(DirectoryAgent):
@@ -69,12 +53,22 @@ class HelmfileAgent(DirectoryAgent):
     type = "helmfile"
     config_reader = make_config_reader(type, HelmfileConfig)
     request_keys = frozenset({"revision"})
-    repository_keys = DirectoryAgent.repository_keys | {"environment"}
+    repository_keys = DirectoryAgent.repository_keys.union(HELMFILE_KEYS)
     subject = "the helmfile"
 
     def __init__(self, tools: AgentTools) -> None:
         super().__init__(tools)
         self._semaphore = asyncio.Semaphore(os.cpu_count() or 1)
+
+    async def open_side(self, side: ConfiguredSide[DirectoryConfig]) -> OpenSide:
+        """Check out the helmfile. Raises AgentRejected if a variable refers to a secret."""
+        for name, value in (read_stated_inputs(side.config).variables or {}).items():
+            if any(placeholder in value for placeholder in side.placeholders):
+                raise AgentRejected(
+                    f"environmentVariables.{name} refers to a secret: remove it, so that "
+                    "`requiredEnv` gets a placeholder"
+                )
+        return await super().open_side(side)
 
     async def list_sources(
         self,
@@ -92,14 +86,27 @@ class HelmfileAgent(DirectoryAgent):
         reason = "a mandatory rule applies" if is_strict else "the change may affect it"
         with explain_tools(f"to list the releases of the helmfile, because {reason}"):
             computed = await self._compute_sides(opened, finder, is_strict=is_strict)
-        release_sets, notes = _reconcile(computed, is_strict=is_strict)
+        # A pull request can't vouch for its own variables.
+        known = read_stated_inputs(sides.base_or_head.config).variables
+        states_variables = read_stated_inputs(sides.head_or_base.config).variables is not None
+        if known is None and states_variables and computed.base and computed.head:
+            features = computed.base.features | computed.head.features
+            computed = replace(computed, head=replace(computed.head, features=features))
+        release_sets, notes = _reconcile(
+            computed, (sides.base and known) or (), is_strict=is_strict
+        )
 
         kube_contexts = {
             release.kube_context for release_set in release_sets for release in release_set.releases
         }
         makers = opened.combine(
             release_sets,
-            partial(HelmfileSources, finder=finder, has_clusters=len(kube_contexts) > 1),
+            partial(
+                HelmfileSources,
+                finder=finder,
+                has_clusters=len(kube_contexts) > 1,
+                has_known_variables=known is not None,
+            ),
         )
         # A note that the base has too would be reported as pre-existing.
         return await makers.map_async(
@@ -124,8 +131,8 @@ class HelmfileAgent(DirectoryAgent):
     async def _compute_side(self, side: OpenSide, *, tries_variables: bool) -> ReleaseSet:
         """Evaluate a helmfile once per run, although it's both a target and a peer of others."""
         config = side.context.config
-        assert isinstance(config, HelmfileConfig)
         checkout = side.checkout
+        stated = read_stated_inputs(config)
         secret_names = get_name_patterns(side.context.compare)
 
         async def evaluate() -> ReleaseSet:
@@ -133,7 +140,7 @@ class HelmfileAgent(DirectoryAgent):
                 build = await build_helmfile(
                     self.tools,
                     checkout,
-                    environment=config.environment,
+                    inputs=stated,
                     timeout=config.timeout,
                     tries_variables=tries_variables,
                     secret_names=secret_names,
@@ -141,14 +148,13 @@ class HelmfileAgent(DirectoryAgent):
             return await self.tools.isolation.run(
                 read_releases,
                 build,
-                checkout.root,
-                checkout.path,
+                checkout,
+                stated,
                 namespace=config.namespace,
-                environment=config.environment,
             )
 
-        settings = config.environment, config.namespace, config.timeout, secret_names
-        inputs = encode((checkout.root, checkout.path, settings, tries_variables))
+        settings = config.namespace, config.timeout, secret_names
+        inputs = encode((checkout.root, checkout.path, settings, stated, tries_variables))
         key = digest("helmfile", inputs)
         return await self.tools.run_cache.get_or_create(side.context.plan_id, key, evaluate)
 
@@ -158,7 +164,11 @@ async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:
 
     async def find_inputs(side: OpenSide) -> Inputs:
         inputs, _ = await finder.run(side.checkout.root, add_named_inputs, side.checkout.path)
-        return inputs
+        return inputs | await finder.find_files(side.checkout.root, state_files)
+
+    state_files = read_stated_inputs(opened.head_or_base.context.config).values_files
+    if any(file.endswith(".gotmpl") for file in state_files):
+        return False  # it may read any other file
 
     # A search of the base includes one of the head, so starting with the head can save it.
     inputs = await find_inputs(opened.head_or_base)
@@ -184,11 +194,13 @@ def _is_regular_file(path: Path) -> bool:
 
 
 def _reconcile(
-    computed: Sides[ReleaseSet], *, is_strict: bool
+    computed: Sides[ReleaseSet], known_variables: Collection[str], *, is_strict: bool
 ) -> tuple[Sides[ReleaseSet], list[Diagnostic]]:
     """Adjust the revisions to each other. Return them, and notes about the change."""
     base = computed.base
     head = computed.head
+    if head and not (base and (base.releases or base.failure)):
+        head = _exempt_missing_state_value(head)
 
     # This comes first: it clears `unevaluated_steps`, which `_flag_new_uses` adds to. And if
     # helmfile has failed for the head, `_mark_abandoned` would report every release of the base.
@@ -196,11 +208,18 @@ def _reconcile(
         base, head = _keep_comparable(base, head)
 
     if head and is_strict:
-        head = _flag_new_uses(base or ReleaseSet(), head)
+        head = _flag_new_uses(base or ReleaseSet(), head, known_variables)
     notes: list[Diagnostic] = []
     if base:
         base, notes = _mark_abandoned(base, head or ReleaseSet())
     return Sides(base, head), notes
+
+
+def _exempt_missing_state_value(new: ReleaseSet) -> ReleaseSet:
+    """Make a new helmfile Unknown instead of failed, because its pipeline may pass the value."""
+    if not (new.failure and new.lacks_state_value):
+        return new
+    return replace(new, failure=RenderProblem(new.failure.message, Reason.MISSING_SETTING))
 
 
 def _keep_comparable(base: ReleaseSet, head: ReleaseSet) -> tuple[ReleaseSet, ReleaseSet]:
@@ -221,9 +240,9 @@ def _keep_comparable(base: ReleaseSet, head: ReleaseSet) -> tuple[ReleaseSet, Re
     return base, head
 
 
-def _flag_new_uses(base: ReleaseSet, head: ReleaseSet) -> ReleaseSet:
+def _flag_new_uses(base: ReleaseSet, head: ReleaseSet, known: Collection[str]) -> ReleaseSet:
     """Return the head with a problem if it adds something like `{{ env "PRIVILEGED" }}`."""
-    if head.hidden_uses <= base.hidden_uses:
+    if all(use.variable in known for use in head.hidden_uses - base.hidden_uses):
         return head
     return replace(head, unevaluated_steps=[*head.unevaluated_steps, UnevaluatedStep(_NEW_USE)])
 

@@ -37,9 +37,11 @@ from foretell.kubernetes.helmfile.placeholders import (
     ENCRYPTED,
     EXEC,
     EditedFile,
+    HiddenUse,
     describe_edits,
     edit_file,
 )
+from foretell.kubernetes.helmfile.stated_inputs import StatedInputs
 from foretell.kubernetes.helmfile.values_files import (
     ORIGINAL_SUFFIX,
     State,
@@ -62,7 +64,7 @@ from foretell.system.toolchain import HELM, HELMFILE
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_maps
 from foretell.text.wording import shorten
-from foretell.text.yaml import load_documents
+from foretell.text.yaml import dump, load_documents
 
 _CANNOT_CONFINE = (
     "Foretell can confine helmfile only on Linux 5.13 or newer with Landlock. If you trust both "
@@ -99,6 +101,19 @@ _EMPTY_VALUES_PATH = b'failed to render values files ""'
 """`--embed-values` also opens the files of disabled releases, which a deployment skips."""
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 """Matches the mistakes in a template that don't depend on the value of a variable."""
+_MISSING_STATE_VALUE = re.compile(
+    r"Values\b[^<>]*+>: (?:map has no entry for key|nil pointer evaluating)|no value exist for key"
+    r"|environment values field"  # in a release's `condition`
+)
+_MISSING_VARIABLE = re.compile(r"required env var")
+_STATE_VALUE_ADVICE = (
+    "If your pipeline passes that state value, add it to `values`, `valuesFiles` or `placeholders` "
+    "in the helmfile's entry"
+)
+VARIABLE_ADVICE = (
+    "State your pipeline's variables in `environmentVariables` of the helmfile's entry"
+)
+_STATE_FILE = "state-values.yaml"
 _UNEVALUATED_TEMPLATE = re.compile(r'(?:matching|exec:) "[^"{]*+\{\{')
 _SUFFIXES = (".yaml", ".yml", ".json", ".gotmpl")
 _MAX_ERROR_LENGTH = 1000
@@ -117,6 +132,7 @@ class Build(Frozen):
         missing_files: The problem of each values file that was replaced with an empty one.
         failure: Why the helmfile couldn't be evaluated.
         is_error: The real deployment would have that failure too.
+        lacks_state_value: That failure is about a state value, which a pipeline may pass.
         has_hidden_variable: The result depends on a variable that no call of `env` names.
         is_version_0: The file has templates that only helmfile 0.x evaluates.
     """
@@ -128,6 +144,7 @@ class Build(Frozen):
     failure: str | None = None
     failure_reason: Reason = Reason.OLD_ERROR
     is_error: bool = False
+    lacks_state_value: bool = False
     has_hidden_variable: bool = False
     is_version_0: bool = False
 
@@ -162,7 +179,7 @@ async def build_helmfile(
     tools: AgentTools,
     checkout: CheckoutTree,
     *,
-    environment: str,
+    inputs: StatedInputs,
     timeout: timedelta,
     tries_variables: bool,
     secret_names: SecretNames,
@@ -174,13 +191,14 @@ async def build_helmfile(
         secret_names: Identifies the values to mask in an error message.
 
     Raises:
-        AgentRejected: The path doesn't exist.
+        AgentRejected: The path or a values file doesn't exist.
         MachineFailure: This machine can't run helmfile, or can't watch the files that it opens.
     """
     root = checkout.root
     path = checkout.path
-    if not safe_join(root, path).exists():
-        raise AgentRejected(f"{path} doesn't exist: check the path")
+    for required in (path, *inputs.values_files):
+        if not safe_join(root, required).exists():
+            raise AgentRejected(f"{required} doesn't exist: check the path")
     if not (can_confine() or tools.settings.runs_unconfined_helmfile):
         return Build(failure=_CANNOT_CONFINE)
     helmfile = await find_binary(tools, HELMFILE)
@@ -188,15 +206,24 @@ async def build_helmfile(
 
     with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as name:
         work_dir = Path(name).resolve()
-        copy = await tools.isolation.run(_copy_checkout, root, work_dir / "repository")
+        stated = None if inputs.variables is None else frozenset(inputs.variables)
+        copy = await tools.isolation.run(_copy_checkout, root, work_dir / "repository", stated)
+        state_files = [safe_join(copy.root, file) for file in inputs.values_files]
+        (state_dir := work_dir / "state").mkdir()
+        if inputs.values:
+            state_files.append(state_dir / _STATE_FILE)
+            state_files[-1].write_text(edit_file(_STATE_FILE, dump(inputs.values)))
         command = BuildCommand(
             helmfile=helmfile,
             helm=helm,
             copy=copy.root,
             file=copy.root / path,
             work_dir=work_dir,
-            environment=environment,
+            environment=inputs.environment,
             timeout=timeout,
+            state_dir=state_dir,
+            state_files=state_files,
+            variables=inputs.variables or {},
         )
 
         try:
@@ -204,9 +231,16 @@ async def build_helmfile(
         except Unavailable as error:
             raise MachineFailure(error.message) from error
 
-        edited = await tools.isolation.run(_describe_files, root, opened)
+        opened |= {posixpath.normpath(file) for file in inputs.values_files}
+        edited = await tools.isolation.run(_describe_files, root, opened, stated or ())
+        if (in_values := describe_edits(_STATE_FILE, dump(inputs.values))).features:
+            edited[_STATE_FILE] = in_values
         build = Build(opened=opened, edited=edited, is_version_0=runs.command.is_version_0)
-        build = await tools.isolation.run(_read_outputs, copy.root, build, runs, secret_names)
+        secrets = Secrets(secret_names)
+        secrets.collect([inputs.values, inputs.variables])
+        build = await tools.isolation.run(
+            _read_outputs, build, runs, secret_names, secrets.list_values()
+        )
         if build.failure or not tries_variables:
             return build
 
@@ -214,7 +248,7 @@ async def build_helmfile(
         return replace(build, has_hidden_variable=await _depends_on_variables(runs, names))
 
 
-def _copy_checkout(root: Path, copy: Path) -> _CheckoutCopy:
+def _copy_checkout(root: Path, copy: Path, stated: Collection[str] | None) -> _CheckoutCopy:
     """Copy a checkout to the new directory `copy`, with the edits of `placeholders.py`.
 
     Unedited files may be hard links, so never write into them.
@@ -231,17 +265,17 @@ def _copy_checkout(root: Path, copy: Path) -> _CheckoutCopy:
             elif entry.is_dir():
                 directories.append(path)
             elif entry.is_file():
-                _copy_file(entry.path, f"{copy}/{path}")
+                _copy_file(entry.path, f"{copy}/{path}", stated)
     return _CheckoutCopy(copy, directories)
 
 
-def _copy_file(source: str, destination: str) -> None:
+def _copy_file(source: str, destination: str, stated: Collection[str] | None) -> None:
     content = _read_start(source)
     if content.startswith(ELF_MAGIC):
         return  # even confined, helmfile could start an executable that it can read
 
     text = content.decode(errors="surrogateescape")
-    if len(content) < _MAX_EDITED_BYTES and (edited := edit_file(source, text)) != text:
+    if len(content) < _MAX_EDITED_BYTES and (edited := edit_file(source, text, stated)) != text:
         Path(destination).write_bytes(edited.encode(errors="surrogateescape"))
         return
 
@@ -251,7 +285,9 @@ def _copy_file(source: str, destination: str) -> None:
         shutil.copyfile(source, destination)
 
 
-def _describe_files(root: Path, opened: Collection[str]) -> dict[str, EditedFile]:
+def _describe_files(
+    root: Path, opened: Collection[str], stated: Collection[str] = ()
+) -> dict[str, EditedFile]:
     """Return the opened files that use something that a plan can't evaluate."""
     files = {}
     for path in sorted(opened):
@@ -261,9 +297,10 @@ def _describe_files(root: Path, opened: Collection[str]) -> dict[str, EditedFile
 
         content = _read_start(source)
         if len(content) < _MAX_EDITED_BYTES:
-            file = describe_edits(path, content.decode(errors="surrogateescape"))
+            file = describe_edits(path, content.decode(errors="surrogateescape"), stated)
         else:
-            file = EditedFile(hidden_uses=frozenset({f"anything in the large file {source.name}"}))
+            use = HiddenUse(f"anything in the large file {source.name}")
+            file = EditedFile(hidden_uses=frozenset({use}))
         if file.features or file.hidden_uses:
             files[path] = file
     return files
@@ -295,7 +332,7 @@ async def _run_and_watch(
 
 
 async def _depends_on_variables(runs: _Runs, names: Sequence[str]) -> bool:
-    with_variables = await runs.command.run("--embed-values", variables=names)
+    with_variables = await runs.command.run("--embed-values", also_set=names)
     # The order of the states varies from run to run.
     return sorted(runs.last.stdout.splitlines()) != sorted(with_variables.stdout.splitlines())
 
@@ -337,8 +374,11 @@ def _prepare_embedding(
     return missing_files
 
 
-def _read_outputs(copy: Path, build: Build, runs: _Runs, secret_names: SecretNames) -> Build:
+def _read_outputs(
+    build: Build, runs: _Runs, secret_names: SecretNames, stated_secrets: Collection[str]
+) -> Build:
     """Add the states to the build, or its failure."""
+    copy = runs.command.copy
     if runs.last.returncode == _NO_RELEASES:
         return build
     if runs.last.returncode != 0:
@@ -349,11 +389,20 @@ def _read_outputs(copy: Path, build: Build, runs: _Runs, secret_names: SecretNam
             failure = "a release lists an empty path as a values file, which a plan can't skip"
             return replace(build, failure=failure, failure_reason=Reason.UNSUPPORTED)
 
-        reason = _format_error(runs.last.stderr, copy, build.opened, secret_names)
+        reason = _format_error(
+            runs.last.stderr, copy, build.opened, Secrets(secret_names, stated_secrets)
+        )
         message = f"helmfile failed: {reason.replace(LINK_SUFFIX, '')}"
         if _UNEVALUATED_TEMPLATE.search(reason):
             message += " For helmfile 1, add .gotmpl to the name of the file with this template"
-        return replace(build, failure=message, is_error=_fails_deployment(build, message))
+        build = replace(build, failure=message, is_error=_fails_deployment(build, message))
+        if _MISSING_VARIABLE.search(reason):
+            return replace(build, failure=f"{message}. {VARIABLE_ADVICE}", is_error=False)
+        if _MISSING_STATE_VALUE.search(reason):
+            return replace(
+                build, failure=f"{message}. {_STATE_VALUE_ADVICE}", lacks_state_value=True
+            )
+        return build
 
     try:
         states = _parse_output(copy, runs.first.stdout)
@@ -385,11 +434,8 @@ def _fails_deployment(build: Build, helmfile_error: str) -> bool:
     return build.has_only_real_inputs
 
 
-def _format_error(
-    output: bytes, copy: Path, opened: Collection[str], secret_names: SecretNames
-) -> str:
+def _format_error(output: bytes, copy: Path, opened: Collection[str], secrets: Secrets) -> str:
     text = _QUOTED_INPUT.sub("…", output.decode(errors="replace").replace(f"{copy}/", ""))
-    secrets = Secrets(secret_names)
     for path in opened:
         for name in (path, path + ORIGINAL_SUFFIX):
             _collect_secrets(read_input(copy, name).decode(errors="replace"), secrets)

@@ -7,9 +7,9 @@ helm. Without Landlock, it runs only if the user has allowed it to run unconfine
 import os
 import re
 import signal
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 
@@ -35,6 +35,8 @@ class BuildCommand:
         copy: The copy of the checkout.
         file: The helmfile or its directory, inside `copy`.
         work_dir: An existing directory in which to create helmfile's PATH and TMPDIR.
+        state_files: The files with state values, in `copy` or in `state_dir`.
+        variables: The environment variables that only helmfile gets.
         is_version_0: Evaluate `file` as a template although it lacks `.gotmpl`, as 0.x did.
     """
 
@@ -45,6 +47,9 @@ class BuildCommand:
     work_dir: Path
     environment: str
     timeout: timedelta
+    state_dir: Path
+    state_files: Sequence[Path]
+    variables: Mapping[str, str] = field(repr=False)
     is_version_0: bool = False
 
     @property
@@ -79,8 +84,8 @@ class BuildCommand:
         as_version_0 = replace(self, is_version_0=True)
         return as_version_0, await as_version_0._run_with_any_helm()
 
-    async def run(self, *arguments: str, variables: Iterable[str] = ()) -> CompletedProcess:
-        """Run helmfile again after `run_first`, with the environment `variables` set to "true"."""
+    async def run(self, *arguments: str, also_set: Iterable[str] = ()) -> CompletedProcess:
+        """Run helmfile again after `run_first`. The variables in `also_set` are "true"."""
         limits = Limits(
             self.timeout,
             MAX_MEMORY_BYTES,
@@ -88,14 +93,17 @@ class BuildCommand:
             network=False,
             stop_signal=signal.SIGKILL,
         )
-        default_env = {"HOME": "/nonexistent"}
-        fixed_env = {
+        env = {
+            "HOME": "/nonexistent",
             "PATH": str(self._bin_dir),
             "TMPDIR": str(self._temp_dir),
             "HELMFILE_CACHE_HOME": str(self._temp_dir),
             **GO_MEMORY_ENV,
         }
-        env = default_env | dict.fromkeys(variables, "true") | fixed_env
+        variables = {name: "true" for name in also_set if name == "HOME" or name not in env}
+        assignments = [
+            f"{name}={value}" for name, value in (variables | {**self.variables}).items()
+        ]
 
         file = self._template_link if self.is_version_0 else self.file
         argv = [
@@ -103,11 +111,20 @@ class BuildCommand:
             f"--chart={self._empty_chart}",
             f"--environment={self.environment}",
             f"--file={file}",
+            *(f"--state-values-file={path}" for path in self.state_files),
             "build",
             *arguments,
         ]
         if can_confine():
-            argv = confine(argv, read=[self.copy], scratch=[self._temp_dir], execute=[self.helm])
+            argv = confine(
+                argv,
+                read=[self.copy, self.state_dir],
+                scratch=[self._temp_dir],
+                execute=[self.helm],
+                assignments=assignments,
+            )
+        elif assignments:
+            argv = ["/usr/bin/env", *assignments, *argv]
         return await run(argv, limits=limits, cwd=self.copy, env=env, name="helmfile build")
 
     async def _run_with_any_helm(self) -> CompletedProcess:

@@ -11,7 +11,9 @@ The template functions are Sprig's, and those of `createFuncMap` in pkg/tmpl (he
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
+from functools import partial
+from typing import NamedTuple
 
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
@@ -20,6 +22,9 @@ from foretell.text.go_template import TOKEN, compile_action
 SECRET = f"{PLACEHOLDER_PREFIX}secret"
 EXEC = "exec"
 ENCRYPTED = "encrypted values"
+SECRET_REFERENCES = "secret references"
+ENV = "env"
+REQUIRED_ENV = "requiredEnv"
 
 _HELMFILE_KEY = re.compile(r"\n(?:releases|templates|environments|hooks):")
 """A search for a line break is much faster than one for the start of a line."""
@@ -91,28 +96,38 @@ _LISTS = re.compile(rf"(?m)^( ++){_LIST}(?:((?>\n\1\w++: \w.*+)*+)\n\1{_LIST})?"
 _ITEM = re.compile(r"\n *+- ")
 
 
+class HiddenUse(NamedTuple):
+    """An action or a line that gets a value from outside the files, such as a variable."""
+
+    code: str
+    variable: str | None = None
+
+
 class EditedFile(Frozen):
     """The parts of a file that a plan can't evaluate.
 
     Attributes:
         features: Names for the report, such as `requiredEnv`.
         secret_files: The paths in references such as `ref+sops://secrets.yaml`.
-        hidden_uses: The actions and lines that get a value which a plan can't know. Comparing them
-            between two revisions shows whether a pull request adds one.
+        hidden_uses: Comparing them between two revisions shows whether a pull request adds one.
         variables: The literal names in calls of `env`: `TAG` for `env "TAG"`.
     """
 
     features: frozenset[str] = frozenset()
     secret_files: tuple[str, ...] = ()
-    hidden_uses: frozenset[str] = frozenset()
+    hidden_uses: frozenset[HiddenUse] = frozenset()
     variables: frozenset[str] = frozenset()
 
 
-def edit_file(path: str, text: str) -> str:
-    """Replace what helmfile can't evaluate in a plan with placeholders, and turn off hooks."""
+def edit_file(path: str, text: str, stated: Collection[str] | None = None) -> str:
+    """Replace what helmfile can't evaluate in a plan with placeholders, and turn off hooks.
+
+    Args:
+        stated: The names of the variables that helmfile gets, or None if they aren't stated.
+    """
     # The actions in other files are usually for another tool, such as Helm, so they must stay.
     if _is_template(path, text):
-        text = _ACTION.sub(_edit_action, text)
+        text = _ACTION.sub(partial(_edit_action, stated=stated), text)
     if "ref+" in text:
         text = _REFERENCE.sub(PLACEHOLDER_PREFIX, text)
     text = _ENCRYPTED.sub(SECRET, text)
@@ -120,21 +135,25 @@ def edit_file(path: str, text: str) -> str:
     return _move_secrets_to_values(text.replace("\r\n", "\n")) if _is_helmfile(text) else text
 
 
-def describe_edits(path: str, text: str) -> EditedFile:
+def describe_edits(path: str, text: str, stated: Collection[str] = ()) -> EditedFile:
     """Return what a plan can't evaluate in a file that helmfile has opened."""
     is_template = _is_template(path, text)
     calls = list(_find_calls(text))
-    features = set(_list_features(text))
+    features = set(_list_features(text, stated))
     # helmfile can evaluate any file with `tpl`, so the `_READERS` of other files count too.
-    hidden_uses = {action for action, call in calls if is_template or call["function"] in _READERS}
+    hidden_uses = {
+        HiddenUse(action, _read_variable(call))
+        for action, call in calls
+        if is_template or call["function"] in _READERS
+    }
 
     if _OVERRIDDEN.search(text):
-        hidden_uses.update(filter(_OVERRIDDEN.search, text.split("\n")))
+        hidden_uses.update(map(HiddenUse, filter(_OVERRIDDEN.search, text.split("\n"))))
         if is_template:
             features.add("chartPath or .Chart")
     if _REFERENCE.search(text):
-        features.add("secret references")
-        hidden_uses.update(filter(_REFERENCE.search, text.split("\n")))
+        features.add(SECRET_REFERENCES)
+        hidden_uses.update(map(HiddenUse, filter(_REFERENCE.search, text.split("\n"))))
     if _ENCRYPTED.search(text):
         features.add(ENCRYPTED)
 
@@ -168,27 +187,32 @@ def _find_calls(text: str, depth: int = 0) -> Iterator[tuple[str, re.Match[str]]
                 yield action, call
 
 
-def _list_features(text: str) -> Iterator[str]:
+def _read_variable(call: re.Match[str]) -> str | None:
+    """Return `TAG` for `env "TAG"` or `requiredEnv "TAG"`, and None for any other call."""
+    return call["name"] if call["function"] in (ENV, REQUIRED_ENV) else None
+
+
+def _list_features(text: str, stated: Collection[str]) -> Iterator[str]:
     """Yield the report's name for each call that reads a variable or runs a command."""
     for action in _ACTION.findall(text):
         for call in _CALL.finditer(action):
             function = call["function"]
             if function in _COMMAND_FUNCTIONS:
                 yield EXEC
-            elif function in ("env", "requiredEnv"):
+            elif function in (ENV, REQUIRED_ENV) and call["name"] not in stated:
                 yield function
             elif function == "expandenv" and not _ONLY_PRINTS.fullmatch(action):
-                yield "env"
+                yield ENV
 
 
-def _edit_action(action: re.Match[str]) -> str:
+def _edit_action(action: re.Match[str], stated: Collection[str] | None) -> str:
     text = action[0]
     if not _FUNCTION_NAME.search(text):
         return text
-    return _CALL.sub(lambda call: _edit_call(call, text), text)
+    return _CALL.sub(lambda call: _edit_call(call, text, stated), text)
 
 
-def _edit_call(call: re.Match[str], action: str) -> str:
+def _edit_call(call: re.Match[str], action: str, stated: Collection[str] | None) -> str:
     function = call["function"]
     if function in _FIXED_RESULTS:
         return _FIXED_RESULTS[function]
@@ -197,8 +221,14 @@ def _edit_call(call: re.Match[str], action: str) -> str:
     if function in _RANDOM_TEXT_FUNCTIONS:
         return _print_instead(call, "random")
 
-    # In any other call of `env`, the variable stays unset, so that its default applies.
-    if function == "requiredEnv" or (function == "env" and _ONLY_PRINTS.fullmatch(action)):
+    if stated is None:
+        # In any other call of `env`, the variable stays unset, so that its default applies.
+        is_replaced = function == REQUIRED_ENV or (
+            function == ENV and _ONLY_PRINTS.fullmatch(action)
+        )
+    else:  # a computed name may be a stated one
+        is_replaced = function == REQUIRED_ENV and call["name"] and call["name"] not in stated
+    if is_replaced:
         if not call["name"]:  # it's computed, as in `requiredEnv $name`
             return f'printf "{PLACEHOLDER_PREFIX}%v"'
         name = call["name"].lower().replace("_", "-")

@@ -1,12 +1,13 @@
 """The releases that one environment of a helmfile has in one revision."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Self
 
 from msgspec import field
 
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.deployers.releases import DeployerRules, ReleaseObjects
+from foretell.kubernetes.helmfile.placeholders import HiddenUse
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec
@@ -75,7 +76,9 @@ class ReleaseSet(Frozen):
         opened: The repository paths that the result depends on.
         features: The features in use that a plan doesn't evaluate, such as `requiredEnv`.
         failure: Why helmfile couldn't compute the releases.
-        hidden_uses: The template code that gets a value which a plan can't know.
+        lacks_state_value: That failure is about a state value, which a pipeline may pass.
+        switches: The state values that have a placeholder, which a template may test.
+        state_values: The content of the files with state values, for masking.
         is_version_0: The helmfile has templates that only helmfile 0.x evaluates.
     """
 
@@ -84,5 +87,8 @@ class ReleaseSet(Frozen):
     opened: frozenset[str] = frozenset()
     features: frozenset[str] = frozenset()
     failure: RenderProblem | None = None
-    hidden_uses: NoRepr[frozenset[str]] = frozenset()
+    lacks_state_value: bool = False
+    hidden_uses: NoRepr[frozenset[HiddenUse]] = frozenset()
+    switches: Collection[str] = ()
+    state_values: NoRepr[Sequence[Any]] = ()
     is_version_0: bool = False

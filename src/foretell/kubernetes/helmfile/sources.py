@@ -9,21 +9,35 @@ from collections.abc import Iterable, Sequence
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.releases import APPLY, ReleaseObjects
 from foretell.kubernetes.gitops.agent import OpenSide
-from foretell.kubernetes.gitops.pairs import ObjectSource
+from foretell.kubernetes.gitops.pairs import ObjectSource, PipelineInputs
+from foretell.kubernetes.helmfile.build import VARIABLE_ADVICE
+from foretell.kubernetes.helmfile.config import read_stated_inputs
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
+from foretell.kubernetes.helmfile.placeholders import (
+    ENCRYPTED,
+    ENV,
+    EXEC,
+    REQUIRED_ENV,
+    SECRET_REFERENCES,
+)
 from foretell.kubernetes.helmfile.releases import (
     NO_RELEASE,
     HelmfileRelease,
     ReleaseSet,
     UnevaluatedStep,
 )
-from foretell.kubernetes.inputs import InputFinder, Inputs
+from foretell.kubernetes.helmfile.stated_inputs import StatedInputs
+from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.digest import digest
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.text.wording import join_names
+
+_GET_PLACEHOLDERS = frozenset({REQUIRED_ENV, EXEC, ENCRYPTED, SECRET_REFERENCES})
 
 
 class HelmfileSources(Frozen):
@@ -32,12 +46,18 @@ class HelmfileSources(Frozen):
     Attributes:
         finder: Records the files of each source. None if the plan doesn't track changed files.
         has_clusters: The releases use several kube contexts, so each one counts as a cluster.
+        has_known_variables: The target branch's config states the variables.
     """
 
     side: OpenSide
     release_set: ReleaseSet
     finder: InputFinder | None
     has_clusters: bool
+    has_known_variables: bool
+
+    @property
+    def _stated(self) -> StatedInputs:
+        return read_stated_inputs(self.side.context.config)
 
     async def list_sources(self, notes: Sequence[Diagnostic]) -> list[ObjectSource]:
         """Return the helmfile itself with these extra notes, and then its steps and releases."""
@@ -54,16 +74,29 @@ class HelmfileSources(Frozen):
 
     async def _make_root(self, notes: Sequence[Diagnostic]) -> ObjectSource:
         failure = self.release_set.failure
-        inputs = Inputs(self.release_set.opened)
+        stated = self._stated
+        # The digest makes an edit of the entry affect it, even if helmfile fails.
+        inputs = Inputs(self.release_set.opened, settings=digest("stated", encode(stated)))
         if failure and failure is not NO_RELEASE and self.finder:
             # Another version of helmfile may get further, and read more.
             checkout = self.side.checkout
             possible, _ = await self.finder.run(checkout.root, add_possible_inputs, checkout.path)
             inputs |= possible
 
-        spec = failure or DeploySpec(())
+        settings = {
+            "values": stated.values,
+            "valuesFiles": stated.values_files,
+            "environmentVariables": stated.variables,
+        }
         return ObjectSource(
-            None, spec, ReleaseObjects(APPLY), inputs=inputs, notes=(*self._list_notes(), *notes)
+            None,
+            failure or DeploySpec(()),
+            ReleaseObjects(APPLY),
+            inputs=inputs,
+            notes=(*self._list_notes(), *notes),
+            settings={key: value for key, value in settings.items() if value},
+            values=self.release_set.state_values,
+            pipeline=self._describe_pipeline(),
         )
 
     async def _make_release(
@@ -82,6 +115,7 @@ class HelmfileSources(Frozen):
             inputs=await self._find_inputs([problem.file for problem in spec.problems]),
             notes=self._list_notes(),
             settings=release.settings,
+            pipeline=self._describe_pipeline(),
         )
 
     async def _make_step(
@@ -96,12 +130,26 @@ class HelmfileSources(Frozen):
         inputs, _ = await self.finder.run(self.side.checkout.root, _add_paths, tuple(paths))
         return inputs
 
+    def _describe_pipeline(self) -> PipelineInputs | None:
+        switches = frozenset(self.release_set.switches)
+        if not (self.has_known_variables or switches):
+            return None
+        placeholders = self.release_set.features & _GET_PLACEHOLDERS
+        return PipelineInputs(join_names(sorted(placeholders), limit=6), switches)
+
     def _list_notes(self) -> tuple[Diagnostic, ...]:
         notes = []
-        if self.release_set.features:
-            names = join_names(sorted(self.release_set.features), limit=6)
-            detail = f"a plan doesn't evaluate {names} in a helmfile, so the diff may be incomplete"
-            notes.append(Diagnostic(Reason.NOT_EVALUATED, detail))
+        features = self.release_set.features
+        if self.has_known_variables:
+            features -= {ENV, *_GET_PLACEHOLDERS}
+        if features:
+            names = join_names(sorted(features), limit=6)
+            text = compose(
+                "a plan doesn't evaluate {} in a helmfile, so the diff may be incomplete", names
+            )
+            if features & {ENV, REQUIRED_ENV}:
+                text = text.advise(VARIABLE_ADVICE)
+            notes.append(Diagnostic.of(Reason.NOT_EVALUATED, text))
         if self.release_set.is_version_0 and not self.release_set.failure:
             detail = (
                 f"helmfile 1 refuses the templates in {self.side.checkout.path}, so the plan "

@@ -11,15 +11,19 @@ The upstream functions named below are in pkg/state of helmfile 1.5.2.
 import os
 import posixpath
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.releases import HELM, DeployerRules
+from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.gitops.readers import make_problem
 from foretell.kubernetes.helm.config import split_oci_tag
+from foretell.kubernetes.helm.templates.value_reads import ValuePath
+from foretell.kubernetes.helm.value_uses import ChartTemplates
 from foretell.kubernetes.helm.values import merge_values
 from foretell.kubernetes.helmfile.build import Build
 from foretell.kubernetes.helmfile.fields import (
@@ -29,8 +33,9 @@ from foretell.kubernetes.helmfile.fields import (
     STATE_FIELDS,
     read_helm_options,
 )
-from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, EXEC, SECRET
+from foretell.kubernetes.helmfile.placeholders import ENCRYPTED, ENV, EXEC, SECRET, HiddenUse
 from foretell.kubernetes.helmfile.releases import HelmfileRelease, ReleaseSet, UnevaluatedStep
+from foretell.kubernetes.helmfile.stated_inputs import StatedInputs
 from foretell.kubernetes.helmfile.values_files import (
     REQUIRED_FILES_KEY,
     UNREADABLE_KEY,
@@ -43,7 +48,12 @@ from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
-from foretell.kubernetes.sources.set_values import escape_value, set_values
+from foretell.kubernetes.sources.set_values import (
+    escape_value,
+    format_placeholder,
+    list_placeholders,
+    set_values,
+)
 from foretell.kubernetes.sources.specs import (
     PLACEHOLDER_PREFIX,
     DeploySpec,
@@ -54,8 +64,11 @@ from foretell.kubernetes.sources.specs import (
 )
 from foretell.model.digest import digest
 from foretell.reasons import Reason
+from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.reads import Reads
-from foretell.text.nested import find_strings
+from foretell.system.tree import safe_join
+from foretell.text.nested import find_scalars, find_strings
+from foretell.text.yaml import load_documents
 
 _NAME_TEMPLATE = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
 _PATH_FIELDS = (
@@ -83,17 +96,21 @@ _NOT_IN_SETTINGS = (
 
 
 def read_releases(
-    build: Build, root: Path, path: str, *, namespace: str, environment: str
+    build: Build, checkout: CheckoutTree, inputs: StatedInputs, *, namespace: str
 ) -> ReleaseSet:
-    """Return the releases of the helmfile at `path` in the checkout `root`.
+    """Return the releases of the helmfile at the checkout's `path`.
 
     Args:
         namespace: The namespace of the releases that name none.
     """
     if build.failure:
         problem = RenderProblem(build.failure, build.failure_reason, is_error=build.is_error)
-        return ReleaseSet(opened=build.opened, failure=problem)
+        return ReleaseSet(
+            opened=build.opened, failure=problem, lacks_state_value=build.lacks_state_value
+        )
 
+    root, path = checkout.root, checkout.path
+    placeholders = list_placeholders(inputs.values)
     reads = Reads(root.resolve())
     reader = RepositoryReader(reads.root, reads=reads)
     repositories = [
@@ -110,9 +127,10 @@ def read_releases(
             state,
             repositories,
             namespace=namespace,
-            environment=environment,
-            has_placeholders=bool(build.features),
+            environment=inputs.environment,
+            has_placeholders=bool(build.features or placeholders),
             missing_files=build.missing_files,
+            state_placeholders=frozenset(map(format_placeholder, placeholders)),
         )
         steps += translator.read_hooks(state.fields)
         steps += translator.read_unsupported_fields()
@@ -123,8 +141,8 @@ def read_releases(
 
     hidden_uses = {use for file in build.edited.values() for use in file.hidden_uses}
     if build.has_hidden_variable:
-        features.add("env")
-        hidden_uses.add("a hidden variable")
+        features.add(ENV)
+        hidden_uses.add(HiddenUse("a hidden variable"))
     return ReleaseSet(
         releases,
         steps,
@@ -132,7 +150,28 @@ def read_releases(
         features=frozenset(features),
         hidden_uses=frozenset(hidden_uses),
         is_version_0=build.is_version_0,
+        switches=_find_switches(root, build.opened, placeholders),
+        state_values=_read_state_files(root, inputs.values_files),
     )
+
+
+def _find_switches(root: Path, opened: Collection[str], keys: Collection[ValuePath]) -> set[str]:
+    """Return the state values that may decide what else a helmfile's templates output."""
+    if not keys:
+        return set()
+    # The templates read state values as those of a chart read its values.
+    texts = (read_input(root, path).replace(b".StateValues", b".Values") for path in sorted(opened))
+    templates = ChartTemplates({f"templates/{n}.yaml": text for n, text in enumerate(texts)})
+    return set(map(".".join, templates.find_switches(sorted(keys), defaults={})))
+
+
+def _read_state_files(root: Path, paths: Iterable[str]) -> list[Any]:
+    documents = []
+    for path in paths:
+        with suppress(InvalidRequest):  # it's a template
+            content = safe_join(root, path).read_bytes()
+            documents += [document.value for document in load_documents(content, source=path)]
+    return documents
 
 
 class _Translator(Frozen):
@@ -141,6 +180,7 @@ class _Translator(Frozen):
     Attributes:
         repositories: The chart repositories of all states, because `helm repo add` is global.
         has_placeholders: helmfile ran with made-up values, which may have caused invalid YAML.
+        state_placeholders: Those of them that stand for state values.
     """
 
     reader: RepositoryReader
@@ -150,6 +190,7 @@ class _Translator(Frozen):
     environment: str
     has_placeholders: bool
     missing_files: Mapping[str, RenderProblem]
+    state_placeholders: Collection[str]
 
     def is_selected(self, release: Fields) -> bool:
         """Evaluate a `condition` such as `web.enabled`. Mirrors `ConditionEnabled`."""
@@ -320,6 +361,11 @@ class _Translator(Frozen):
             skips_hooks="--no-hooks" in options,
             capabilities=fields.pick("kubeVersion", "apiVersions"),
             deployer_rules=_read_deployer_rules(fields),
+            stated_placeholders=tuple(
+                tuple(map(str, key))
+                for key, value in find_scalars(values)
+                if value in self.state_placeholders
+            ),
         )
 
     def _find_chart(self, chart: str, version: str) -> GitPath | RemoteChart:

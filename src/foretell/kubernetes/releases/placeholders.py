@@ -30,11 +30,14 @@ from foretell.kubernetes.sources.problems import (
     make_placeholder_problem,
 )
 from foretell.kubernetes.sources.rendering import RenderContext
-from foretell.kubernetes.sources.set_values import format_placeholder, is_named_like_switch
+from foretell.kubernetes.sources.set_values import (
+    format_placeholder,
+    is_named_like_switch,
+    list_placeholders,
+)
 from foretell.kubernetes.sources.specs import GitPath, Release
 from foretell.prose import compose
 from foretell.reasons import Reason
-from foretell.text.nested import find_scalars
 from foretell.text.wording import join_names
 
 _MAX_PLACEHOLDERS = 100
@@ -218,10 +221,5 @@ def _make_placeholder(path: ValuePath) -> dict[str, Any]:
 
 def list_stated_placeholders(release: Release) -> set[ValuePath]:
     """Return the values to which the inventory gives a placeholder."""
-    paths = set[ValuePath]()
-    for layer in release.values:
-        for path, value in find_scalars(layer if isinstance(layer, dict) else {}):
-            keys = tuple(map(str, path))
-            if value == format_placeholder(keys):
-                paths.add(keys)
-    return paths
+    layers = (layer for layer in release.values if isinstance(layer, dict))
+    return set[ValuePath]().union(*map(list_placeholders, layers))

@@ -151,7 +151,7 @@ async def _describe(
     ci_settings = await _find_ci_settings(context, release, inputs.chart)
     placeholders = list_stated_placeholders(release)
     keys = [key for key in render.ci_keys if key in ci_settings.own_keys or key in placeholders]
-    switches = await _find_switches(context, inputs.chart, keys)
+    switches = await _find_switches(context, inputs.chart, [*keys, *release.stated_placeholders])
 
     location = release.chart
     directory = None

@@ -4,11 +4,12 @@ Mirrors pkg/strvals/parser.go (Helm 3.19.0).
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
+from foretell.text.nested import find_scalars
 
 _MAX_SKIPPED_ITEMS = 100
 """Helm allows more, but then a short text could fill the memory with nulls."""
@@ -153,6 +154,12 @@ def _set_value(parent: Any, path: list[str | int], value: Any) -> None:
 def format_placeholder(keys: Sequence[str]) -> str:
     """Return the text that stands for a value from `--set`, such as `placeholder-image-tag`."""
     return PLACEHOLDER_PREFIX + "-".join(keys).lower().replace("_", "-")
+
+
+def list_placeholders(values: Mapping[str, Any]) -> set[tuple[str, ...]]:
+    """Return the keys that have the text from `format_placeholder`."""
+    scalars = ((tuple(map(str, path)), value) for path, value in find_scalars(values))
+    return {keys for keys, value in scalars if value == format_placeholder(keys)}
 
 
 def is_named_like_switch(keys: Sequence[str]) -> bool:

@@ -125,6 +125,7 @@ class Release(Frozen):
         has_variants: Render both the install and the upgrade, so that policy rules check both.
         pulls_dependencies: Download the dependencies that the chart's directory lacks.
         is_installed_by_ci: No deployer or helmfile defines it, so CI may pass more values.
+        stated_placeholders: The values that have the placeholder of a helmfile's state value.
     """
 
     chart: GitPath | RemoteChart
@@ -149,6 +150,7 @@ class Release(Frozen):
     has_variants: bool = False
     pulls_dependencies: bool = True
     is_installed_by_ci: bool = False
+    stated_placeholders: tuple[tuple[str, ...], ...] = ()
 
     @property
     def location(self) -> GitPath | RemoteChart:

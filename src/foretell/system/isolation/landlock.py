@@ -44,7 +44,12 @@ def can_confine() -> bool:
 
 
 def confine(
-    argv: Sequence[str], *, read: Iterable[Path], scratch: Iterable[Path], execute: Iterable[Path]
+    argv: Sequence[str],
+    *,
+    read: Iterable[Path],
+    scratch: Iterable[Path],
+    execute: Iterable[Path],
+    assignments: Iterable[str] = (),
 ) -> list[str]:
     """Wrap `argv` so that it can use only these directories and tools, and can open no socket.
 
@@ -57,11 +62,13 @@ def confine(
         scratch: Directories in which it can list, create and remove directories.
         execute: Tools that it can start, in addition to `argv[0]`. No tool can use shared
             libraries.
+        assignments: Environment variables, as `NAME=VALUE`, that only the confined command gets.
     """
     tools = [argv[0], *execute, *filter(os.path.exists, _LOADERS)]
     rules = {"read": [*read], "scratch": [*scratch], "execute": tools}
     script = landlock_child.__file__
-    return [sys.executable, "-I", "-S", script, json.dumps(rules, default=str), *argv]
+    arguments = [json.dumps(rules, default=str), *assignments, "--", *argv]
+    return [sys.executable, "-I", "-S", script, *arguments]
 
 
 class OpenedFiles:

@@ -1,8 +1,9 @@
 """Give up access to files and sockets, and then become a tool. `landlock.py` builds the command.
 
-Usage: python landlock_child.py RULES TOOL [ARGUMENT...]
+Usage: python landlock_child.py RULES [NAME=VALUE...] -- TOOL [ARGUMENT...]
 
 RULES is JSON, such as `{"read": ["/copy"], "scratch": ["/tmp/a"], "execute": ["/bin/helmfile"]}`.
+The variables are arguments so that they reach only the tool, and not this script or its wrappers.
 
 The invariant: the tool starts only after every step has succeeded. The kernel applies the
 restrictions to all of the tool's descendants, and has no way to lift them.
@@ -67,12 +68,16 @@ _RIGHTS_BY_RULE = {
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def _main(rules_json: str, tool_argv: list[str]) -> None:
+def _main(rules_json: str, arguments: list[str]) -> None:
+    separator = arguments.index("--")
+    variables = dict(assignment.split("=", 1) for assignment in arguments[:separator])
+    tool_argv = arguments[separator + 1 :]
+
     # This comes first: without it, an unprivileged process can use neither seccomp nor Landlock.
     _check(_libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
     _deny_sockets()
     _restrict_files(json.loads(rules_json))
-    os.execv(tool_argv[0], tool_argv)
+    os.execve(tool_argv[0], tool_argv, os.environ | variables)
 
 
 def get_landlock_version() -> int:

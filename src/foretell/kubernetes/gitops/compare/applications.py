@@ -249,7 +249,11 @@ class _ApplicationIndex:
 
         for render in renders:
             for name in enclosing[render.source.deployed_by] or [NO_APPLICATION]:
-                shares[name].values += (*render.values, render.source.settings)
+                shares[name].values += (
+                    *render.values,
+                    *render.source.values,
+                    render.source.settings,
+                )
 
 
 def _find_innermost_application(obj: RenderedObject, names: ApplicationNames) -> str:

@@ -8,7 +8,7 @@ deployment has more values, which may switch it on.
 from collections.abc import Iterator, Mapping, Set
 
 from foretell.kubernetes.deployers.chart_versions import ClusterRead
-from foretell.kubernetes.gitops.pairs import Render, SourcePair
+from foretell.kubernetes.gitops.pairs import Render, SourcePair, SourcePairs
 from foretell.kubernetes.sources.specs import DeploySpec, Directory
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.inputs.context import DispatchContext
@@ -24,7 +24,9 @@ _QUERIES: Mapping[ClusterRead, tuple[str, str]] = {
 """The words for each query, and the advice."""
 
 
-def diagnose_edits(pair: SourcePair, dispatch: DispatchContext) -> Iterator[Diagnostic]:
+def diagnose_edits(
+    pair: SourcePair, pairs: SourcePairs, dispatch: DispatchContext
+) -> Iterator[Diagnostic]:
     """Yield the diagnostics for the edited files of one source's charts."""
     if not (pair.base and pair.head and pair.is_affected):
         return
@@ -42,11 +44,16 @@ def diagnose_edits(pair: SourcePair, dispatch: DispatchContext) -> Iterator[Diag
     side = dispatch.current or dispatch.side  # a pull request can't list its own chart
     has_guessed_values = side.guesses.has_guessed_values and subject is None
     switches = _list_switches(pair)
+    if pair is pairs.root and not any(pair.charts):  # a helmfile's files give its releases values
+        releases = (other for other in pairs.affected if not other.source.has_manifest)
+        switches = switches.union(*map(_list_switches, releases))
     if dispatch.has_mandatory_rules:
         # Such a value may turn the edit on for this target too, whose rules then have to see it.
         lacks_switch = switches or any(_list_hidden_values(pair.head_or_base))
         unchecked = pair.effects.unseen if lacks_switch else unseen
-        missing = _describe_missing_values(pair, unchecked, has_guessed_values=has_guessed_values)
+        missing = _describe_missing_values(
+            pair, unchecked, switches, has_guessed_values=has_guessed_values
+        )
         if missing:
             yield Diagnostic.of(Reason.MISSING_VALUES, missing, subject)
 
@@ -68,10 +75,9 @@ def _list_cluster_reads(pair: SourcePair) -> list[ClusterRead]:
 
 
 def _describe_missing_values(
-    pair: SourcePair, unseen: Set[str], *, has_guessed_values: bool
+    pair: SourcePair, unseen: Set[str], switches: Set[str], *, has_guessed_values: bool
 ) -> Text | None:
     """Name the values without which a rule can't evaluate the edits, and say how to add them."""
-    switches = _list_switches(pair)
     keys = {key for render in pair for chart in render.charts for key in chart.missing_keys}
     set_by_ci = _quote_all(keys | switches)
     if has_guessed_values and (unseen or pair.effects.edits_code):
@@ -94,7 +100,8 @@ def _describe_missing_values(
 
 
 def _list_switches(pair: SourcePair) -> set[str]:
-    return {key for render in pair for chart in render.charts for key in chart.missing_switches}
+    keys = {key for render in pair for chart in render.charts for key in chart.missing_switches}
+    return keys.union(pair.source.pipeline.switches if pair.source.pipeline else ())
 
 
 def _list_hidden_values(render: Render) -> Iterator[object]:
@@ -104,6 +111,8 @@ def _list_hidden_values(render: Render) -> Iterator[object]:
     yield from (problem.file for problem in render.problems if problem.reason is Reason.ENCRYPTED)
     if any(note.reason is Reason.NOT_EVALUATED for note in render.notes):
         yield "the helmfile's secrets, commands or environment variables"
+    if (pipeline := render.source.pipeline) and pipeline.placeholders:
+        yield f"the helmfile's {pipeline.placeholders}"
 
 
 def _quote(names: Set[str]) -> str:
