@@ -24,6 +24,9 @@ NOT_VALIDATED = "no API server validated this change"
 NO_SCHEMA = "no CRD in this target's planned manifests"
 """The `reason` of a `not-checked` note on a custom resource that can't be validated."""
 
+ProblemKey = tuple[str, str, str]
+"""The check, the object and the field of a finding."""
+
 
 class Severity(StrEnum):
     """The severity of a finding, highest first."""
@@ -110,7 +113,7 @@ class Finding(Message):
         return replace(self, text=text, message=message)
 
     @property
-    def problem_key(self) -> tuple[str, str, str]:
+    def problem_key(self) -> ProblemKey:
         """Is equal for findings about one problem, even if their severity or message differs."""
         return self.check, self.object, self.field
 

@@ -359,15 +359,16 @@ async def test_an_edited_entry_finds_the_peers_that_its_own_render_needs(shop: S
     assert list_breakages(await shop.plan(files | list_paths("settings"), list_paths("options")))
 
 
-async def test_a_finding_masks_the_secret_of_a_changed_peer_that_no_lookup_matches(
-    shop: Shop,
+@pytest.mark.parametrize("word", ["old", "new"])
+async def test_a_finding_masks_the_secret_of_a_peer_that_no_lookup_matches(
+    shop: Shop, word: str
 ) -> None:
     canary = "q8zt1vnr4klwx"
     secret = write_manifest("v1", "Secret", "db", "data", stringData={"a": canary, "b": "old"})
     files = FILES | {"k8s/a/web.yaml": READER.replace("web", f"web-{canary}")}
     files |= {"k8s/c/secret.yaml": secret} | write_inventory({"k8s/*": ["prod"]})
 
-    run = await shop.plan(files, {**DELETION, "k8s/c/secret.yaml": secret.replace("old", "new")})
+    run = await shop.plan(files, {**DELETION, "k8s/c/secret.yaml": secret.replace("old", word)})
 
     assert list_breakages(run)
     assert canary not in run.text
@@ -498,3 +499,57 @@ async def test_a_joint_break_masks_the_secrets_in_the_values_of_a_peer(shop: Sho
 
     assert list_blamed(run).keys() == {"b", "c"}
     assert canary not in run.text
+
+
+async def test_a_path_whose_change_a_peer_makes_safe_is_not_blamed(shop: Shop) -> None:
+    edits = {
+        "k8s/a/other.yaml": write_pods("shop", "other"),
+        "k8s/b/service.yaml": write_service("sohp"),
+        "k8s/c/web.yaml": write_pods("retired"),
+    }
+    files = {path.replace("k8s/a", "k8s/e"): text for path, text in SHOP.items()}
+    edits = {path.replace("k8s/a", "k8s/e"): text for path, text in edits.items()}
+
+    assert list_blamed(await shop.plan(files, edits)) == {"b": ["empty-selector"]}
+
+
+async def test_an_object_that_a_peer_does_not_prune_is_no_joint_break(shop: Shop) -> None:
+    source = {"repoURL": URL, "path": "config"}
+    destination = {"name": "in-cluster", "namespace": "default"}
+    spec = {"source": source, "destination": destination, "syncPolicy": {"automated": {}}}
+    files = write_inventory(TOGETHER) | {
+        "k8s/a/app.yaml": write_manifest("argoproj.io/v1alpha1", "Application", "app", spec=spec),
+        "k8s/b/other.yaml": OTHER.replace("other", "third"),
+        "config/settings.yaml": SETTINGS,
+        "config/other.yaml": OTHER,
+    }
+    edits = {"config/settings.yaml": None, "k8s/b/web.yaml": READER}
+
+    assert list_blamed(await shop.plan(files, edits)) == {}
+
+
+async def test_a_policy_and_an_object_that_both_change_are_refused(
+    shop: Shop, real_tool, monkeypatch
+) -> None:
+    for tool in ("kube-apiserver", "etcd"):
+        monkeypatch.setenv("PATH", str(real_tool(tool).parent), prepend=os.pathsep)
+    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
+
+    def write_paths(allowed: str, size: str) -> dict[str, str]:
+        schema = {"type": "object", "properties": {"size": {"type": "string", "enum": [allowed]}}}
+        version = {"name": "v1", "served": True, "storage": True}
+        spec = {
+            "group": "a.example",
+            "names": {"kind": "Pet", "plural": "pets"},
+            "scope": "Namespaced",
+            "versions": [version | {"schema": {"openAPIV3Schema": schema}}],
+        }
+        kind = "apiextensions.k8s.io/v1", "CustomResourceDefinition"
+        return {
+            "k8s/a/crd.yaml": write_manifest(*kind, "pets.a.example", spec=spec),
+            "k8s/b/cat.yaml": write_manifest("a.example/v1", "Pet", "cat", size=size),
+        }
+
+    files = write_paths("small", "small") | write_inventory(TOGETHER)
+
+    assert list_blamed(await shop.plan(files, write_paths("tiny", "tniy")))["b"] == ["refused"]

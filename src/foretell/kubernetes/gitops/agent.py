@@ -222,6 +222,7 @@ class SourceAgent(KubernetesAgent[C]):
             return await walk_sources(sources, contexts, finder, dispatch), []
 
         own = await walk_unless_affected(sources, contexts, finder, dispatch)
+        is_affected = own is None
         if own and not needs_peers(own.pairs):
             return own, []
 
@@ -229,7 +230,7 @@ class SourceAgent(KubernetesAgent[C]):
         if paths := await self._open_cluster(dispatch, finder):
             walker = ClusterWalker(paths, contexts, finder, dispatch, self._clusters)
             # An unaffected target gets here only because of its Flux or Argo CD objects.
-            may_share = own is None and _is_as_listed(sides)
+            may_share = is_affected and _is_as_listed(sides)
             if walk := await walker.walk(sources, may_share=may_share):
                 return walk, []
             diagnostics.append(_PEERS_NOT_CHECKED)

@@ -283,7 +283,7 @@ class Peers(Frozen):
     Attributes:
         pairs: All of them, in which the target's diff looks for secrets to mask.
         related: Those that the checks get, without the objects that the target has too.
-        secrets: The secrets in the rendered ones, which no finding may show.
+        secrets: Their secrets, which no finding may show.
     """
 
     pairs: Sequence[SourcePair] = ()

@@ -20,6 +20,7 @@ from foretell.kubernetes.gitops.walk.related import list_manifests
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub
 from foretell.model.inputs.inventory import CompareSettings
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.isolation.sandbox import Isolation
 
 _POLICIES_AND_CRDS = [
@@ -88,12 +89,17 @@ async def _list_keys(
 async def collect_secrets(
     pairs: Iterable[SourcePair], settings: CompareSettings, isolation: Isolation
 ) -> frozenset[str]:
-    """Return the secrets in the objects and values of the rendered sources."""
-    renders = [render for pair in pairs for render in pair if render.objects]
-    if not renders:
-        return frozenset()
+    """Return the secrets in the rendered objects and values, and in skipped Secrets."""
+    renders = [render for pair in pairs for render in pair]
     objects = {obj.text: make_crd_stub(obj).value for obj in list_objects(renders)}
-    values = [layer for render in renders for layer in render.values]
+    values = [
+        layer
+        for render in renders
+        for layer in render.values
+        if render.objects or is_secret_manifest(layer)
+    ]
+    if not (objects or values):
+        return frozenset()
     cluster = ClusterInput([], settings, list(objects.values()), related_values=values)
     return await isolation.run(_list_secrets, cluster)
 

@@ -232,13 +232,20 @@ class ClusterWalker:
         )
         pairs = _with_objects(pairs, peer_pairs, carried)
 
-        related = peer_pairs
-        if not self.dispatch.plans_all:
-            related = await select_related(pairs, cluster.listed, self.finder)
         # If both define an object, the checks get the target's version.
-        remaining = set[_ObjectKey]().union(*_collect_keys(related)) - carried - own_keys.head
-        related = [_select_objects(pair, remaining) for pair in related]
+        related = await self._select_related(pairs, cluster, omitted=carried | own_keys.head)
         return replace(pairs, peers=Peers(peer_pairs, related, cluster.secrets))
+
+    async def _select_related(
+        self, pairs: SourcePairs, cluster: _WalkedCluster, *, omitted: Set[_ObjectKey]
+    ) -> list[SourcePair]:
+        if self.dispatch.plans_all:
+            related = [entry.pair for entry in cluster.listed]
+        else:
+            related = await select_related(pairs, cluster.listed, self.finder)
+        keys = _collect_keys(related)
+        remaining = (keys.base | keys.head) - omitted
+        return [_select_objects(pair, remaining) for pair in related]
 
 
 def _make_empty_root(own: _Sources) -> ObjectSource:

@@ -436,9 +436,10 @@ async def _add_findings(
             managed_namespaces=find_managed_namespaces(whole, cluster, compared),
         )
         review = await collect_findings(cluster_input, tools.isolation, tools.api_servers)
-        own_path = target.dispatch.hints.own_path
-        joint = JointCheck(tools, pairs, own_path, cluster, cluster_input, unaffected=related)
-        review = review.extend(await joint.find_breaks())
+        joint = JointCheck(
+            tools, target.dispatch, pairs, cluster, cluster_input, unaffected=related
+        )
+        review = review.extend(await joint.find_breaks(review))
 
         for name in {application.name for application in compared}:
             main_result, *other_results = outcomes[name].results

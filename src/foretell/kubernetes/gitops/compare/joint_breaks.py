@@ -9,28 +9,40 @@ but it hides a break that each of them would also cause alone:
 With the other's change in place, each finds a Service that had no pods before either.
 
 So the changes are also checked as one. Such a finding doesn't show which paths cause it. A target
-gets it only if its own change has the same finding, either alone or after the peers whose paths
-sort before its own. If the paths are deployed in that order, one of them is the first to have it.
+gets it if its own change has the same problem:
+
+- After the changes of all its peers. That's its own check, whose finding may be only a note.
+- Alone, or after the peers whose paths sort before its own. If the paths are deployed in that
+  order, one of them is the first to have it. This doesn't count if the break would go away without
+  one peer's change, because that peer reports it.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import partial
+from collections.abc import Iterable, Mapping, Sequence
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import InvalidRequest
+from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.diff import CompareOptions, compare
+from foretell.kubernetes.agent.compare import compare_manifests
+from foretell.kubernetes.agent.manifests import DiffConfig, Manifests, make_cache_key
 from foretell.kubernetes.findings.cluster import ClusterInput, ComparedApplication
-from foretell.kubernetes.findings.table import run_checks
+from foretell.kubernetes.findings.collect import Review, collect_findings
 from foretell.kubernetes.findings.transition import Transition
-from foretell.kubernetes.gitops.pairs import PATH_KIND, SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.gitops.pairs import (
+    PATH_KIND,
+    Render,
+    SourcePair,
+    SourcePairs,
+    list_objects,
+)
 from foretell.kubernetes.inputs import encode
-from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.sources.objects import RenderedObject, join_documents
 from foretell.model.digest import digest
-from foretell.model.finding import Finding, Severity
-from foretell.secrets.names import get_name_patterns
+from foretell.model.finding import Finding, ProblemKey, Severity
+from foretell.model.inputs.context import DispatchContext
+from foretell.prose import ObjectKey
+
+_Breaks = dict[ProblemKey, Finding]
 
 
 class JointCheck(Frozen):
@@ -42,35 +54,79 @@ class JointCheck(Frozen):
     """
 
     tools: AgentTools
+    dispatch: DispatchContext
     pairs: SourcePairs
-    own_path: str
     cluster: str
     own_input: ClusterInput
     unaffected: Sequence[RenderedObject]
 
-    async def find_breaks(self) -> Mapping[str, Sequence[Finding]]:
+    async def find_breaks(self, own: Review) -> Mapping[str, Sequence[Finding]]:
         """Return by application the breaks that it has a part in, and that its own checks miss."""
-        peers = self.pairs.peers.related
-        if not any(pair.is_affected for pair in peers):
+        if not any(pair.is_affected for pair in self.pairs.peers.related):
             return {}
-        breaks = await self._check_as_one([*peers, *self.pairs.pairs])
-        if not breaks:
+        reported = _index_breaks(own)
+        breaks = await self._check_as_one(before=set(), after=self._paths)
+        missed = {key: finding for key, finding in breaks.items() if key not in reported}
+        if not missed:
             return {}
 
-        earlier = [pair for pair in peers if (pair.source.listed_path or "") < self.own_path]
-        later = [pair for pair in peers if (pair.source.listed_path or "") >= self.own_path]
-        alone = self._list_objects(at_base=peers)
-        in_order = self._list_objects(at_base=later, at_head=earlier)
-        surroundings = [
-            [obj.value for obj in (*self.unaffected, *objects)] for objects in (alone, in_order)
-        ]
-        return await self.tools.isolation.run(_select_own, breaks, self.own_input, surroundings)
+        applications = _index_applications(own)
+        if missed.keys() & applications.keys():
+            # The target's own check knows more about its deployers. If it has only a note where
+            # this one has a break for the same change, the peers aren't the reason.
+            same_change = await self._check_as_one(self._paths - {self._own_path}, self._paths)
+            missed = {key: missed[key] for key in missed if key not in same_change}
 
-    async def _check_as_one(self, pairs: Sequence[SourcePair]) -> list[Finding]:
-        """Return the breaks of all changes. Targets that relate to each other share the result."""
-        old = self._list_objects(at_base=pairs)
-        new = self._list_objects(at_head=pairs)
+        earlier = {path for path in self._paths if path < self._own_path}
+        in_other_orders = await self._check_after(set()) | await self._check_after(earlier)
+        for key in (missed.keys() & in_other_orders.keys()) - applications.keys():
+            if not await self._depends_on_one_peer(key):
+                applications[key] = in_other_orders[key]
+
+        by_application = defaultdict[str, list[Finding]](list)
+        for key, finding in missed.items():
+            if key in applications:
+                by_application[applications[key]].append(finding)
+        return await self.tools.isolation.run(_mask, dict(by_application), self.own_input)
+
+    @property
+    def _own_path(self) -> str:
+        return self.dispatch.hints.own_path
+
+    @property
+    def _paths(self) -> set[str]:
+        """The target's path, and those of its related peers that the change affects."""
+        affected = (pair for pair in self.pairs.peers.related if pair.is_affected)
+        return {self._own_path, *map(self._find_path, affected)}
+
+    def _find_path(self, pair: SourcePair) -> str:
+        return pair.source.listed_path or self._own_path
+
+    async def _check_after(self, deployed: set[str]) -> dict[ProblemKey, str]:
+        """Check the target's change after those of some paths. Map each problem to its cause."""
+        objects = self._list_objects(self._select_renders(self.pairs.peers.related, deployed))
+        values = [obj.value for obj in (*self.unaffected, *objects)]
+        return _index_applications(
+            await self._check(replace(self.own_input, related_objects=values))
+        )
+
+    async def _depends_on_one_peer(self, problem: ProblemKey) -> bool:
+        for path in sorted(self._paths - {self._own_path}):
+            if problem not in await self._check_as_one(set(), self._paths - {path}):
+                return True
+        return False
+
+    async def _check_as_one(self, before: set[str], after: set[str]) -> _Breaks:
+        """Return the breaks between two states, each given by the paths that are deployed.
+
+        Targets that relate to each other have the same input, and share the result.
+        """
+        pairs = [*self.pairs.peers.related, *self.pairs.pairs]
+        old = self._make_manifests(self._select_renders(pairs, before))
+        new = self._make_manifests(self._select_renders(pairs, after))
+
         own = self.own_input
+        config = DiffConfig(own.settings, own.placeholders, "the cluster", has_findings=False)
         deployers = (key for key in own.rendered_deployers if key and key.kind != PATH_KIND)
         cluster = ClusterInput(
             applications=(),
@@ -79,65 +135,85 @@ class JointCheck(Frozen):
             lacks_related_sources=own.lacks_related_sources,
             kube_version=own.kube_version,
             placeholders=own.placeholders,
+            secrets=own.secrets,
             rendered_deployers=sorted(deployers),
-        )
-        texts = join_documents(old), join_documents(new)
-        parsed = {join_documents([obj]): obj.value for obj in (*old, *new)}
-        return await self.tools.derived.get_or_create(
-            digest("joint-breaks", *texts, encode(cluster)),
-            partial(self.tools.isolation.run, _list_breaks, *texts, parsed, cluster),
+            managed_namespaces=own.managed_namespaces,
+            unrendered_policies=own.unrendered_policies,
         )
 
-    def _list_objects(
-        self, *, at_base: Iterable[SourcePair] = (), at_head: Iterable[SourcePair] = ()
-    ) -> list[RenderedObject]:
-        """Return the cluster's objects, with each source at one revision. Later sources win."""
-        # A source with an incomplete render counts as unchanged, or its objects would seem deleted.
-        renders = [
-            pair.head if any(render.lacks_objects for render in pair) else pair.base
-            for pair in at_base
-        ]
-        renders += (pair.head for pair in at_head)
-        by_key = {obj.key: obj for obj in list_objects(filter(None, renders))}
-        return [by_key[key] for key in sorted(by_key) if by_key[key].cluster == self.cluster]
+        async def check() -> _Breaks:
+            try:
+                diff = (await compare_manifests(self.tools, old, new, config)).result
+            except AgentRejected:
+                return {}  # the target with the invalid object fails
+            assert diff.unmasked, "a comparison of manifests has real values"
+            changes = ComparedApplication(
+                diff.resources, diff.unmasked, new_releases=new.releases, old_releases=old.releases
+            )
+            return _index_breaks(await self._check(replace(cluster, applications=[changes])))
+
+        key = digest(
+            "joint-breaks",
+            make_cache_key(old, new, config),
+            encode(replace(cluster, secrets=frozenset())),
+            sorted(own.secrets),
+        )
+        return await self.tools.run_cache.get_or_create(self.dispatch.plan_id, key, check)
+
+    async def _check(self, cluster: ClusterInput) -> Review:
+        return await collect_findings(cluster, self.tools.isolation, self.tools.api_servers)
+
+    def _select_renders(self, pairs: Iterable[SourcePair], deployed: set[str]) -> list[Render]:
+        """Return the heads of the `deployed` paths, and the bases of the others."""
+        renders = []
+        for pair in pairs:
+            # An incomplete render counts as unchanged, or its objects would seem deleted.
+            is_incomplete = any(render.lacks_objects for render in pair)
+            render = pair.head if is_incomplete or self._find_path(pair) in deployed else pair.base
+            if render:
+                renders.append(render)
+        return renders
+
+    def _list_objects(self, renders: Iterable[Render]) -> list[RenderedObject]:
+        """Return the cluster's objects, sorted. If several sources define one, the last wins."""
+        by_key = {obj.key: obj for obj in list_objects(renders) if obj.cluster == self.cluster}
+        return [by_key[key] for key in sorted(by_key)]
+
+    def _make_manifests(self, renders: Sequence[Render]) -> Manifests:
+        """Return the objects with the rules of their deployers, such as pruning."""
+        releases = {}
+        for render in renders:
+            source = render.source
+            if source.rules and source.cluster == self.cluster:
+                deployer = source.deployed_by or ObjectKey(PATH_KIND, "", self._own_path)
+                members = tuple(obj.identity for obj in render.objects)
+                releases[deployer] = replace(source.rules, deployer=deployer, members=members)
+
+        objects = self._list_objects(renders)
+        return Manifests(
+            join_documents(objects),
+            releases=tuple(releases[deployer] for deployer in sorted(releases)),
+            is_partial=True,
+            parsed={join_documents([obj]): obj.value for obj in objects},
+        )
 
 
-def _list_breaks(
-    old: str, new: str, parsed: Mapping[str, KubeObject], cluster: ClusterInput
-) -> list[Finding]:
-    options = CompareOptions(names=get_name_patterns(cluster.settings), parsed=parsed)
-    try:
-        comparison = compare(old, new, options)
-    except InvalidRequest:
-        return []  # the target with the invalid object fails
-    assert comparison.unmasked, "a comparison of manifests has real values"
-
-    application = ComparedApplication(comparison.changes, comparison.unmasked)
-    findings = _run_checks(replace(cluster, applications=[application]))
-    return [finding for _, finding in findings if finding.severity is not Severity.NOTE]
+def _index_breaks(review: Review) -> _Breaks:
+    findings = (finding for group in review.findings.values() for finding in group)
+    return {one.problem_key: one for one in findings if one.severity is not Severity.NOTE}
 
 
-def _select_own(
-    breaks: Iterable[Finding], cluster: ClusterInput, surroundings: Iterable[Sequence[KubeObject]]
+def _index_applications(review: Review) -> dict[ProblemKey, str]:
+    return {
+        finding.problem_key: application
+        for application, findings in review.findings.items()
+        for finding in findings
+    }
+
+
+def _mask(
+    findings: Mapping[str, Sequence[Finding]], own_input: ClusterInput
 ) -> dict[str, list[Finding]]:
-    """Return the breaks that the target's change also has among one of these sets of objects."""
-    # The breaks are masked only with the secrets in the objects, and not with those in values.
-    mask = Transition(cluster).secrets.mask_title
-    masked = (finding.masked(mask) for finding in breaks)
-    missed = {finding.problem_key: finding for finding in masked}
-    for _, finding in _run_checks(cluster):
-        if finding.severity is not Severity.NOTE:
-            missed.pop(finding.problem_key, None)
-
-    by_application = defaultdict[str, list[Finding]](list)
-    for objects in surroundings:
-        for application, finding in _run_checks(replace(cluster, related_objects=objects)):
-            if joint := missed.pop(finding.problem_key, None):
-                by_application[application].append(joint)
-    return dict(by_application)
-
-
-def _run_checks(cluster: ClusterInput) -> Iterator[tuple[str, Finding]]:
-    for application, findings in run_checks(cluster).items():
-        for finding in findings:
-            yield application, finding
+    """Mask the secrets that only the target has found, such as those in Helm values."""
+    mask = Transition(own_input).secrets.mask_title
+    return {name: [finding.masked(mask) for finding in group] for name, group in findings.items()}
