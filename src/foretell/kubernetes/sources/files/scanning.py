@@ -15,11 +15,12 @@ from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.sources.files.directories import RepositoryReader, is_chart
+from foretell.kubernetes.sources.objects import parse_objects
 from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
 from foretell.kubernetes.sources.specs import Directory
 from foretell.model.file_formats import find_file_format
 from foretell.reasons import Reason
-from foretell.text.nested import get_map
+from foretell.text.nested import get_field, get_map
 from foretell.text.yaml import LoadedDocument, load_plain_documents
 
 _KUSTOMIZE_ANNOTATIONS = ("config.kubernetes.io/", "config.k8s.io/")
@@ -138,14 +139,19 @@ class _Scanner:
             return
 
         try:
-            if any(map(_is_object, self._parse(path, content))):
+            documents = self._parse(path, content)
+            if any(map(_is_object, documents)):
+                if not all(map(_has_identity, documents)):
+                    parse_objects(
+                        content.decode("utf-8-sig", "replace"), name
+                    )  # it names the error
                 self.resources.append(path)
         except AmbiguousYaml as error:
             problem = RenderProblem.from_error(error)
             self.reader.skip_file(problem, path, content, is_standalone=is_standalone)
         except InvalidRequest as error:
             problem = RenderProblem(error.message, is_error=True)
-            self.reader.skip_file(problem, path, content, is_standalone=False)
+            self.reader.skip_file(problem, path, content, is_standalone=is_standalone)
 
     def _add_flux_file(self, path: Path) -> None:
         """Add a file if Flux finds objects in it, or record a problem if Flux refuses it."""
@@ -186,6 +192,11 @@ class _Scanner:
 def _is_object(document: LoadedDocument) -> bool:
     """Return whether the document is meant as a Kubernetes object."""
     return isinstance(document.value, dict) and bool(document.value.keys() & {"apiVersion", "kind"})
+
+
+def _has_identity(document: LoadedDocument) -> bool:
+    fields = ("apiVersion",), ("kind",), ("metadata", "name")
+    return all(isinstance(get_field(document.value, *path), str) for path in fields)
 
 
 def may_change_in_kustomize(document: LoadedDocument) -> bool:

@@ -1,0 +1,35 @@
+"""Gaps and errors that are about one file or target don't spread to the rest of a plan."""
+
+import pytest
+
+from foretell.reasons import Reason
+from tests.support.everyday.lists import list_changes, write_inventory, write_manifest
+from tests.support.everyday.plans import Shop
+
+SETTINGS = write_manifest("v1", "ConfigMap", "settings", "shop", data={"color": "red"})
+BLUE = SETTINGS.replace("red", "blue")
+CHANGED = {"prod: modify ConfigMap/settings"}
+LISTED = {"k8s/settings.yaml": SETTINGS} | write_inventory({"k8s": ["prod"]})
+EDIT = {"k8s/settings.yaml": BLUE}
+BROKEN = ["kind: ConfigMap\nmetadata: {name: other}\n", "kind: [\n"]
+
+
+@pytest.mark.parametrize("text", BROKEN)
+async def test_a_broken_neighbor_is_a_standing_note(shop: Shop, text: str) -> None:
+    run = await shop.plan(LISTED | {"k8s/other.yaml": text}, EDIT)
+
+    assert (run.risk, list_changes(run)) == ("review", CHANGED)
+    assert run.get_diagnostic(Reason.OLD_ERROR).is_preexisting
+    assert "other.yaml" not in run.comment
+
+
+@pytest.mark.parametrize("text", BROKEN)
+@pytest.mark.parametrize("was_broken", [False, True])
+async def test_a_file_that_the_change_breaks_or_edits_counts(
+    shop: Shop, text: str, was_broken: bool
+) -> None:
+    old = text if was_broken else write_manifest("v1", "ConfigMap", "other")
+    run = await shop.plan(LISTED | {"k8s/other.yaml": old}, {"k8s/other.yaml": f"{text}  # a\n"})
+
+    assert run.risk == ("unknown" if was_broken else "blocked")
+    assert not any("delete" in change for change in list_changes(run))
