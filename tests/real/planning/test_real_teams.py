@@ -5,6 +5,7 @@ import pytest
 from foretell.reasons import Reason
 from tests.support.everyday.lists import list_changes, write_inventory, write_manifest
 from tests.support.everyday.plans import Shop
+from tests.support.everyday.routes import URL
 
 SETTINGS = write_manifest("v1", "ConfigMap", "settings", "shop", data={"color": "red"})
 BLUE = SETTINGS.replace("red", "blue")
@@ -33,3 +34,29 @@ async def test_a_file_that_the_change_breaks_or_edits_counts(
 
     assert run.risk == ("unknown" if was_broken else "blocked")
     assert not any("delete" in change for change in list_changes(run))
+
+
+def write_flux_root(path: str, branch: str = "main") -> str:
+    """Return the objects by which Flux deploys a path of this repository."""
+    names = "flux-system", "flux-system"
+    source = {"kind": "GitRepository", "name": "flux-system"}
+    repository = write_manifest(
+        "source.toolkit.fluxcd.io/v1",
+        "GitRepository",
+        *names,
+        spec={"url": URL, "ref": {"branch": branch}},
+    )
+    kustomization = write_manifest(
+        "kustomize.toolkit.fluxcd.io/v1",
+        "Kustomization",
+        *names,
+        spec={"path": path, "sourceRef": source},
+    )
+    return f"{repository}---\n{kustomization}"
+
+
+async def test_a_listed_root_that_follows_another_branch_has_that_condition(shop: Shop) -> None:
+    run = await shop.plan(LISTED | {"k8s/sync.yaml": write_flux_root("./k8s", "stable")}, EDIT)
+
+    assert (list_changes(run), run.uncovered_paths) == (CHANGED, [])
+    assert "on prod (once it reaches `stable`)" in run.comment

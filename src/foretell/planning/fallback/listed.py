@@ -27,6 +27,7 @@ from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.model.status.rollup import TargetRollup, is_blocked, list_open_diagnostics
 from foretell.planning.change import PlannedChange
 from foretell.planning.fallback.draft import DraftReport, lacks_only_deployers
+from foretell.planning.reports import list_uses
 from foretell.reasons import Consequence, Reason
 from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any
@@ -62,6 +63,7 @@ def accept_listed(
         The new draft, and the listed files that another target shows.
     """
     paths = listed_files - _find_files_with_unplanned_values(draft.uses, head)
+    paths -= _find_files_of_other_branches(draft)
 
     redundant = []
     shown_files = set[str]()
@@ -120,6 +122,21 @@ def _is_resolved_by_entry(rollup: TargetRollup, listed_files: Set[str]) -> bool:
         Consequence.UNKNOWN_DESTINATION in reason.consequences for reason in reasons
     )
     return has_unknown_destination and bool(rollup.changed_files)
+
+
+def _find_files_of_other_branches(draft: DraftReport) -> set[str]:
+    """Return the files of each listed root that deploys itself from another branch or tag.
+
+    The entry states where they're deployed, but only a render of that deployer shows when.
+    """
+    files = set[str]()
+    for report in draft.reports:
+        uses = list_uses([report])
+        roots = {use.main_path for use in uses if not use.deployer and use.paths}
+        for use in uses:
+            if use.diagnostic and use.revision and use.main_path in roots:
+                files.update(use.files)
+    return files
 
 
 def _find_files_with_unplanned_values(uses: Sequence[SourceUse], head: Path) -> set[str]:
