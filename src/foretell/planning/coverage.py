@@ -8,14 +8,16 @@ import os
 import posixpath
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
 
 from foretell.discovery.guess.environments import build_graph
 from foretell.discovery.guess.values_files import read_chart_keys, resembles_values
+from foretell.discovery.scan.graph import SourceGraph
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.file_types import InputType, classify_file, may_set_variable
 from foretell.engine.coverage.lines import locate_findings
-from foretell.engine.coverage.readers import ReaderIndex
+from foretell.engine.coverage.readers import FindReach, ReaderIndex
 from foretell.engine.coverage.unread import (
     UNLIKELY_INPUTS,
     exempt_if_undeployed,
@@ -87,7 +89,13 @@ def _classify_files(
 ) -> tuple[ChangedFile, ...]:
     changes = change.changes
     checkouts = ComparedCheckouts(changes.base, changes.head)
-    calculator = CoverageCalculator(reports, change.all_inputs, checkouts, [change.inventory_path])
+    calculator = CoverageCalculator(
+        reports,
+        change.all_inputs,
+        checkouts,
+        [change.inventory_path],
+        find_reach=_make_reach_finder(change),
+    )
     files = calculator.compute(changes.files)
     files = locate_findings(files, list_targets(reports), changes.base, changes.head)
     files = _mark_files_of_helm_commands(files, change)
@@ -97,6 +105,17 @@ def _classify_files(
     excluded_by = _find_excluded_files(list_uses(reports), is_discovered=change.is_discovered)
     likely_inputs = _find_likely_inputs(files, change, checkouts)
     return tuple(exempt_if_undeployed(file, excluded_by, likely_inputs) for file in files)
+
+
+def _make_reach_finder(change: PlannedChange) -> FindReach:
+    """Return a search of the references between files. Most plans never call it."""
+
+    @cache
+    def read_graph() -> SourceGraph:
+        files = open_checkouts(change.changes.base, change.changes.head)
+        return build_graph(files, change.origin.url, change.discovery)[0]
+
+    return cache(lambda path: read_graph().find_reach(path).paths)
 
 
 def _mark_files_of_helm_commands(

@@ -60,3 +60,19 @@ async def test_a_listed_root_that_follows_another_branch_has_that_condition(shop
 
     assert (list_changes(run), run.uncovered_paths) == (CHANGED, [])
     assert "on prod (once it reaches `stable`)" in run.comment
+
+
+async def test_a_target_without_its_tool_claims_only_the_files_that_it_leads_to(
+    shop: Shop, monkeypatch
+) -> None:
+    monkeypatch.setenv("FORETELL_KUSTOMIZE", "/missing/kustomize")
+    files = write_inventory({"overlay": ["prod"]}) | {
+        "overlay/kustomization.yaml": "resources: [../base]",
+        "base/kustomization.yaml": "resources: [settings.yaml]",
+        "base/settings.yaml": SETTINGS,
+        "other/settings.yaml": SETTINGS,
+    }
+
+    run = await shop.plan(files, {"base/settings.yaml": BLUE, "other/settings.yaml": BLUE})
+
+    assert (run.code, run.uncovered_paths) == (1, ["other/settings.yaml"])

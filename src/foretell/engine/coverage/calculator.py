@@ -28,7 +28,7 @@ from foretell.engine.coverage.hidden_changes import (
     describe_hidden_change,
     index_encrypted_files,
 )
-from foretell.engine.coverage.readers import ReaderIndex, TargetReader
+from foretell.engine.coverage.readers import FindReach, ReaderIndex, TargetReader
 from foretell.engine.planned import PlanInputs
 from foretell.errors import InvalidRequest
 from foretell.model.invocation import Status
@@ -60,6 +60,7 @@ class CoverageCalculator:
     Args:
         all_inputs: All deployments of the repository, including those without a plan.
         inventory_paths: The files (`foretell.yaml`) or directories of inventories.
+        find_reach: For a target that has crashed before it could report its files.
     """
 
     def __init__(
@@ -68,7 +69,10 @@ class CoverageCalculator:
         all_inputs: Sequence[PlanInputs],
         files: ComparedFiles,
         inventory_paths: Sequence[str],
+        *,
+        find_reach: FindReach = lambda path: {path},
     ) -> None:
+        self._find_reach = find_reach
         self._files = files
         self._inventory_paths = [posixpath.normpath(path) for path in inventory_paths]
         self._readers = ReaderIndex(plans, all_inputs, files)
@@ -99,8 +103,7 @@ class CoverageCalculator:
         if input_type is not None:
             readers += self._readers.find_untracked(path)
             if not readers:
-                # A crashed target may read any file, so "nothing reads it" could be wrong.
-                readers = self._readers.list_crashed()
+                readers = self._readers.find_crashed(path, self._find_reach)
 
         if targets := _list_planned_targets(readers):
             note = describe_hidden_change(path, self._files, encrypted_files)

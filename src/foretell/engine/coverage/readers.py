@@ -8,7 +8,7 @@ Each agent that plans a target is a *reader*:
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import product
@@ -25,6 +25,10 @@ from foretell.model.inputs.inventory import Deployment, Inventory, Resource
 from foretell.model.status.plan_report import PlanReport
 from foretell.model.status.rollup import AgentRollup
 from foretell.model.status.state import TargetState
+from foretell.text.paths import list_parents
+
+FindReach = Callable[[str], Set[str]]
+"""Estimates the files and directories that a path uses or deploys, at any depth."""
 
 
 @dataclass(frozen=True)
@@ -83,6 +87,9 @@ class TargetReader:
 
     def config_may_cover(self, path: str) -> bool:
         return any(paths.may_contain(path) for paths in self._config_paths)
+
+    def list_config_paths(self) -> set[str]:
+        return {path for paths in self._config_paths for path in paths.certain}
 
     @cached_property
     def _config_paths(self) -> list[ConfigPaths]:
@@ -143,9 +150,15 @@ class ReaderIndex:
         """Return whether any target's config may name a file, which needn't have changed."""
         return any(reader.config_may_cover(path) for reader in self._readers)
 
-    def list_crashed(self) -> list[TargetReader]:
-        """Return the untracked readers that a bug or a machine failure has ended."""
-        return [reader for reader in self._untracked if reader.agent.invocation.has_crashed]
+    def find_crashed(self, path: str, find_reach: FindReach) -> list[TargetReader]:
+        """Return the readers that a timeout or the like has ended, and whose files lead to one."""
+        readers = []
+        for reader in self._untracked:
+            if reader.agent.invocation.has_crashed:
+                reached = map(find_reach, reader.list_config_paths())
+                if any(not paths.isdisjoint((path, *list_parents(path))) for paths in reached):
+                    readers.append(reader)
+        return readers
 
     def belongs_to_skipped_deployment(self, path: str, input_type: FileType) -> bool:
         """Return whether a skipped deployment may read a file that no planned config names."""
