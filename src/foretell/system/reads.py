@@ -40,6 +40,14 @@ _PATH_TO_PARENT = re.compile(
     re.VERBOSE,
 )
 """A path such as `../base`. See `list_paths_to_parents` for examples."""
+_PARENT_IN_COMMAND = re.compile(
+    rb"""
+    (?: (?<=\w) [ \t]++ | (?<=\))/ )  # after a word, as in `cd ..`, or in `$(dirname $0)/..`
+    \.\. (?>/\.\.)*+ /?+ (?![\w.{$*%-])  # a parent directory, and no name in it
+    """,
+    re.VERBOSE,
+)
+_DATA_SUFFIXES = (".yaml", ".yml", ".json", ".gotmpl")
 
 
 class FrozenCheckout:
@@ -105,7 +113,17 @@ class FrozenCheckout:
             return None if os.path.isdir(file) else []
         with open(file, "rb") as stream:
             content = stream.read(_MAX_SEARCHED_BYTES)
-        return list_paths_to_parents(content)
+        is_data = path.endswith(_DATA_SUFFIXES)
+        return list_paths_to_parents(omit_parents_in_commands(content) if is_data else content)
+
+
+def omit_parents_in_commands(content: bytes) -> bytes:
+    """Remove the `..` of scripts that a render doesn't run, such as one for a container.
+
+    >>> omit_parents_in_commands(b"{run: cd .. && cat ../a, chart: ..}")
+    b'{run: cd && cat ../a, chart: ..}'
+    """
+    return _PARENT_IN_COMMAND.sub(b"", content)
 
 
 def list_paths_to_parents(content: bytes) -> list[str]:

@@ -76,3 +76,23 @@ async def test_a_target_without_its_tool_claims_only_the_files_that_it_leads_to(
     run = await shop.plan(files, {"base/settings.yaml": BLUE, "other/settings.yaml": BLUE})
 
     assert (run.code, run.uncovered_paths) == (1, ["other/settings.yaml"])
+
+
+@pytest.mark.parametrize(
+    "release",
+    [
+        "{name: a, chart: {{ .Values.missing }}, values: [values.yaml]}",
+        "{name: a, chart: missing/chart, values: [values.yaml, invalid.yaml]}",
+    ],
+)
+async def test_a_script_in_the_values_of_a_failing_helmfile_reads_no_files(
+    shop: Shop, release: str
+) -> None:
+    files = LISTED | write_inventory({"k8s": ["prod"], "deploy": ["prod"]})
+    files["deploy/helmfile.yaml.gotmpl"] = f"releases: [{release}]"
+    files["deploy/values.yaml"] = "script: cd .. && make"
+    files["deploy/invalid.yaml"] = "a: 1\n---\nb: 2"
+
+    run = await shop.plan(files, EDIT | {"deploy.md": "Read me"})
+
+    assert (run.risk, list_changes(run)) == ("review", CHANGED)

@@ -15,11 +15,13 @@ import re
 from collections.abc import Iterator, Sequence, Set
 
 from foretell.kubernetes.file_search import read_input
-from foretell.system.reads import Reads, list_paths_to_parents
+from foretell.system.reads import Reads, list_paths_to_parents, omit_parents_in_commands
 from foretell.text.paths import find_reachable
 
 _HAS_OWN_PATHS = re.compile(rb"releases|helmfiles|readFile|readDir|isFile|isDir|include|ref\+")
 """Matches in a file whose paths may start at its own directory, such as a nested helmfile."""
+_RUNS_COMMANDS = re.compile(rb"""\bevents["']?:|\{\{[^{}]{0,200}?\b(?:exec|envExec) """)
+"""Matches a hook, or a template that runs a command."""
 _HELMFILE_SUFFIXES = (".yaml", ".yml", ".gotmpl")
 _CODE_SUFFIXES = (*_HELMFILE_SUFFIXES, ".tpl")
 _RELEASES = re.compile(rb"(?m)^releases:")
@@ -99,6 +101,7 @@ class _Search:
         self._references = set[str]()  # as written, such as `../charts/web`
         self._paths_from_root = set[str]()  # such as `/deploy/../charts/web`
         self._release_words = {"default"}  # the possible names and namespaces of releases
+        self._runs_commands = False
 
     def run(self) -> None:
         scanned = set[str]()
@@ -108,6 +111,14 @@ class _Search:
                 files.update(_add_matching_files(self._reads, pattern, self._release_words))
             if files <= scanned:
                 return
+
+            contents = (
+                read_input(self._reads.root, file)
+                for file in filter(_may_be_helmfile, files - scanned)
+            )
+            if not self._runs_commands and any(map(_RUNS_COMMANDS.search, contents)):
+                self._runs_commands = True
+                scanned.clear()  # its scripts can be in any of these files
 
             for file in files - scanned:
                 self._scan(file)
@@ -124,7 +135,8 @@ class _Search:
         content = read_input(self._reads.root, file)
         directory = posixpath.dirname(file)
         if b".." in content:
-            for reference in _list_references(content.decode(errors="replace")):
+            text = content if self._runs_commands else omit_parents_in_commands(content)
+            for reference in _list_references(text.decode(errors="replace")):
                 self._references.add(reference)
                 self._paths_from_root.add(posixpath.join("/", directory, reference))
 
