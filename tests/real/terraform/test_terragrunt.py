@@ -502,3 +502,14 @@ def test_a_file_that_may_set_an_input_variable_is_not_covered(units: Units, monk
 
     assert "No changes" not in comment
     assert "where your job gets TF_VAR_note." in comment.replace("\\", "")
+
+
+def test_an_option_that_terragrunt_would_not_get_is_refused_by_name(
+    units: Units, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TG_EXPERIMENT", "dependency-fetch-output-from-state")
+    units.replace("foretell.yaml", "{planKey", "{env: [TG_EXPERIMENT], planKey")
+    units.commit()
+    units.add_unit("new", "")
+
+    assert "can't get TG_EXPERIMENT" in units.plan()["dev/new"]["message"]

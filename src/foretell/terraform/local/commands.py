@@ -52,7 +52,7 @@ from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import StackRun
 from foretell.terraform.stack import DATA_DIR, read_module_files
-from foretell.terraform.terragrunt.copy import UnitTools
+from foretell.terraform.terragrunt.copy import UnitTools, reject_removed_options
 
 _OVERRIDE_FILE: Final = "~foretell_override.tf"
 """Override files are merged in the order of their names, so this one comes last."""
@@ -168,6 +168,7 @@ class PlanCommands:
         executable = self.cli.path
         if unit := directory.unit:
             executable = unit.executable
+            reject_removed_options(environment.variables)
             variables = unit.adapt_environment(variables)
             if confinement:
                 confinement = unit.adapt_confinement(confinement)

@@ -507,6 +507,15 @@ def _list_providers(name: str, text: str) -> list[str]:
     return keys
 
 
+def reject_removed_options(variables: Iterable[str]) -> None:
+    """Raise AgentRejected if a stack's `env` has a variable that Terragrunt wouldn't get."""
+    if names := sorted(filter(_is_removed_option, variables)):
+        raise AgentRejected(
+            f"Terragrunt can't get {join_names(names)}, because Foretell controls which unit it "
+            "runs, and how: remove that from `env`"
+        )
+
+
 def _is_removed_option(variable: str) -> bool:
     """Return whether an environment variable sets one of the _REMOVED_OPTIONS.
 
