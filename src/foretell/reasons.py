@@ -355,11 +355,25 @@ class Reason(StrEnum):
     NEW_ERROR = "new-error", _HIDDEN, "rendering fails"
     """A source renders without your change, and fails with it. This fails the check. The exception
     is a source that Foretell [rendered on an assumption](reports.md#assumptions), if a value, a
-    variable or a git-ignored file could repair the error.
+    variable or a git-ignored file could repair the error, and a chart of which
+    [only the defaults](#only-defaults) are known.
 
     `cannot render Kustomization/flux-system/apps: apps/wbe doesn't exist`
 
     Correct the error in the message."""
+    ONLY_DEFAULTS = (
+        "only-defaults",
+        _HIDDEN,
+        "the chart's values aren't known",
+        "If you deploy it, list the chart with its values in `discovery.apps`",
+    )
+    """A chart fails with its default values, or the cluster would refuse one of its objects. But
+    nothing shows that you deploy those defaults, so your real values may work.
+
+    `with only its default values: nil pointer evaluating interface {}.code`
+
+    Add the chart and its values files to [your list of targets](../guides/discovery.md). The list
+    replaces auto-detection, so if you have none, start with `foretell init`."""
 
     # Foretell shows the change, but on an assumption.
 

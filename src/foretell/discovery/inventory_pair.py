@@ -228,7 +228,11 @@ def _find_assumption(target: DiscoveredTarget, settings: DiscoveryModel) -> Assu
         return Assumption.standalone(AssumptionKind.NO_DEPLOYER, path, manner)
     is_one_of_environments = target.is_beside_values_files and target.is_installed_by_ci
     if has_only_defaults(target, settings) and not is_one_of_environments:
-        return Assumption(AssumptionKind.DEFAULT_VALUES, _describe_defaults(target))
+        return Assumption(
+            AssumptionKind.DEFAULT_VALUES,
+            _describe_defaults(target),
+            may_have_values=not target.has_deployed_defaults,
+        )
     return None
 
 

@@ -61,6 +61,7 @@ class DiscoveredTarget:
         is_beside_values_files: It renders the defaults of a chart whose values files have their
             own targets.
         is_installed_by_ci: A helm command in the base's CI installs it.
+        has_deployed_defaults: One in either revision's CI installs the chart without values files.
         report_names: The application and destination to show, if they replace `names` in reports.
     """
 
@@ -90,6 +91,7 @@ class DiscoveredTarget:
     release: str = ""
     is_beside_values_files: bool = False
     is_installed_by_ci: bool = False
+    has_deployed_defaults: bool = False
     original_path: str | None = None
     report_names: TargetNames | None = None
 

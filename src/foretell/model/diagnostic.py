@@ -129,12 +129,14 @@ class Assumption:
     Attributes:
         is_probably_undeployed: True for targets such as examples. Even their certain render errors
             don't become blocking findings.
+        may_have_values: For `DEFAULT_VALUES`, no CI command installs the chart without values.
         path, manner: For a target that is rendered standalone, the parts of `detail`.
     """
 
     kind: AssumptionKind
     detail: str
     is_probably_undeployed: bool = False
+    may_have_values: bool = False
     path: str = ""
     manner: Text | None = None
 

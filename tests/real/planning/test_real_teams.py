@@ -1,9 +1,18 @@
 """Gaps and errors that are about one file or target don't spread to the rest of a plan."""
 
+import json
+import os
+
 import pytest
 
 from foretell.reasons import Reason
-from tests.support.everyday.lists import list_changes, write_inventory, write_manifest
+from tests.support.everyday.lists import (
+    freeze,
+    list_changes,
+    write_deployment,
+    write_inventory,
+    write_manifest,
+)
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
 
@@ -96,3 +105,56 @@ async def test_a_script_in_the_values_of_a_failing_helmfile_reads_no_files(
     run = await shop.plan(files, EDIT | {"deploy.md": "Read me"})
 
     assert (run.risk, list_changes(run)) == ("review", CHANGED)
+
+
+# A chart of which only the defaults are known
+
+CHART = {
+    "chart/Chart.yaml": "{apiVersion: v2, name: web, version: 1.0.0}",
+    "chart/templates/web.yaml": write_deployment(),
+}
+NEEDS_VALUE = {"chart/templates/new.yaml": SETTINGS.replace("red", "{{ .Values.region.code }}")}
+STEPS = {"on": "push", "jobs": {"deploy": {"steps": [{"run": "helm upgrade web ./chart"}]}}}
+WORKFLOW = {".github/workflows/deploy.yml": json.dumps(STEPS)}
+
+
+async def test_a_value_that_the_defaults_lack_is_unknown(shop: Shop) -> None:
+    run = await shop.plan(CHART, NEEDS_VALUE)
+
+    assert (run.code, run.risk) == (0, "unknown")
+    assert "list the chart" in run.comment
+
+
+async def test_an_object_that_is_refused_with_the_defaults_is_unknown(
+    shop: Shop, real_tool, monkeypatch
+) -> None:
+    for tool in ("kube-apiserver", "etcd"):
+        monkeypatch.setenv("PATH", str(real_tool(tool).parent), prepend=os.pathsep)
+    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
+    spec = {"type": "ExternalName", "externalName": "_{{ .Values.host }}"}
+
+    run = await shop.plan(
+        CHART, {"chart/templates/a.yaml": write_manifest("v1", "Service", "a", spec=spec)}
+    )
+
+    assert (run.code, run.risk) == (0, "unknown")
+    assert "externalName" in run.get_diagnostic(Reason.ONLY_DEFAULTS).detail
+
+
+@pytest.mark.parametrize(
+    ("files", "edits", "code"),
+    [
+        (WORKFLOW, NEEDS_VALUE, 1),
+        ({}, NEEDS_VALUE | WORKFLOW, 1),
+        (write_inventory({"chart": ["prod"]}), NEEDS_VALUE, 1),
+        ({}, NEEDS_VALUE | write_inventory({"chart": ["prod"]}), 1),
+        (write_inventory(None, freeze()), NEEDS_VALUE, 3),
+        ({}, {"chart/templates/new.yaml": "{{ $Undefined }}"}, 1),
+        ({}, {"chart/templates/web.yaml": write_deployment().replace('"app"', '"name"')}, 3),
+    ],
+    ids=["CI", "new CI", "list", "new list", "rule", "syntax", "immutable"],
+)
+async def test_deployed_defaults_and_certain_failures_still_block(
+    shop: Shop, files: dict[str, str], edits: dict[str, str], code: int
+) -> None:
+    assert (await shop.plan(CHART | files, edits)).code == code

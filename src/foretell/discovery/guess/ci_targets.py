@@ -48,18 +48,21 @@ class _Release:
         is_in_pipeline: A workflow or a script of the base installs it.
         commands: Those commands of the pipeline that evidently pass this release's files.
         required_files: The files that the head's pipeline passes without a variable.
+        deploys_defaults: A workflow or a script of either revision evidently passes no files.
     """
 
     versions: _Versions = field(default_factory=dict)
     is_in_pipeline: bool = False
     commands: list[HelmCommand] = field(default_factory=list)
     required_files: set[str] = field(default_factory=set)
+    deploys_defaults: bool = False
 
     def add(self, command: HelmCommand, target: DiscoveredTarget) -> None:
         self.versions.setdefault(target.revision, target)
         if command.is_in_task_file:
             return
 
+        self.deploys_defaults |= not (target.files or command.may_pass_files)
         if target.revision == HEAD:
             self.required_files.update(filter(partial(names_file, command), target.files))
         else:
@@ -217,8 +220,7 @@ class _ChartTargets:
         """Add a release's files to the target that it deploys, or else add a target."""
         versions = self._complete_revisions(release, files)
         if not any(target.files for target in versions.values()):
-            if release.commands:
-                self._confirm_defaults(release)
+            self._confirm_defaults(release)
             return
 
         # `-f values-prod.yaml -f values-eu.yaml` has the files of two guesses, but deploys `eu`.
@@ -267,7 +269,9 @@ class _ChartTargets:
         for guess in self._guessed.values():
             for revision, target in guess.items():
                 if not target.files:
-                    guess[revision] = release.confirm(target)
+                    confirmed = release.confirm(target) if release.commands else target
+                    is_deployed = target.has_deployed_defaults or release.deploys_defaults
+                    guess[revision] = replace(confirmed, has_deployed_defaults=is_deployed)
 
     def _complete_revisions(self, release: _Release, files: RepositoryFiles) -> _Versions:
         """Return a release in each revision that has its files, even if that lacks the command."""

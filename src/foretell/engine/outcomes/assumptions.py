@@ -11,12 +11,14 @@ the real deployer may add values or variables:
 
 The kind of assumption decides how far this applies:
 
-    DEFAULT_VALUES   not at all: a chart's defaults are a real use of it, so it gets only a note
+    DEFAULT_VALUES   a chart gets a note. Unless CI installs its defaults, a failure that other
+                     values could avoid becomes unknown
     LIVE_DEFINITION  Argo CD's render is real, so errors stay, but an empty diff becomes unknown
     NO_DEPLOYER      to the directory's own objects: the applications in it have real deployers
     all others       to the outcome and each of its applications
 """
 
+import re
 from collections.abc import Iterable
 
 from foretell.engine.outcomes.source_notes import diagnose_sources
@@ -27,6 +29,7 @@ from foretell.model.diagnostic import (
     AssumptionKind,
     Diagnostic,
     describe_diagnostics,
+    describe_new_errors,
     is_unknown,
 )
 from foretell.model.finding import Check, Finding, Severity, sort_findings
@@ -38,6 +41,8 @@ from foretell.prose import Text, compose
 from foretell.reasons import Reason
 
 _NOT_RENDERED = KindResult(Kind("manifest"), current="", proposed="", has_changes=None)
+_IMMUTABLE = re.compile(r"immutable|may not change|cannot change|updates to .* are forbidden")
+"""Matches the API server's words for a field that the built-in check doesn't know."""
 _UNREFERENCED = (AssumptionKind.NO_DEPLOYER, AssumptionKind.UNREFERENCED_RELEASE)
 
 
@@ -47,6 +52,8 @@ def apply_assumption(context: DispatchContext, response: Done | FinalStatus) -> 
     if assumption is None:
         return response
     if assumption.kind is AssumptionKind.DEFAULT_VALUES:
+        if assumption.may_have_values and isinstance(response, Done):
+            response = _exempt_defaults(response, context)
         return _add_defaults_note(response, assumption)
     if assumption.kind is AssumptionKind.LIVE_DEFINITION:
         return _add_definition_note(response, assumption)
@@ -79,6 +86,44 @@ def _must_keep_failure(
     # An assumption can cause a render error, but not a crash or an unsupported target.
     is_render_error = response.status is Status.ERRORED and response.reason not in CRASH_REASONS
     return is_strict or not is_render_error
+
+
+def _exempt_defaults(done: Done, context: DispatchContext) -> Done:
+    """Turn the errors and failures that other values may avoid into an unknown result."""
+    diagnostics = []
+    for diagnostic in done.diagnostics:
+        is_exempt = diagnostic.reason is Reason.NEW_ERROR and not diagnostic.is_certain
+        diagnostics.append(_blame_defaults(diagnostic.text) if is_exempt else diagnostic)
+
+    configured = dict(context.compare.checks)
+    results = []
+    for result in done.results:
+        kept = []
+        for finding in result.findings:
+            is_failure = finding.severity is Severity.FAILS and finding.check not in configured
+            if is_failure and not _changes_immutable_field(finding):
+                diagnostics.append(_blame_defaults(finding.text))
+            else:
+                kept.append(finding)
+        results.append(replace(result, findings=tuple(kept)))
+
+    if all(diagnostic.reason is not Reason.ONLY_DEFAULTS for diagnostic in diagnostics):
+        return done
+    is_render_error = done.failure == describe_new_errors(done.diagnostics)
+    return replace(
+        done,
+        results=_make_unchanged_unknown(results),
+        diagnostics=tuple(diagnostics),
+        failure=describe_new_errors(diagnostics) if is_render_error else done.failure,
+    )
+
+
+def _blame_defaults(text: Text) -> Diagnostic:
+    return Diagnostic.of(Reason.ONLY_DEFAULTS, compose("with only its default values: {}", text))
+
+
+def _changes_immutable_field(finding: Finding) -> bool:
+    return finding.check == Check.IMMUTABLE_FIELD or bool(_IMMUTABLE.search(finding.message))
 
 
 def _add_defaults_note(response: Done | FinalStatus, assumption: Assumption) -> Done | FinalStatus:

@@ -149,15 +149,15 @@ def _is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_sourc
     """
     if isinstance(problem.cause, MissingValue | FluxCheck) or not problem.is_error:
         return False
-    if any(map(_mentions_variable, map(str, Text.of(problem.message).facts))):
-        return False
 
     error = problem.cause.error if isinstance(problem.cause, RaisedError) else None
     if assumes_sources and _may_fit_other_revision(error, pair):
         return False
-
     if isinstance(error, ChartError):
         return error.failure.is_syntax_error
+
+    if any(map(_mentions_variable, map(str, Text.of(problem.message).facts))):
+        return False
     return not (isinstance(error, MissingPath) and error.is_ignored)
 
 
