@@ -10,21 +10,26 @@ With the plan key, the steps run in this order:
 5. Post the new offer, but only if the comment was written, and so is still current.
 
 Without the key, nothing can be signed, so nobody can override or approve anything.
+
+If the job fails before step 4, its error is published as the report, or else the pull request would
+keep showing an older commit. But the signed plans of the same commit stay: they're still valid.
 """
 
 import os
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from foretell.errors import Forbidden
+from foretell.errors import Forbidden, ForetellError, InvalidRequest, RateLimited, Unavailable
 from foretell.forges.github.workflow_commands import format_annotation_commands, format_output_value
 from foretell.forges.pipeline import (
     AttachRecord,
     CiJob,
     PullRequestClient,
+    publish_failed_check,
     publish_report,
     retry_request,
 )
@@ -32,6 +37,7 @@ from foretell.forges.registry import open_pull_request
 from foretell.frozen import Frozen
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.conclusion import EXIT_CHANGES, EXIT_OK
+from foretell.planning.job import make_failed_report
 from foretell.planning.local import describe_scope, locate_inventory
 from foretell.planning.options import LocalPlanOptions
 from foretell.report.document.encoding import encode, make_commit_document
@@ -39,6 +45,7 @@ from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import make_annotations
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.next_steps import explain_why_no_override_helps
+from foretell.secrets.masking import Secrets, mask_credentials
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.clock import SystemClock
 from foretell.system.settings import Settings, make_agent_settings
@@ -56,6 +63,16 @@ _SET_UP_KEY: Final = (
 )
 
 
+async def publish_error(
+    error: Exception, options: LocalPlanOptions, settings: Settings, *, log: Callable[[str], None]
+) -> None:
+    """Publish the error of a job that has no report, if it can write to the pull request."""
+    with suppress(ForetellError, OSError):  # the job prints the first error
+        async with open_pull_request(settings, os.environ) as client:
+            scope = describe_scope(options.inventory, options.deployment)
+            await Publisher(client, scope, settings, log).publish_error(error)
+
+
 async def publish_pull_request(
     report: CommitReport,
     options: LocalPlanOptions,
@@ -65,71 +82,87 @@ async def publish_pull_request(
     log: Callable[[str], None],
 ) -> int:
     """Show and publish the report, and return the exit code. Raises ForetellError."""
-    agent_settings = make_agent_settings(settings, trusted=False)
     async with open_pull_request(settings, os.environ) as client:
         scope = describe_scope(options.inventory, options.deployment)
-        publisher = Publisher(client, scope, show, log=log, is_app=bool(settings.github_app_id))
-        if not agent_settings.get(TerraformSettings).plan_key:
-            return await publisher.publish_unsigned(report)
+        publisher = Publisher(client, scope, settings, log)
+        if not publisher.terraform.plan_key:
+            return await publisher.publish_unsigned(report, show)
 
         clone, _ = locate_inventory(options.inventory)
-        return await publisher.publish_signed(report, agent_settings, clone)
+        return await publisher.publish_signed(report, show, clone)
 
 
 class Publisher(Frozen):
     """Publishes the report of one job.
 
-    Both `publish_*` methods return the job's exit code, and raise ForetellError if the forge fails.
-    If a fork's read-only token is refused, they log a warning instead.
+    The `publish_*` methods raise ForetellError if the forge fails. If a fork's read-only token is
+    refused, they log a warning instead. Those that show a report return the job's exit code.
 
     Attributes:
         scope: Names the part of the repository that the job plans, or is "" for all of it.
-        is_app: Whether it writes as a GitHub App, whose check run has the annotations.
     """
 
     client: PullRequestClient
     scope: str
-    show: ShowReport
+    settings: Settings
     log: Callable[[str], None]
-    is_app: bool
 
-    async def publish_unsigned(self, report: CommitReport) -> int:
+    @property
+    def agent_settings(self) -> AgentSettings:
+        return make_agent_settings(self.settings, trusted=False)
+
+    @property
+    def terraform(self) -> TerraformSettings:
+        return self.agent_settings.get(TerraformSettings)
+
+    async def publish_error(self, error: Exception) -> None:
+        """Publish the error that has kept the job from planning, or from signing its plans."""
+        secrets = self.settings.list_secrets()
+        if key := self.terraform.plan_key:
+            secrets.append(key.get_secret_value())
+        text = str(error)
+        if isinstance(error, InvalidRequest) and error.problems:  # a report has one line for it
+            text = f"{error.message}: {'; '.join(map(str, error.problems))}"
+        message = mask_credentials(Secrets(values=secrets).mask_text(text))
+        report = make_failed_report(self.client.job, message)
+        await self._write(report, self._list_required_fixes(report), passed=False)
+
+    async def publish_unsigned(self, report: CommitReport, show: ShowReport) -> int:
         """Publish the report of a job that has no plan key."""
         steps = self._list_required_fixes(report)
         if report.summary.blocking and not steps:
             advice = self.client.job.missing_secrets or self._explain_key_in_log()
             steps.append(f"{_NEEDS_KEY} {advice}")
 
-        exit_code = self.show(report)
+        exit_code = show(report)
         await self._write(report, steps, passed=exit_code in _PASSING_CODES)
         return exit_code
 
-    async def publish_signed(
-        self, report: CommitReport, settings: AgentSettings, clone: Path
-    ) -> int:
+    async def publish_signed(self, report: CommitReport, show: ShowReport, clone: Path) -> int:
         """Publish the report in the steps that the module's docstring lists."""
         # These are slow to import.
         from foretell.approvals import overrides
         from foretell.approvals.conversation import Conversation
         from foretell.approvals.plan_record import sign_plans
-        from foretell.terraform.local.side import read_repository_key
 
-        cutoff = SystemClock().now() - settings.get(TerraformSettings).approval_ttl
+        cutoff = SystemClock().now() - self.terraform.approval_ttl
         required_fixes = self._list_required_fixes(report)
         decision = overrides.OverrideDecision(report, required_fixes)
-        try:
-            key = (read_repository_key(settings) or "").encode()
-            conversation = await Conversation.read(
-                self.client, key, scope=self.scope, cutoff=cutoff, clone=clone
-            )
-            decision = await overrides.read_overrides(report, conversation, required_fixes)
-        finally:
-            exit_code = self.show(decision.report)
+        async with self._publish_errors():
+            try:
+                conversation = await Conversation.read(
+                    self.client, self._read_key(), scope=self.scope, cutoff=cutoff, clone=clone
+                )
+                decision = await overrides.read_overrides(report, conversation, required_fixes)
+            finally:
+                exit_code = show(decision.report)
 
-        await overrides.delete_offers(decision.outdated_offers, self.client)
+            await overrides.delete_offers(decision.outdated_offers, self.client)
 
-        passed = exit_code in _PASSING_CODES
-        signed = await sign_plans(decision.report, conversation, settings.cache_dir, passed=passed)
+            passed = exit_code in _PASSING_CODES
+            cache_dir = self.settings.cache_dir
+            signed = await sign_plans(decision.report, conversation, cache_dir, passed=passed)
+
         steps = [*decision.next_steps, *(signed.next_steps if signed else ())]
         is_written = await self._write(
             decision.report, steps, passed=passed, attach_record=signed.attach if signed else None
@@ -138,6 +171,34 @@ class Publisher(Frozen):
         if is_written and decision.new_offer and not self.client.job.is_queued:
             await retry_request(partial(self.client.comments.create, decision.new_offer))
         return exit_code
+
+    @asynccontextmanager
+    async def _publish_errors(self) -> AsyncIterator[None]:
+        try:
+            yield
+        except (Unavailable, RateLimited):
+            raise  # the forge takes no writes either
+        except (ForetellError, OSError) as error:
+            with suppress(ForetellError):
+                await self.publish_error(error)
+            raise
+
+    def _read_key(self) -> bytes:
+        from foretell.terraform.local.side import read_repository_key  # slow to import
+
+        return (read_repository_key(self.agent_settings) or "").encode()
+
+    async def _has_signed_plans(self) -> bool:
+        """Return whether an earlier job has signed plans for the same commit."""
+        from foretell.approvals.records import PlanRecord, RecordSigner  # slow to import
+
+        ref = self.client.job.ref
+        if self.terraform.plan_key is None or ref.pr_number is None:
+            return False
+        key = self.terraform.plan_key.get_secret_value().encode()
+        signer = RecordSigner(key, f"{ref.owner}/{ref.repo}", ref.pr_number, self.scope)
+        comments = await retry_request(partial(self.client.history.list_comments, ref.pr_number))
+        return any(record.head == ref.sha for record, _ in signer.find(PlanRecord, comments))
 
     def _explain_key_in_log(self) -> str:
         """Log how to set up the plan key, and return a sentence that points there."""
@@ -166,20 +227,24 @@ class Publisher(Frozen):
         summary = format_commit_comment(report, next_steps=steps)
         _append_to_job_file("GITHUB_STEP_SUMMARY", f"{summary}\n")
         _save_report(report)
-        if not self.is_app:
+        if not self.settings.github_app_id:  # the check run of an app has the annotations
             _save_annotations(report)
         for line in (f"Risk: {report.risk}", *steps):
             self.log(line)
 
         try:
-            is_written = await publish_report(
-                self.client,
-                report,
-                self.scope,
-                passed=passed,
-                attach_record=attach_record,
-                next_steps=steps,
-            )
+            has_not_planned = report.has_errors and not report.targets
+            if has_not_planned and await self._has_signed_plans():
+                is_written = await publish_failed_check(self.client, report, self.scope)
+            else:
+                is_written = await publish_report(
+                    self.client,
+                    report,
+                    self.scope,
+                    passed=passed,
+                    attach_record=attach_record,
+                    next_steps=steps,
+                )
         except Forbidden:
             if not job.refused_write:
                 raise

@@ -33,6 +33,7 @@ _MAX_ATTEMPTS = 3
 _MAX_WAIT = timedelta(minutes=2)
 """The job fails if a rate limit lasts longer."""
 T = TypeVar("T")
+_Write = Callable[[], Awaitable[object]]
 FitComment = Callable[[int], CommitComment]
 """Returns a comment of at most the given length."""
 AttachRecord = Callable[[FitComment, int], str]
@@ -187,21 +188,39 @@ async def publish_report(
         False if it stopped because the pull request has a new commit or was merged.
     """
     report = replace(report, github=client.job.ref)
-    report_id = digest("report1", scope)[-_ID_DIGITS:]
-    check_name = make_commit_check_name(client.check_prefix, scope)
-    writes = (
-        partial(
-            _write_comment,
-            client,
-            report,
-            report_id,
-            attach_record=attach_record,
-            next_steps=next_steps,
-        ),
-        partial(client.write_check, report_id, check_name, make_commit_check(report)),
-        partial(client.write_overall_result, passed=passed),
+    write_comment = partial(
+        _write_comment,
+        client,
+        report,
+        _make_report_id(scope),
+        attach_record=attach_record,
+        next_steps=next_steps,
     )
+    checks = _list_check_writes(client, report, scope, passed=passed)
+    return await _write_all(client, [write_comment, *checks])
 
+
+async def publish_failed_check(client: PullRequestClient, report: CommitReport, scope: str) -> bool:
+    """Like `publish_report` for a job that fails, but leave the comment as it is."""
+    report = replace(report, github=client.job.ref)
+    return await _write_all(client, _list_check_writes(client, report, scope, passed=False))
+
+
+def _make_report_id(scope: str) -> str:
+    return digest("report1", scope)[-_ID_DIGITS:]
+
+
+def _list_check_writes(
+    client: PullRequestClient, report: CommitReport, scope: str, *, passed: bool
+) -> list[_Write]:
+    name = make_commit_check_name(client.check_prefix, scope)
+    return [
+        partial(client.write_check, _make_report_id(scope), name, make_commit_check(report)),
+        partial(client.write_overall_result, passed=passed),
+    ]
+
+
+async def _write_all(client: PullRequestClient, writes: Sequence[_Write]) -> bool:
     errors = []
     for write in writes:
         try:
@@ -217,9 +236,7 @@ async def publish_report(
     return True
 
 
-async def _write_if_head_unchanged(
-    client: PullRequestClient, write: Callable[[], Awaitable[object]]
-) -> bool:
+async def _write_if_head_unchanged(client: PullRequestClient, write: _Write) -> bool:
     """Call `write` unless the job's commit is outdated, and return whether it was called."""
     job = client.job
     is_head_unchanged = job.is_queued or await client.get_head_sha() == job.ref.sha

@@ -84,8 +84,13 @@ async def plan_pull_request(
 
         structlog.get_logger().error("plan.crashed", stack_trace=format_stack(error))
         message = f"internal error ({name_type(error)}). {BUG_NOTICE}"
-        failed = _make_failed_plan(job, message, PlanReason.INTERNAL)
-        return CommitReport(failed.tag, (failed,), risk=Risk.BLOCKED, lists_files=True)
+        return make_failed_report(job, message, PlanReason.INTERNAL)
+
+
+def make_failed_report(job: CiJob, message: str, reason: PlanReason | None = None) -> CommitReport:
+    """Return the report of a job that couldn't plan at all. The message must be masked."""
+    failed = _make_failed_plan(job, message, reason)
+    return CommitReport(failed.tag, (failed,), risk=Risk.BLOCKED, lists_files=True)
 
 
 async def plan_job(

@@ -12,8 +12,9 @@ from pathlib import Path
 
 import typer
 
+from foretell.bugs import unwrap
 from foretell.cli.shared.local_plan import run_locally
-from foretell.errors import InvalidRequest
+from foretell.errors import ForetellError, InvalidRequest
 from foretell.model.status.commit_report import CommitReport
 from foretell.planning.options import LocalPlanOptions, PlanObserver, ResultsCallback
 from foretell.system.isolation.sandbox import FunctionSandbox
@@ -39,11 +40,18 @@ def plan_in_pipeline(
         typer.echo(run_locally(partial(_save_terraform_plans, options, directory)))
         return 0
 
-    report = run_locally(partial(_plan, options), on_results)
+    log = partial(typer.echo, err=True)
+    try:
+        report = run_locally(partial(_plan, options), on_results)
+    except Exception as error:
+        if isinstance(cause := unwrap(error), ForetellError | OSError):
+            from foretell.approvals.publish import publish_error
+
+            asyncio.run(publish_error(cause, options, settings, log=log))
+        raise
 
     from foretell.approvals.publish import publish_pull_request
 
-    log = partial(typer.echo, err=True)
     return asyncio.run(publish_pull_request(report, options, settings, show=show, log=log))
 
 
