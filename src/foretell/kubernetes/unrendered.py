@@ -16,7 +16,6 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.diff.deployer_inputs import omit_unchanged_inputs
-from foretell.kubernetes.sources.set_values import set_text
 from foretell.model.results.result import UNRENDERED, KindResult
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.inputs import find_input_secrets
@@ -27,8 +26,7 @@ from foretell.secrets.sensitivity import SensitiveFlags
 from foretell.system.tree import safe_join
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
-from foretell.text.nested import find_maps
-from foretell.text.paths import join
+from foretell.text.nested import find_maps, map_strings
 from foretell.text.yaml import dump, load_documents, locate_fields
 from foretell.text.yaml.reading import YamlSyntaxError
 
@@ -68,7 +66,7 @@ class ChangedInputs(Frozen):
         related: The YAML of rendered Secrets, to collect more secrets from.
         generates_secrets: A Kustomize `secretGenerator` may read any file that isn't a manifest.
         omitted: The names of the `settings` that are searched for secrets, but not shown.
-        set_files: The key and the path of each file that is a value, and is masked as one.
+        set_files: The path of each file that is masked as a value, and values with only its key.
     """
 
     roots: Sequence[Path]
@@ -80,7 +78,7 @@ class ChangedInputs(Frozen):
     related: NoRepr[str] = ""
     generates_secrets: bool = False
     omitted: tuple[str, ...] = ()
-    set_files: Sequence[tuple[str, str]] = ()
+    set_files: Sequence[tuple[str, Mapping[str, Any]]] = ()
 
     @property
     def files_to_read(self) -> list[str]:
@@ -211,8 +209,8 @@ def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
     except (AgentRejected, UnicodeDecodeError):
         return _UNREADABLE_FILE
 
-    if keys := [key for key, set_file in inputs.set_files if join(set_file) == path]:
-        values = [set_text({}, key, text) for key in sorted(set(keys))]
+    if keys := [key for set_file, key in inputs.set_files if set_file == path]:
+        values = [map_strings(key, lambda _: text) for key in keys]
         return _File(values, is_shown=_can_mask_text(text, path, inputs))
     if not path.endswith((".yaml", ".yml", ".json")):
         return _File(text, is_shown=_can_mask_text(text, path, inputs))

@@ -20,12 +20,14 @@ from foretell.kubernetes.gitops.pairs import SourcePair, SourcePairs, list_objec
 from foretell.kubernetes.gitops.problem_changes import list_differing_problems
 from foretell.kubernetes.objects.identity import format_title
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.set_values import set_text
 from foretell.kubernetes.unrendered import ChangedInputs, diff_inputs, list_input_secrets
 from foretell.model.diagnostic import is_unknown
 from foretell.model.results.result import UNRENDERED, KindResult
 from foretell.prose import ObjectKey
 from foretell.secrets.names import get_name_patterns
 from foretell.system.isolation.sandbox import Isolation
+from foretell.text.paths import join
 
 UNKNOWN_RESULT = KindResult(UNRENDERED, current="", proposed="", has_changes=None)
 _ROOT_NAME = "the agent's config"  # the root source has no title
@@ -110,6 +112,7 @@ class FailedSources:
         files = {file for pair in incomplete for file in _find_unrendered_files(pair)}
         changes = self.target.changes
         renders = self.pairs.renders
+        set_files = {option for render in renders for option in render.source.set_files}
         return ChangedInputs(
             roots=(changes.base, changes.head) if changes else (),
             files=files if changes else (),
@@ -119,7 +122,7 @@ class FailedSources:
             values=[values for render in renders for values in render.values],
             related=join_unique(obj for obj in list_objects(renders) if obj.kind == "Secret"),
             generates_secrets=any(pair.generates_secrets for pair in pairs),
-            set_files=[file for render in renders for file in render.source.set_files],
+            set_files=[(join(path), set_text({}, key, "")) for key, path in sorted(set_files)],
         )
 
 
