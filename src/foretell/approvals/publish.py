@@ -49,6 +49,7 @@ from foretell.secrets.masking import Secrets, mask_credentials
 from foretell.system.agent_settings import AgentSettings
 from foretell.system.clock import SystemClock
 from foretell.system.settings import Settings, make_agent_settings
+from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
 from foretell.terraform.local.settings import TerraformSettings
 
 ShowReport = Callable[[CommitReport], int]
@@ -118,6 +119,7 @@ class Publisher(Frozen):
     async def publish_error(self, error: Exception) -> None:
         """Publish the error that has kept the job from planning, or from signing its plans."""
         secrets = self.settings.list_secrets()
+        secrets += filter(None, map(os.environ.get, FORGE_TOKEN_VARIABLES))
         if key := self.terraform.plan_key:
             secrets.append(key.get_secret_value())
         text = str(error)
