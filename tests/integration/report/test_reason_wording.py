@@ -468,6 +468,7 @@ WITHOUT_SCENARIO = {
     Reason.UNMANAGED: "it needs Terraform: see test_destroy.py",
     Reason.UNSEEN_EDIT: "it needs auto-detection: see test_unseen_edits.py",
     Reason.MISSING_VALUES: "it needs auto-detection: see test_unseen_edits.py",
+    Reason.ONLY_DEFAULTS: "it needs auto-detection: see test_real_teams.py",
     Reason.OVERRIDDEN_VALUE: "it needs a workflow: see test_ci_values.py",
     Reason.ASSUMED_INVENTORY: "it needs a server: see test_recorded_versions.py",
     Reason.UNUSABLE_RECORD: "it needs a server: see test_recorded_versions.py",
