@@ -340,6 +340,20 @@ async def test_an_edit_without_a_visible_effect_gets_a_note(shop: HostedReposito
     assert f"No visible effect from the edit of `{path}`" in comment
 
 
+async def test_a_data_file_that_no_deployment_reads_is_named(shop: HostedRepository) -> None:
+    await shop.deploy()
+    pull = await shop.open({"switches/prod.yaml": "checkout: true\n"})
+
+    check = await shop.wait_for_check(pull.sha)
+
+    assert check.conclusion == "success"
+    (comment,) = shop.read_comments(pull)
+    assert "Foretell: No rendered changes" in comment
+    assert "Not read by any target: `switches/prod.yaml`" in comment
+    assert "No rendered changes" in await shop.server.read_page("/")
+    assert "switches/prod.yaml" in await shop.server.read_page("/w/shop/pulls/acme/shop/1")
+
+
 async def add_cart(shop: HostedRepository) -> None:
     metadata = {"github/owner": "acme", "github/repo": "shop"}
     cart = {"name": "cart", "metadata": metadata, "jobAgentConfig": {"chart": "charts/cart"}}

@@ -91,8 +91,14 @@ def list_unread_files(
     remaining = {path for path in former_paths if os.path.lexists(changes.head / path)}
     files = mark_blocking_files(files, changes.head, policies, deployed_directories=remaining)
     files = tuple(exempt_if_undeployed(file, excluded_by={}, likely_inputs=()) for file in files)
+    undeployed = [glob for policy in policies for glob in policy.undeployed_paths]
     return tuple(
-        UnreadFile(file.path, is_input=file.coverage is Coverage.NOT_COVERED, blocks=file.blocks)
+        UnreadFile(
+            file.path,
+            is_input=file.coverage is Coverage.NOT_COVERED,
+            blocks=file.blocks,
+            is_data=file.is_unread_data and not matches_any(file.path, undeployed),
+        )
         for file in files
         if file.coverage is Coverage.NOT_COVERED or may_be_input(file.path)
     )

@@ -166,6 +166,11 @@ class CommitReport:
         return [file for file in self.files if file.is_overridden]
 
     @property
+    def unread_data_files(self) -> list[ChangedFile]:
+        """The changed YAML and environment files that no target reads, but a script may deploy."""
+        return [file for file in self.files if file.is_unread_data]
+
+    @property
     def has_failing_entry(self) -> bool:
         """Whether a wrong entry of the inventory fails the check."""
         return any(problem.fails for problem in self.entry_problems)
@@ -223,7 +228,8 @@ class CommitReport:
     def needs_comment(self) -> bool:
         """Whether there is a change, a possible change, a warning or a failure to report."""
         has_warnings = any(Consequence.WARNING in rollup.consequences for rollup in self.targets)
-        if self.has_unplanned_changes or self.entry_problems or has_warnings:
+        has_remark = self.unread_data_files or self.entry_problems or has_warnings
+        if self.has_unplanned_changes or has_remark:
             return True
         return any(
             plan.message or needs_comment(plan.status, plan.reason, plan.summary)

@@ -14,7 +14,7 @@ _SHORT_SHA_LENGTH = 7
 
 
 def write_footer(report: CommitReport, destinations: Destinations, baselines: str) -> str:
-    """Return the unchanged destinations, the excluded files, missing schemas and revisions.
+    """Return the unchanged destinations, the unplanned files, missing schemas and revisions.
 
     Args:
         baselines: The result of `describe_baselines`.
@@ -24,8 +24,12 @@ def write_footer(report: CommitReport, destinations: Destinations, baselines: st
         parts.append(f"Nothing changes on {destinations.describe(unchanged)}")
     if report.summary.suppressed:
         parts.append(f"{report.summary.suppressed:,} suppressed")
-    if paths := [format_code(file.path) for file in report.excluded_files]:
-        parts.append(f"Excluded, and not planned: {join_names(paths)}")
+    for label, files in (
+        ("Not read by any target", report.unread_data_files),
+        ("Excluded, and not planned", report.excluded_files),
+    ):
+        if files:
+            parts.append(f"{label}: {join_names([format_code(file.path) for file in files])}")
     if count := _count_without_schema(report, destinations):
         parts.append(f"No schema to validate {format_count(count, 'changed object')}")
 
@@ -47,7 +51,7 @@ def _list_unchanged(report: CommitReport, destinations: Destinations) -> list[Ta
     """Return the targets of the declared destinations on which nothing can change."""
     is_partial = any(file.coverage is Coverage.OTHER_DEPLOYMENT for file in report.files)
     has_problems = report.entry_problems or report.failed_plans or report.ambiguities
-    has_gaps = report.has_unplanned_changes or report.excluded_files
+    has_gaps = report.has_unplanned_changes or report.excluded_files or report.unread_data_files
     if is_partial or has_problems or has_gaps or any(map(_is_in_doubt, report.targets)):
         return []
 

@@ -44,6 +44,10 @@ class Headline(NamedTuple):
     scopes: Scopes = frozenset()
 
 
+NO_RENDERED_CHANGES = Headline("No rendered changes", DisplayStatus.UNSUPPORTED)
+"""Takes the place of "No changes" if no target has read a changed file that may be deployed."""
+
+
 class Clause(NamedTuple):
     """A statement that can become the headline, which is `text`, its destinations and `ending`.
 

@@ -21,7 +21,7 @@ from foretell.planning.risk import assess_risk
 from foretell.server.plans.delivery import ReportPostponed
 from foretell.server.plans.outages import describe_outage
 from foretell.server.plans.repository_plan import load_commit_report
-from foretell.server.plans.unread_files import find_uncovered_files
+from foretell.server.plans.unread_files import find_unread_files
 from foretell.server.store.postgres import Tx
 from foretell.server.store.pull_requests import PullRequestState
 from foretell.server.store.reports import CheckNotice
@@ -112,14 +112,15 @@ async def load_head_report(
 
     all_submitted = notice is None
     merged = _merge_reports(plans[0].request, parts, all_submitted=all_submitted)
-    uncovered = find_uncovered_files(plans) if all_submitted else ()
-    merged = replace(merged, files=(*merged.files, *uncovered))
+    unread = find_unread_files(plans) if all_submitted else ()
+    merged = replace(merged, files=(*merged.files, *unread))
     if all_submitted and not (merged.lists_files or merged.is_computing):
         merged = replace(merged, files=flag_unseen_files(merged.files, merged.targets))
 
     # A single deployment gets a comment even for "No changes".
     is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
-    should_comment = is_single_result or has_noteworthy_plan or merged.has_unplanned_changes
+    has_unplanned_files = merged.has_unplanned_changes or bool(merged.unread_data_files)
+    should_comment = is_single_result or has_noteworthy_plan or has_unplanned_files
     return HeadReport(
         merged,
         notice,

@@ -37,19 +37,23 @@ from foretell.system.isolation.sandbox import Isolation
 from foretell.system.reads import Changes
 
 
-def find_uncovered_files(plans: Sequence[Plan]) -> tuple[ChangedFile, ...]:
-    """Return the deployment input that none of a head's current plans reads."""
+def find_unread_files(plans: Sequence[Plan]) -> tuple[ChangedFile, ...]:
+    """Return the deployment input and the data files that none of a head's current plans reads."""
     entries_by_path = defaultdict[str, list[UnreadFile]](list)
     for plan in plans:
         for file in plan.unread_files:
             entries_by_path[file.path].append(file)
 
-    uncovered = []
+    unread = []
     for path, entries in sorted(entries_by_path.items()):
-        if len(entries) == len(plans) and any(file.is_input for file in entries):
+        if len(entries) != len(plans):
+            continue
+        if any(file.is_input for file in entries):
             blocks = any(file.blocks for file in entries)
-            uncovered.append(ChangedFile(path, Coverage.NOT_COVERED, blocks=blocks))
-    return tuple(uncovered)
+            unread.append(ChangedFile(path, Coverage.NOT_COVERED, blocks=blocks))
+        elif all(file.is_data for file in entries):
+            unread.append(ChangedFile(path, Coverage.NO_INPUT, is_unread=True))
+    return tuple(unread)
 
 
 class UnreadFileFinder(Frozen):

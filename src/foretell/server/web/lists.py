@@ -21,7 +21,7 @@ from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.items import ItemLookup
 from foretell.server.api.services import get_services, require_deployment, require_uuid
 from foretell.server.plans.commit_report import list_current_plans
-from foretell.server.plans.unread_files import find_uncovered_files
+from foretell.server.plans.unread_files import find_unread_files
 from foretell.server.store.pages import DeploymentPlan
 from foretell.server.store.postgres import Tx
 from foretell.server.web.access import authorize
@@ -116,7 +116,7 @@ async def show_pull_request(request: Request) -> Response:
         workspace=workspace,
         rows=sorted(rows, key=lambda row: row.headline.status.rank),
         name=name,
-        uncovered_files=find_uncovered_files(head_plans),
+        unread_files=find_unread_files(head_plans),
         title=pull and pull.title,
         github_url=host and f"https://{host}/{owner}/{repo}/pull/{number}",
     )

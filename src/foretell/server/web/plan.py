@@ -38,7 +38,7 @@ from foretell.server.auth.dependencies import Access
 from foretell.server.plans.commit_report import list_current_plans
 from foretell.server.plans.delivery import get_delivery
 from foretell.server.plans.retry import make_retry_key
-from foretell.server.plans.unread_files import find_uncovered_files
+from foretell.server.plans.unread_files import find_unread_files
 from foretell.server.steps.override import OverrideRequest, override
 from foretell.server.steps.submit import Submission, cancel
 from foretell.server.web.base import read_form, redirect
@@ -213,7 +213,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
             newer_plan=newer_plan,
             waits=describe_waits(view.report.waits),
             can_override=current is not None or not newer_plan,
-            uncovered_files=find_uncovered_files(head_plans) if current else (),
+            unread_files=find_unread_files(head_plans) if current else (),
             outdated_note=OUTDATED_NOTE if plan.is_outdated else None,
             delivery=get_delivery(plan),
             approvals=terraform_plans,

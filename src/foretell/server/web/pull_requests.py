@@ -15,7 +15,7 @@ from collections.abc import Hashable, Mapping, Sequence
 from datetime import datetime
 from enum import StrEnum
 
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.model.delivery import DeliveryStatus
 from foretell.model.inputs.revision import is_same_commit
 from foretell.model.plan import Plan, PlanId, PlanStatus
@@ -24,13 +24,13 @@ from foretell.model.status.conclusion import Conclusion, choose_conclusion
 from foretell.model.status.summary import Summary
 from foretell.report.layout import ReportLayout
 from foretell.report.sections.headline.counts import summarize_plan
-from foretell.report.sections.headline_model import DisplayStatus, Headline
+from foretell.report.sections.headline_model import NO_RENDERED_CHANGES, DisplayStatus, Headline
 from foretell.server.plans.commit_report import select_current_plans
 from foretell.server.plans.delivery import is_reportable
 from foretell.server.plans.outages import describe_outage
 from foretell.server.plans.repository_plan import load_commit_report
 from foretell.server.plans.scoped_plans import ScopedReports, select_visible_plans
-from foretell.server.plans.unread_files import find_uncovered_files
+from foretell.server.plans.unread_files import find_unread_files
 from foretell.server.store.pages import ListedPullRequest
 from foretell.server.store.postgres import Tx
 from foretell.server.store.pull_requests import PullRequestState
@@ -166,13 +166,18 @@ def _choose_webhook_result(
     elif not by_deployment or set(state.planned_deployments) - by_deployment.keys():
         return _EXPIRED_WEBHOOK_PLAN
 
-    if files := find_uncovered_files(current):
+    unread = find_unread_files(current)
+    if files := [file for file in unread if not file.is_unread_data]:
         is_blocked = any(file.blocks for file in files)
         icon = DisplayStatus.BLOCKED if is_blocked else DisplayStatus.UNKNOWN
         headline = Headline(f"No plan covers {join_names([file.path for file in files])}", icon)
         status = RowStatus.BLOCKED if is_blocked else RowStatus.PASSED
         candidates.append(_Result(headline, status, current[0]))
-    return min(candidates, key=_rank_result)
+
+    result = min(candidates, key=_rank_result)
+    if unread and result.headline.status is DisplayStatus.UNCHANGED:
+        return replace(result, headline=NO_RENDERED_CHANGES)
+    return result
 
 
 def _group_requested_plans(pull: ListedPullRequest) -> list[list[Plan]]:

@@ -26,7 +26,13 @@ from foretell.report.changes.target_status import is_unknown
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline.changes import describe_changes
 from foretell.report.sections.headline.counts import describe_no_change, summarize_plan
-from foretell.report.sections.headline_model import NAMES_WIDTH, Clause, DisplayStatus, Headline
+from foretell.report.sections.headline_model import (
+    NAMES_WIDTH,
+    NO_RENDERED_CHANGES,
+    Clause,
+    DisplayStatus,
+    Headline,
+)
 from foretell.text.wording import format_count
 
 _IF_DEPLOYED = "if deployed"
@@ -148,11 +154,14 @@ def _describe_empty_result(report: CommitReport) -> Headline:
     if report.unseen_files:
         return Headline("No rendered changes")
     if report.excluded_files:
-        return Headline("No rendered changes", DisplayStatus.UNSUPPORTED)
+        return NO_RENDERED_CHANGES
     if not report.plans:
         return Headline("There is no deployment to plan", DisplayStatus.UNKNOWN)
 
+    headline = describe_no_change(report.summary)
     is_planned = TargetCategory.UNSUPPORTED not in map(classify_target, report.targets)
     if is_planned and any(rollup.is_undeployed for rollup in report.targets):
-        return Headline("No changes from this pull request", DisplayStatus.UNCHANGED)
-    return describe_no_change(report.summary)
+        headline = Headline("No changes from this pull request", DisplayStatus.UNCHANGED)
+    if headline.status is DisplayStatus.UNCHANGED and report.unread_data_files:
+        return NO_RENDERED_CHANGES
+    return headline
