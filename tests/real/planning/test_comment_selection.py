@@ -46,3 +46,18 @@ async def test_other_unread_files_are_not_named(shop: Shop, path: str) -> None:
     run = await shop.plan(files, EDIT | {path: "a: 2\n"})
 
     assert "<sub>Nothing changes on prod · " in run.comment
+
+
+@pytest.mark.parametrize(
+    ("namespace", "cleared"),
+    [("shop", "dev and prod"), ("shop-prod", "dev"), ("shop-production", "dev")],
+)
+async def test_the_footer_does_not_clear_the_place_that_a_changed_namespace_names(
+    shop: Shop, namespace: str, cleared: str
+) -> None:
+    files = CLUSTERS | write_inventory(PATHS | {"hub": ["hub"]})
+    old, new = (write_settings(namespace=namespace, color=color) for color in ("red", "blue"))
+
+    run = await shop.plan(files | {"hub/a.yaml": old}, {"hub/a.yaml": new})
+
+    assert f"<sub>Nothing changes on {cleared} · " in run.comment

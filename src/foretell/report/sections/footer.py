@@ -8,6 +8,7 @@ from foretell.reasons import Consequence
 from foretell.report.changes.destinations import Destinations, is_guessed
 from foretell.report.changes.quoting import format_code
 from foretell.report.changes.target_status import is_stack
+from foretell.text.stages import rank_stage
 from foretell.text.wording import abbreviate_hashes, format_count, join_names
 
 _SHORT_SHA_LENGTH = 7
@@ -65,12 +66,29 @@ def _list_unchanged(report: CommitReport, destinations: Destinations) -> list[Ta
     names = set(destinations.list_names(others))
     # "production" would stand for its clusters, although one of its stacks changes, or vice versa.
     environments = {(rollup.target.environment_name, not is_stack(rollup)) for rollup in others}
+    # A hub may deploy the namespace `shop-prod`, which a reader takes for production.
+    foreign_namespaces = {
+        namespace
+        for rollup in others
+        for namespace in {change.namespace for change in rollup.resources}
+        if not _is_named_after(namespace, rollup, destinations)
+    }
     return [
         rollup
         for rollup in report.targets
         if names.isdisjoint(destinations.list_names([rollup]))
         and (rollup.target.environment_name, is_stack(rollup)) not in environments
+        and not any(_is_named_after(name, rollup, destinations) for name in foreign_namespaces)
     ]
+
+
+def _is_named_after(namespace: str, rollup: TargetRollup, destinations: Destinations) -> bool:
+    """Return whether a namespace has the name or the stage of a target's destination."""
+    names = [rollup.target.environment_name, *destinations.list_names([rollup])]
+    if any(f"-{name}-" in f"-{namespace}-" for name in names):
+        return True
+    stage = rank_stage(namespace)
+    return stage is not None and stage in map(rank_stage, names)
 
 
 def _is_in_doubt(rollup: TargetRollup) -> bool:
