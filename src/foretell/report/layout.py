@@ -6,7 +6,7 @@ A commit's report has these parts:
     alerts          Will fail on staging: Service `web` can't change its `clusterIP`
     changes         Ingress `web` is added | production
     diffs           ...
-    relabeled       the objects in which only version labels change
+    folds           the objects in which only version labels, references or checksums change
     footer          Nothing changes on dev · 70c5f16 compared with 5d77023
 
 `sections/` writes the parts. Each statement holds for each object and destination that it names,
@@ -16,9 +16,11 @@ The RFCs' comment and checks, the drift issue and `foretell diff` have a table i
 They take the parts under "Reports with a table".
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import cached_property
 
+from foretell.model.plan import TargetId
+from foretell.model.results.change import ResourceChange
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.plan_report import PlanReport
 from foretell.model.status.rollup import TargetRollup, select_affected
@@ -29,6 +31,7 @@ from foretell.report.changes.change_groups import (
     list_shared_changes,
 )
 from foretell.report.changes.destinations import Destinations, Scopes, is_guessed
+from foretell.report.changes.followers import Edits, separate_followers
 from foretell.report.changes.sentences import wrap_names
 from foretell.report.changes.updates import find_new_versions
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
@@ -45,7 +48,6 @@ from foretell.report.sections.commit_diffs import (
 from foretell.report.sections.deletions import is_deleted_or_kept
 from foretell.report.sections.effects import (
     is_state_only,
-    list_relabeled,
     list_state_lines,
 )
 from foretell.report.sections.files import list_commit_notices
@@ -102,12 +104,24 @@ class ReportLayout:
         return group_by_changes(self.destinations.sort(self.targets))
 
     @cached_property
+    def _edits(self) -> dict[TargetId, Edits]:
+        return {rollup.target.id: separate_followers(rollup) for rollup in self.targets}
+
+    @cached_property
+    def _edit_groups(self) -> tuple[ChangeGroup, ...]:
+        """Like `groups`, but without the changes that only follow others."""
+        targets = self.destinations.sort(self.targets)
+        return group_by_changes(targets, lambda rollup: self._edits[rollup.target.id].shown)
+
+    @cached_property
     def _shared_changes(self) -> list[SharedChange]:
-        return list_shared_changes(self.groups)
+        return list_shared_changes(self._edit_groups)
 
     @cached_property
     def headline(self) -> Headline:
-        return write_headline(self.report, self.groups, self._located_alerts, self.destinations)
+        return write_headline(
+            self.report, self._edit_groups, self._located_alerts, self.destinations
+        )
 
     @cached_property
     def _everywhere(self) -> Scopes:
@@ -160,7 +174,7 @@ class ReportLayout:
     @cached_property
     def changes(self) -> list[ChangeAndDestination]:
         """A row for each distinct change that no alert reports, the most dangerous first."""
-        return list_distinct_changes(self.groups, self.destinations)
+        return list_distinct_changes(self._edit_groups, self.destinations)
 
     @cached_property
     def has_table(self) -> bool:
@@ -175,20 +189,46 @@ class ReportLayout:
     @cached_property
     def relabeled(self) -> FoldedList:
         """The objects in which only version labels change."""
-        statements = list_relabeled(self._version_label_changes, self.destinations)
+        copies = (
+            (shared.variants[rollup.target.id].change, rollup)
+            for shared in self._version_label_changes
+            for rollup in shared.targets
+        )
+        return self._fold_objects(copies, "version labels")
+
+    @cached_property
+    def followers(self) -> FoldedList:
+        """The objects that only get the new name or checksum of a changed object."""
+        copies = (
+            (change, rollup)
+            for rollup in self.destinations.sort(self.targets)
+            for change in self._edits[rollup.target.id].followers
+        )
+        return self._fold_objects(copies, "references or checksums")
+
+    def _fold_objects(
+        self, copies: Iterable[tuple[ResourceChange, TargetRollup]], fields: str
+    ) -> FoldedList:
+        pairs = ((self.destinations.name_object(change), rollup) for change, rollup in copies)
+        statements = self.destinations.group_by_scopes(pairs)
         count = len({name for statement in statements for name in statement.names})
         items = [
             line + self._locate(targets)
             for names, targets in statements
             for line in wrap_names(names)
         ]
-        return FoldedList(f"In {format_count(count, 'object')}, only version labels change", items)
+        return FoldedList(f"In {format_count(count, 'object')}, only {fields} change", items)
+
+    @property
+    def folds(self) -> tuple[FoldedList, ...]:
+        """The lists below the diffs. Some may be empty."""
+        return self.followers, self.relabeled, self.counted_destinations
 
     @cached_property
     def counted_destinations(self) -> FoldedList:
         """The names behind each count in the other parts, such as "12 clusters"."""
         # `destinations` records a count when it writes one, so write all parts first.
-        _ = self.headline, self.alerts, self.changes, self.relabeled
+        _ = self.headline, self.alerts, self.changes, self.followers, self.relabeled
         _ = self.diffs, self.undeployed_notes, self.footer
         return FoldedList("Full lists", list(self.destinations.list_counted()))
 
@@ -206,7 +246,7 @@ class ReportLayout:
         for shared in self._shared_changes:
             if is_deleted_or_kept(shared.change) or is_needless_input(shared):
                 omitted.add(shared)
-        groups = group_diffs(self.groups, is_brief=True, omitted=omitted)
+        groups = group_diffs(self._edit_groups, is_brief=True, omitted=omitted)
         titled = title_diffs(groups, self.destinations, self._implied_scopes)
         return [*titled, *list_undeployed_diffs(self.undeployed, self.destinations)]
 
@@ -224,7 +264,7 @@ class ReportLayout:
         """Whether each row of `changes` has a diff, so that the diffs can replace the rows."""
         return all(
             shared.change.diff or is_deleted_or_kept(shared.change) or is_state_only(shared.change)
-            for group in self.groups
+            for group in self._edit_groups
             for shared in group.significant_changes
         )
 

@@ -64,7 +64,7 @@ def print_report(console: Console, report: CommitReport) -> None:
     """Print the diffs, and end with the verdict, because a terminal is read from the bottom."""
     layout = ReportLayout(report)
     print_diffs(console, layout.diffs, untruncated_format="json")
-    for title, items in (layout.relabeled, layout.counted_destinations):
+    for title, items in layout.folds:
         _print_list(console, f"{title}:", items)
     _print_approvals(console, layout.approvals)
 

@@ -176,6 +176,14 @@ class ResourceChange:
         return ObjectKey(self.kind, self.namespace, self.name)
 
     @property
+    def key_without_hash(self) -> ObjectKey:
+        """For the old version of a regenerated object, the key that it shares with the new one."""
+        stem = self.name.rpartition("-")[0]
+        new_name = self.successor.name if self.is_regenerated and self.successor else ""
+        is_shared = stem and new_name.rpartition("-")[0] == stem
+        return self.key._replace(name=stem) if is_shared else self.key
+
+    @property
     def title(self) -> str:
         return self.key.title
 

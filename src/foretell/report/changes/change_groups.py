@@ -10,7 +10,7 @@ Each of these rows is a `ChangeGroup`. The new image is one `SharedChange` that 
 
 import json
 from collections import Counter
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
@@ -44,10 +44,18 @@ _RANK_WITHOUT_CHANGES = len(RANKS)  # a lower rank is more dangerous
 _PLACEHOLDERS = ("(sensitive", "***", "(known after apply)")
 
 
-def group_by_changes(targets: Sequence[TargetRollup]) -> tuple["ChangeGroup", ...]:
-    """Group targets with the same changes and status: the riskiest first, then the largest."""
+def group_by_changes(
+    targets: Sequence[TargetRollup],
+    select: Callable[[TargetRollup], Iterable["ChangeVariant"]] | None = None,
+) -> tuple["ChangeGroup", ...]:
+    """Group targets with the same changes and status: the riskiest first, then the largest.
+
+    Args:
+        select: Returns the changes of a target, in place of `list_variants`.
+    """
+    all_changes = _deduplicate_changes(targets, select or list_variants)
     groups_by_key: dict[Hashable, tuple[list[TargetRollup], list[SharedChange]]] = {}
-    for rollup, changes in zip(targets, _deduplicate_changes(targets), strict=True):
+    for rollup, changes in zip(targets, all_changes, strict=True):
         key = make_status_key(rollup), frozenset(changes)
         members, _ = groups_by_key.setdefault(key, ([], changes))
         members.append(rollup)
@@ -69,6 +77,12 @@ class ChangeVariant(NamedTuple):
     change: ResourceChange
     result: ResultState
     position: int | None = None
+
+    @property
+    def title(self) -> str:
+        """The title in the result. It differs from that of `change` if the name has a hash."""
+        change = self.change if self.position is None else self.result.resources[self.position]
+        return change.title
 
 
 @dataclass(eq=False)
@@ -223,12 +237,14 @@ def list_shared_changes(groups: Sequence[ChangeGroup]) -> list[SharedChange]:
     return list(dict.fromkeys(change for group in groups for change in group.changes))
 
 
-def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[SharedChange]]:
+def _deduplicate_changes(
+    targets: Sequence[TargetRollup], select: Callable[[TargetRollup], Iterable[ChangeVariant]]
+) -> Iterator[list[SharedChange]]:
     """Yield the changes of each target. Targets with an equal change get the same instance."""
     by_key: dict[ChangeKey, SharedChange] = {}
     keys = ChangeKeys()
     for rollup in targets:
-        variants = list(_list_variants(rollup))
+        variants = list(select(rollup))
         keyed_changes = keys.assign(variant.change for variant in variants)
         changes = []
         for (key, change), variant in zip(keyed_changes, variants, strict=True):
@@ -241,7 +257,7 @@ def _deduplicate_changes(targets: Sequence[TargetRollup]) -> Iterator[list[Share
         yield changes
 
 
-def _list_variants(rollup: TargetRollup) -> Iterator[ChangeVariant]:
+def list_variants(rollup: TargetRollup) -> Iterator[ChangeVariant]:
     """Yield a target's changed objects. A diff that lists no objects counts as one change."""
     for result in rollup.deciding_results:
         for position, change in enumerate(result.resources):

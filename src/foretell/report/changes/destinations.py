@@ -448,7 +448,8 @@ def _list_keys(rollup: TargetRollup) -> list[ObjectKey]:
     """Return the objects that a report may name."""
     messages: list[Message] = [*rollup.findings, *rollup.diagnostics]
     subjects = (message.about for message in messages if message.about)
-    return [*subjects, *(change.key for change in rollup.resources)]
+    regenerated = (one.key_without_hash for one in rollup.resources if one.is_regenerated)
+    return [*subjects, *(change.key for change in rollup.resources), *regenerated]
 
 
 def _describe_results(targets: Sequence[TargetRollup]) -> str:

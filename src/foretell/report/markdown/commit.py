@@ -244,8 +244,7 @@ def _format_overview(layout: ReportLayout, budget: int, open_diffs: str, *, has_
     lists_changes = layout.has_table or has_folds or not layout.diffs_show_all_values
     above_diffs = [_format_changes(layout, list_budget)] if lists_changes else []
     below_diffs = [
-        format_folded_list(layout.relabeled, list_budget),
-        format_folded_list(layout.counted_destinations, list_budget),
+        *(format_folded_list(fold, list_budget) for fold in layout.folds),
         format_finding_lines(layout.undeployed_notes, list_budget),
         _format_page_links(layout.report),
     ]

@@ -64,8 +64,8 @@ def list_distinct_changes(
                 continue
             ranks[fact.predicate] = min(fact.rank, ranks.get(fact.predicate, fact.rank))
             for rollup in group.targets:
-                copy = shared.variants[rollup.target.id].change
-                name = destinations.name_object(copy)
+                copy = shared.variants[rollup.target.id]
+                name = destinations.name_object(copy.change)
                 pairs_by_predicate[fact.predicate].append((name, rollup))
                 titles[destinations.make_pattern(name, rollup), rollup.target.id] = copy.title
 

@@ -5,8 +5,7 @@
     +  image: web:1.9.0
     # The same in Deployment api on staging.
 
-Every changed object is named once: by a diff, by an alert if it's deleted, or in the line about
-version labels.
+Every changed object is named once: by a diff, by an alert if it's deleted, or in a folded list.
 """
 
 import re

@@ -92,7 +92,7 @@ def _list_fates(rollup: TargetRollup) -> Iterator[tuple[ResourceChange, _Fate]]:
         elif scales_to_zero(change):
             predicate = Verb(" is scaled to 0", " are scaled to 0")
             yield change, _Fate(Severity.BREAKS, "Downtime", predicate)
-        elif change.effect is Effect.KEPT:
+        elif change.effect is Effect.KEPT and change.key_without_hash == change.key:
             predicate = Verb(" stays, but is no longer managed", " stay, but are no longer managed")
             yield change, _Fate(Severity.NOTE, "Note", predicate, note)
         elif is_destructive(change) and change.title not in lost:

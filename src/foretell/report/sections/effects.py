@@ -1,14 +1,13 @@
-"""Write about the effects without a diff: version labels, and edits of a state."""
+"""Write about the edits of a Terraform state, which have no diff."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from foretell.model.finding import Severity
 from foretell.model.results.change import Effect, ResourceChange
 from foretell.model.results.result import PLAN_KIND
 from foretell.model.status.rollup import TargetRollup
-from foretell.report.changes.change_groups import SharedChange
-from foretell.report.changes.destinations import Destinations, NameGroup
+from foretell.report.changes.destinations import Destinations
 from foretell.report.sections.findings import DiffLink, FindingLine
 
 
@@ -33,12 +32,3 @@ def list_state_lines(
             )
             line = line.with_names(": only the state changes for ", names)
             yield line.at(affected, destinations.locate_object(affected))
-
-
-def list_relabeled(changes: Iterable[SharedChange], destinations: Destinations) -> list[NameGroup]:
-    """Return the objects of these changes."""
-    return destinations.group_by_scopes(
-        (destinations.name_object(shared.variants[rollup.target.id].change), rollup)
-        for shared in changes
-        for rollup in shared.targets
-    )

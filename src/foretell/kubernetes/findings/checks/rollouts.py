@@ -17,7 +17,7 @@ from foretell.kubernetes.objects.empty_fields import remove_empty_fields
 from foretell.kubernetes.objects.immutable_fields import remove_defaults
 from foretell.kubernetes.objects.quantities import normalize_quantities
 from foretell.model.finding import Check, Severity
-from foretell.prose import compose
+from foretell.prose import compose, join_facts
 from foretell.text.nested import get_at, get_field, get_map
 
 _TEMPLATE = ("spec", "template")
@@ -45,6 +45,7 @@ def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
 
     All old pods stop before a new one starts. With `paused: true`, they would keep running `api:1`.
     """
+    changed = {new.address: new for _, new, _ in cluster.updates}
     for workload in list_changed_templates(cluster):
         if not list_images(workload.pod):
             continue  # the API server rejects a template without containers
@@ -57,9 +58,12 @@ def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
             yield workload.report(Severity.NOTE, Check.NO_RESTART, _TEMPLATE, message)
             continue
 
-        yield workload.report(
-            Severity.NOTE, Check.RESTART, _TEMPLATE, compose("{} restarts", workload)
-        )
+        message = compose("{} restarts", workload)
+        # Reports read these facts, to tell whether a new checksum follows from a shown change.
+        used = dict.fromkeys(link.target for link in list_config_links(workload))
+        if configs := [changed[address] for address in used if address in changed]:
+            message += compose(" with the changed {}", join_facts(configs))
+        yield workload.report(Severity.NOTE, Check.RESTART, _TEMPLATE, message)
         if restart is _Restart.WITH_DOWNTIME:
             message = compose("{} is down while it restarts, because {}", workload, reason)
             finding = workload.report(Severity.NOTE, Check.DOWNTIME, ("spec",), message)

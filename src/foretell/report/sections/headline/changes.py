@@ -123,9 +123,8 @@ def _list_objects(groups: Sequence[ChangeGroup], destinations: Destinations) -> 
     copies_by_verb = defaultdict[Verb, list[_Object]](list)
     for group in groups:
         significant = set(group.significant_changes)
-        regenerated = {one.change.successor for one in group.changes if one.change.is_regenerated}
         for shared in filter(lambda shared: _is_counted(shared.change), group.changes):
-            verb = _CHANGES if shared.change.key in regenerated else _choose_verb(shared.change)
+            verb = _choose_verb(shared.change)
             for rollup in group.targets:
                 change = shared.variants[rollup.target.id].change
                 copy = _Object(destinations.name_object(change), verb, [rollup], [change])
