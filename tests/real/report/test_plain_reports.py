@@ -48,7 +48,9 @@ async def test_a_version_is_claimed_only_where_an_object_gets_it(shop: Shop) -> 
 
     run = await plan(shop, LISTED | chart | deploy_tram(west="feature"), edits)
 
-    assert run.document["headline"].startswith("Chart `tram` 1.0.0 → 2.0.0 on east and north, and")
+    assert run.document["headline"].startswith(
+        "Application `tram` changes on west, and ConfigMap `tram` changes on east and north"
+    )
 
 
 async def test_the_headline_has_a_condition_only_for_the_clusters_that_need_it(shop: Shop) -> None:

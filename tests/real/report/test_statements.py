@@ -100,7 +100,7 @@ WORKER = workload("worker")
             WEB + workload("worker", replicas=0),
             "Deployment `worker` is scaled to 0 on dev and prod, and ConfigMap `a` is deleted",
         ),
-        ("", "Deployment `web` and 2 other objects are deleted on dev and prod"),
+        ("", "3 objects, including Deployment `web`, are deleted on dev and prod"),
     ],
     ids=["a workload", "with an update", "stopped", "everything"],
 )
@@ -117,7 +117,7 @@ async def test_one_deleted_object_is_one_problem(shop: Shop) -> None:
 
     run = await plan_chart(shop, config_map("fares") + users, users)
 
-    assert run.document["headline"] == "Deployment `a` and 5 other objects break on dev and prod"
+    assert run.document["headline"] == "6 Deployments break on dev and prod"
     (line,) = [line for line in run.comment.splitlines() if "**Breaks**" in line]
     assert "still uses ConfigMap `fares`" in line
     assert all(f"Deployment `{name}`" in line for name in "abcdef")
@@ -298,7 +298,9 @@ async def test_a_deletion_names_each_copy_of_a_base_in_one_cluster(shop: Shop) -
 
     run = await plan(shop, {**cluster, "till/all.yaml": WEB + WORKER}, {"till/all.yaml": WEB})
 
-    assert run.document["headline"].startswith("Deployment `till-prod/worker` and 3 other objects")
+    assert run.document["headline"].startswith(
+        "4 Deployments, including Deployment `till-prod/worker`,"
+    )
     assert all(f"Deployment `{name}/worker`" in run.comment for name in names)
 
 
@@ -609,5 +611,5 @@ async def test_a_new_object_is_not_said_to_change(shop: Shop) -> None:
     run = await plan_chart(shop, WEB, workload("web", replicas=2) + config_map("flags"))
 
     assert run.document["headline"] == (
-        "Deployment `web` changes on dev and prod, and ConfigMap `flags` is added"
+        "Deployment `web` changes, and ConfigMap `flags` is added on dev and prod"
     )

@@ -367,7 +367,7 @@ async def test_a_new_chart_blocks_until_it_has_a_deployment(shop: HostedReposito
 
     blocked = await shop.wait_for_check(pull.sha)
     assert blocked.conclusion == "failure"
-    assert "No rule can check `charts/cart/Chart.yaml`" in shop.read_comments(pull)[0]
+    assert "No rule can check 3 changed files" in shop.read_comments(pull)[0]
     plan = await shop.read_newest_plan()
     assert "No plan covers" in await shop.server.read_page("/")
     assert "to the server's inventory" in shop.read_comments(pull)[0]

@@ -167,7 +167,8 @@ def test_the_headline_has_the_worst_risk_of_all_deployments() -> None:
     ]
     assert titles == [
         "Deployment `a` and Deployment `b` are scaled to 0, and Deployment `web` changes",
-        "Namespace `data` is deleted on db0, and 3 other objects change on web0",
+        "Namespace `data` is deleted on db0, Deployment `a` and Deployment `b` are scaled to 0 on "
+        "web0, and Deployment `web` changes",
         "api can't be rendered on api0",
         "api can't be rendered on api0 (and 1 other problem)",
     ]

@@ -200,6 +200,16 @@ RELEASE = ObjectKey("HelmRelease", "shop", "web")
 UPGRADE = update(RELEASE.title, "spec:\n  chart:\n    spec:\n      version: %s\n", "1.0.0", "2.0.0")
 
 
+def resize(name: str) -> ResourceChange:
+    template = POD.format(name, "resources").replace("%s", "{limits: {cpu: %s}}")
+    return update(f"Deployment/shop/{name}", template, 1, 2)
+
+
+def release_image(name: str) -> ResourceChange:
+    template = POD.format(name, "image")
+    return update(f"Deployment/shop/{name}", template, f"{name}:1", f"{name}:{ord(name)}")
+
+
 @pytest.mark.parametrize(
     ("targets", "line"),
     [
@@ -237,11 +247,11 @@ UPGRADE = update(RELEASE.title, "spec:\n  chart:\n    spec:\n      version: %s\n
         ([deploy("dev", IMAGE)], "Image `web` 1.8.2 → 1.9.0 on dev"),
         (
             [deploy("dev", IMAGE, SETTING, add("Service/shop/web"))],
-            "Image `web` 1.8.2 → 1.9.0 on dev, and 2 other objects change",
+            "Service `web` is added, and 2 objects change on dev",
         ),
         (
             [deploy("prod", IMAGE), deploy("dev", SETTING)],
-            "Image `web` 1.8.2 → 1.9.0 on prod, and ConfigMap `web` changes on dev",
+            "Deployment `web` changes on prod, and ConfigMap `web` changes on dev",
         ),
         (
             [deploy("dev", IMAGE), deploy("prod", SETTING)],
@@ -257,7 +267,37 @@ UPGRADE = update(RELEASE.title, "spec:\n  chart:\n    spec:\n      version: %s\n
         ),
         (
             [deploy(f"c{n}/eu{n}", SCALE, SETTING, add("Service/shop/web")) for n in range(12)],
-            "Deployment `web` and 2 other objects change on 12 clusters",
+            "Service `web` is added, and 2 objects change on 12 clusters",
+        ),
+        (
+            [deploy("dev", *map(resize, "ab")), deploy("prod", resize("c"))],
+            "3 Deployments change `resources` on dev and prod",
+        ),
+        ([deploy("dev", *map(release_image, "abc"))], "3 images change on dev"),
+        (
+            [deploy("dev", IMAGE, make_deletion("Job/a/db-1.8.2"), add("Job/a/db-1.9.0"))],
+            "Image `web` 1.8.2 → 1.9.0 on dev",
+        ),
+        (
+            [deploy("dev", IMAGE, add("Job/a/wipe-1.9.0"))],
+            "Deployment `web` changes, and Job `wipe-1.9.0` is added on dev",
+        ),
+        (
+            [deploy("dev", replace(UPGRADE, chart="nginx"), SCALE, SETTING, add("Service/a/b"))],
+            "Chart `nginx` 1.0.0 → 2.0.0 on dev",
+        ),
+        (
+            [deploy("dev", replace(UPGRADE, chart="nginx"), make_deletion("Service/shop/web"))],
+            "Chart `nginx` 1.0.0 → 2.0.0 on dev, and Service `web` is deleted",
+        ),
+        (
+            [deploy("dev", *map(make_deletion, (SETTING.title, IMAGE.title, "Service/shop/web")))],
+            "3 objects, including Deployment `web`, are deleted on dev",
+        ),
+        (
+            [deploy("dev", replace(make_deletion(SETTING.title), needs_pruning=True), SCALE)],
+            "ConfigMap `web` is deleted on dev if your deployment prunes, and Deployment `web` "
+            "changes",
         ),
         (
             [deploy("prod", IMAGE), diagnostic_chart()],
@@ -271,6 +311,10 @@ def test_the_first_line_has_the_first_form_that_fits(targets: list[TargetState],
     assert write_first_line(*targets) == line
 
 
+def edit_state(name: str, note: str) -> ResourceChange:
+    return ResourceChange("x", f"x.{name}", Action.NO_OP, notes=(note,), result_kind="plan")
+
+
 @pytest.mark.parametrize(
     ("changes", "line"),
     [
@@ -279,6 +323,16 @@ def test_the_first_line_has_the_first_form_that_fits(targets: list[TargetState],
             "shop: 2 to add, 1 to replace",
         ),
         ([recreate("aws_instance//aws_instance.b")], "`aws_instance.b` is replaced"),
+        ([edit_state("a", "moved from x.old")], "`x.a` is moved"),
+        ([edit_state("a", 'imported from "1"')], "`x.a` is imported"),
+        (
+            [
+                edit_state("a", "moved from x.old"),
+                edit_state("b", 'imported from "1"'),
+                add("x//c"),
+            ],
+            "shop: 1 to import, 1 to move, 1 to add",
+        ),
     ],
 )
 def test_the_first_line_names_the_stack(changes: list[ResourceChange], line: str) -> None:
@@ -407,7 +461,7 @@ def test_a_value_that_resembles_the_version_is_shown(
 ) -> None:
     change = update(title, f"spec:\n  {field}: %s\n", old, new)
     comment = format_commit_comment(commit(Risk.REVIEW, deploy("dev", IMAGE, change)))
-    assert re.match(r".*, and \w+ `\w+` changes\n", comment)
+    assert re.match(r".*Deployment `web` and \w+ `\w+` change\n", comment)
     assert f"+  {field}: {new}" in comment.split("<details")[0]
 
 

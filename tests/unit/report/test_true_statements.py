@@ -5,7 +5,7 @@ one must hold for every object and every cluster that it names.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import cached_property
 from random import Random
@@ -171,8 +171,7 @@ class World:
 
     def read_pairs(self, objects: str, place: str) -> Iterator[tuple[str, str]]:
         """Yield each (cluster, title) of a statement. Only the headline may have its place."""
-        lead = self.layout.headline.text.partition(", and ")[0]
-        clusters = self.read_clusters(place) or self.read_clusters(lead)
+        clusters = self.read_clusters(place) or self.read_clusters(self.layout.headline.text)
         objects = objects.replace("flags in blog and shop", "blog/flags, ConfigMap shop/flags")
         for kind, namespace, name in OBJECT.findall(objects):
             for cluster in clusters:
@@ -206,27 +205,23 @@ def generate_world(seed: int) -> World:
 
 def check_headline(world: World, headline: str) -> None:
     text, suffix, *_ = *re.split(r" \((?!set)", headline), ""
-    lead, _, rest = text.partition(", and ")
-    clusters = world.read_clusters(lead)
+    clauses = split_clauses(text)
+    lead = clauses[0]
+    assert not re.search("other object|more", text)
     if lead == "No changes":
         assert not any([world.edits, world.unknown, world.errored])
     elif "can't be rendered" in lead:
-        assert clusters <= world.errored
+        assert world.read_clusters(lead) <= world.errored
     elif lead.startswith("Can't tell"):
-        assert clusters <= world.unknown
+        assert world.read_clusters(lead) <= world.unknown
         assert not world.edits
-    elif lead.startswith(("Chart", "Image")):
-        check_version(world, lead, rest)
-    else:
+    elif "will fail" in lead:
         world.check_claims(lead, set(world.read_pairs(lead, lead)))
-        counts = [int(count) for count in re.findall(r"(\d+) (?:other objects|more)", text)]
-        if counts and "will fail" not in lead and not rest.startswith("more changes"):
-            keys = {world.layout.destinations.identify(ObjectKey.parse(t)) for _, t in world.edits}
-            assert len(set(OBJECT.findall(text))) + sum(counts) == len(keys), headline
+    elif lead.startswith(("Chart", "Image")):
+        check_version(world, lead, check_clauses(world, clauses[1:], lead))
+    else:
+        assert check_clauses(world, clauses, text) == world.edits.keys(), headline
 
-    assert world.read_clusters(rest) <= {cluster for cluster, _ in world.edits}
-    if world.read_clusters(rest):
-        world.check_claims(rest, set(world.read_pairs(rest, rest)))
     if count := re.search(r"(\d+) other problem", suffix):
         problems = [line for line in world.layout.alerts if line.label in ("Error", "Will fail")]
         assert int(count[1]) == len(problems) - 1
@@ -236,17 +231,68 @@ def check_headline(world: World, headline: str) -> None:
         assert suffix == "partly unknown)"
 
 
-def check_version(world: World, lead: str, rest: str) -> None:
-    """The named clusters get the version, and "other" changes are mentioned if there are any."""
+def split_clauses(text: str) -> list[str]:
+    return re.split(r", (?:and )?(?=[A-Z\d])", text)
+
+
+def check_clauses(world: World, clauses: Sequence[str], default_place: str) -> set[tuple[str, str]]:
+    """Return the edits that the clauses name or count. One without a place has the last one's."""
+    stated = set()
+    clusters = world.read_clusters(default_place)
+    for clause in clauses:
+        count = re.match(
+            r"(\d+) (\w+)(?:, including ([^,]+(?:, [^,]+)*?),)? ((?:are|ch).*)", clause
+        )
+        clusters = world.read_clusters(count[4] if count else clause) or clusters
+        place = " ".join(clusters)
+        if count is None:
+            pairs = set(world.read_pairs(clause, place))
+        else:
+            pairs = check_count(world, int(count[1]), count[2], count[4])
+            assert {cluster for cluster, _ in pairs} == clusters, clause
+            if example := count[3]:
+                own_place = example if world.read_clusters(example) else place
+                assert set(world.read_pairs(example, own_place)) <= pairs
+        world.check_claims(clause, pairs)
+        stated |= pairs
+    return stated
+
+
+def check_count(world: World, count: int, noun: str, predicate: str) -> set[tuple[str, str]]:
+    """Return the counted edits: all those that the predicate is about, on any cluster."""
+    own_clauses = {"are deleted": "delete", "are scaled": "replicas 0", "are added": "add"}
+    wanted = {edit for start, edit in own_clauses.items() if predicate.startswith(start)}
+    wanted = wanted or set(world.edits.values()) - set(own_clauses.values())
+    pairs = {pair for pair, edit in world.edits.items() if edit in wanted}
+
+    keys = {world.layout.destinations.identify(ObjectKey.parse(title)) for _, title in pairs}
+    assert len(keys) == count
+    if noun == "images":
+        assert all(world.edits[pair].startswith("image") for pair in pairs)
+    elif noun != "objects":
+        assert all(noun.startswith(key.kind) for key in keys)
+    if field := re.match(r"change `(\w+)`", predicate):
+        start = field[1].replace("labels", "label")
+        assert all(world.edits[pair].startswith(start) for pair in pairs)
+    return pairs
+
+
+def check_version(world: World, lead: str, losses: Set[tuple[str, str]]) -> None:
+    """The named clusters get the version. Only a chart may change more, and only on those."""
     edit = "label" if lead.startswith("Chart") else f"image {lead.partition('→ ')[2][:3]}"
-    for cluster in world.read_clusters(lead):
+    clusters = world.read_clusters(lead)
+    for cluster in clusters:
         titles = {
             title for (where, title), one in world.edits.items() if (where, one) == (cluster, edit)
         }
         assert titles, f"{cluster} doesn't get it: {lead}"
         if edit != "label":
             assert {f"Deployment/shop/{name}" for name in re.findall(r"`(\w+)`", lead)} <= titles
-    assert bool(rest) == any(one != edit for one in world.edits.values()), (lead, rest)
+
+    others = {pair for pair, one in world.edits.items() if one != edit}
+    assert edit == "label" or not others, lead
+    assert {cluster for cluster, _ in others} <= clusters, lead
+    assert losses == {pair for pair in others if world.edits[pair] in ("delete", "replicas 0")}
 
 
 def check_alerts(world: World) -> set[tuple[str, str]]:
@@ -330,24 +376,33 @@ def test_each_statement_is_true(first_seed: int) -> None:
 
 
 def test_a_version_is_not_claimed_for_a_cluster_that_only_reads_its_file() -> None:
-    world = World(
-        {("staging-eu", "Service/shop/web"): "label", ("dev", "ConfigMap/shop/flags"): "mode b"}
-    )
+    world = World({("staging-eu", "Service/shop/web"): "label"})
 
     headline = world.layout.headline.text
 
-    assert (
-        headline == "Chart `shop` 1.0.0 → 2.0.0 on staging-eu, and ConfigMap `flags` changes on dev"
-    )
+    assert headline == "Chart `shop` 1.0.0 → 2.0.0 on staging-eu"
     with pytest.raises(AssertionError, match="dev doesn't get it"):
         check_headline(world, headline.replace("staging-eu", "dev"))
 
 
 def test_one_version_in_two_images_is_not_called_another_change() -> None:
     world = World({("dev", f"Deployment/shop/{name}"): "image 1.1" for name in ("web", "api")})
+    assert world.layout.headline.text == "Images `api` and `web` 1.0 → 1.1 on dev"
+
+
+@pytest.mark.parametrize(
+    ("true", "false"), [("3", "4"), ("objects", "Services"), ("dev and ", ""), ("dev", "staging")]
+)
+def test_a_wrong_count_is_noticed(true: str, false: str) -> None:
+    places = {
+        "Service/shop/web": "dev",
+        "Ingress/shop/web": "dev",
+        "Deployment/shop/web": "staging-eu",
+    }
+    world = World({(cluster, title): "add" for title, cluster in places.items()})
 
     headline = world.layout.headline.text
 
-    assert headline == "Images `api` and `web` 1.0 → 1.1 on dev"
+    assert headline == "3 objects are added on dev and staging-eu"
     with pytest.raises(AssertionError):
-        check_headline(world, f"{headline}, and 1 other object changes")
+        check_headline(world, headline.replace(true, false))

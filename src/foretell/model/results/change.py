@@ -24,6 +24,9 @@ REENCRYPTED = "re-encrypted, so any value may change"
 """The note of a Secret in which every ciphertext changes."""
 READ_DURING_APPLY = "read during the apply"
 """The note of a Terraform data source whose result isn't known yet."""
+MOVED_FROM = "moved from"
+IMPORTED_FROM = "imported from"
+"""These two start the notes of a Terraform resource that is moved or imported."""
 
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
 _CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
@@ -170,6 +173,14 @@ class ResourceChange:
     def is_refused(self) -> bool:
         """Whether Kubernetes refuses the update, because it changes an immutable field."""
         return bool(self.immutable_fields) and self.effect is Effect.UPDATED
+
+    @property
+    def is_moved(self) -> bool:
+        return any(note.startswith(MOVED_FROM) for note in self.notes)
+
+    @property
+    def is_imported(self) -> bool:
+        return any(note.startswith(IMPORTED_FROM) for note in self.notes)
 
     @property
     def key(self) -> ObjectKey:

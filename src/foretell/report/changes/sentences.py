@@ -10,8 +10,9 @@ The two stay separate until `format_sentence`, so that objects with the same pre
 sentence: "Deployment `web` and Service `web` are added".
 """
 
+import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import filterfalse
 from typing import NamedTuple
 
@@ -46,7 +47,9 @@ from foretell.text.wording import format_count, join_with_and
 _MAX_DESCRIBED_FIELDS = 3
 _MAX_NAMED = 3
 _MAX_FULL_NAMES = 6
+_MAX_SUBJECT_LENGTH = 64
 _MAX_LIST_LENGTH = 360
+_KIND = re.compile(r"[A-Z][A-Za-z0-9]{1,62}")
 _ENCRYPTED_KEYS = ("data", "stringData", "encryptedData", "sops")
 _GENERIC_KEYS = frozenset(
     {"spec", "template", "jobTemplate", "metadata", "data", "stringData", "values"}
@@ -127,7 +130,11 @@ def list_facts(change: ResourceChange, subject: str, versions: NewVersions) -> I
 
 def format_sentence(subjects: Sequence[str], predicate: Predicate) -> str:
     """Return a sentence without a period: "Deployment `web` and Service `web` are added"."""
-    return f"{join_objects(subjects)} {format_predicate(predicate, is_plural=len(subjects) > 1)}"
+    is_plural = len(subjects) > 1
+    if len(subjects) > _MAX_NAMED:
+        others = format_count(len(subjects) - _MAX_NAMED + 1, "other object")
+        subjects = [*subjects[: _MAX_NAMED - 1], others]
+    return f"{join_with_and(subjects)} {format_predicate(predicate, is_plural=is_plural)}"
 
 
 def format_predicate(predicate: Predicate, *, is_plural: bool = False) -> str:
@@ -139,11 +146,41 @@ def format_predicate(predicate: Predicate, *, is_plural: bool = False) -> str:
     return f"{', '.join(first)}, and {last}" if first else last
 
 
-def join_objects(names: Sequence[str], limit: int = _MAX_NAMED) -> str:
-    """Name the first objects, and count the others."""
-    if len(names) > limit:
-        names = [*names[: limit - 1], format_count(len(names) - limit + 1, "other object")]
-    return join_with_and(names)
+def name_or_count(names: Sequence[str], kinds: Iterable[str]) -> str:
+    """Return the subject of a headline: one name, two that fit, or else a count.
+
+    >>> name_or_count(["Job `a`", "Job `b`"], ["Job"])
+    'Job `a` and Job `b`'
+    >>> name_or_count(["Job `a`", "Job `b`", "Job `c`"], ["Job"])
+    '3 Jobs'
+    """
+    text = join_with_and(names)
+    fits = len(names) < 2 or (len(names) == 2 and len(text) <= _MAX_SUBJECT_LENGTH)
+    return text if fits else count_objects(len(names), kinds)
+
+
+def count_objects(count: int, kinds: Iterable[str]) -> str:
+    """Count several objects, by their kind if they share one.
+
+    >>> count_objects(2, ["Ingress"]), count_objects(2, ["NetworkPolicy"])
+    ('2 Ingresses', '2 NetworkPolicies')
+    >>> count_objects(2, ["Job", "Service"]), count_objects(2, ["aws_instance"])
+    ('2 objects', '2 resources')
+    """
+    kinds = set(kinds)
+    if not any(kind[:1].isupper() for kind in kinds):
+        return f"{count:,} resources"
+
+    kind = kinds.pop()
+    if kinds or not _KIND.fullmatch(kind):
+        plural = "objects"
+    elif re.search(r"[^aeiou]y\Z", kind):
+        plural = f"{kind[:-1]}ies"
+    elif kind.endswith(("ss", "x", "ch", "sh")):
+        plural = f"{kind}es"
+    else:
+        plural = f"{kind} objects" if kind.endswith("s") else f"{kind}s"
+    return f"{count:,} {plural}"
 
 
 def wrap_names(names: Sequence[str]) -> list[str]:
@@ -268,7 +305,7 @@ def _describe_fields(fields: Sequence[FieldChange]) -> list[Phrase]:
     fields = _merge_list_elements(main_fields or fields)
 
     if len(fields) > _MAX_DESCRIBED_FIELDS:
-        sections = list(dict.fromkeys(format_code(_find_section(field.path)) for field in fields))
+        sections = list(dict.fromkeys(format_code(find_section(field.path)) for field in fields))
         if len(sections) > _MAX_NAMED + 1:  # "other fields" replaces at least two
             sections = [*sections[:_MAX_NAMED], "other fields"]
         return [Phrase(_CHANGES, join_with_and(sections))]
@@ -342,12 +379,12 @@ def _name_parent(steps: Sequence[PathStep]) -> str:
     return format_code(shorten_path(steps[:-1]))
 
 
-def _find_section(path: str) -> str:
+def find_section(path: str) -> str:
     """Return the outermost key of a path that isn't generic.
 
-    >>> _find_section("spec.template.spec.containers[web].livenessProbe.httpGet.port")
+    >>> find_section("spec.template.spec.containers[web].livenessProbe.httpGet.port")
     'livenessProbe'
-    >>> _find_section("spec.template.spec.containers[web].name")
+    >>> find_section("spec.template.spec.containers[web].name")
     'containers'
     """
     steps = find_named_element(read_path(path)) or read_path(path)

@@ -7,7 +7,7 @@ from foretell.model.finding import Check, Severity
 from foretell.model.results.change import ResourceChange
 from foretell.model.status.rollup import TargetRollup
 from foretell.model.status.summary import TargetCategory, classify_target
-from foretell.reasons import Consequence
+from foretell.reasons import Consequence, Reason
 from foretell.text.wording import join_names
 
 UNDEPLOYED = "Merged, not yet deployed"
@@ -18,6 +18,16 @@ def is_stack(rollup: TargetRollup) -> bool:
     """Return whether Terraform plans the target."""
     agents = [agent.invocation.agent for agent in rollup.agents]
     return bool(agents) and all(agent.is_terraform for agent in agents)
+
+
+def is_destroyed(rollup: TargetRollup) -> bool:
+    """Return whether a target with changes is a stack that is removed on request."""
+    return is_stack(rollup) and rollup.target.change == "removed"
+
+
+def is_standalone(rollup: TargetRollup) -> bool:
+    """Return whether a target is a path that was rendered without its deployer, as a fallback."""
+    return any(diagnostic.reason is Reason.RENDERED_STANDALONE for diagnostic in rollup.diagnostics)
 
 
 def is_application(rollup: TargetRollup) -> bool:

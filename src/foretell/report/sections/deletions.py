@@ -18,7 +18,7 @@ from foretell.model.results.impact import is_destructive, rank_by_risk, scales_t
 from foretell.model.status.rollup import TargetRollup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code
-from foretell.report.changes.sentences import Verb, join_objects
+from foretell.report.changes.sentences import Verb, name_or_count
 from foretell.report.changes.target_status import list_unexplained_refusals
 from foretell.report.sections.findings import DiffLink, FindingLine
 from foretell.report.sections.headline_model import Clause, DisplayStatus
@@ -45,11 +45,13 @@ def list_deletion_lines(
 ) -> Iterator[FindingLine]:
     """Yield the alerts, the most dangerous first."""
     pairs_by_fate = defaultdict[_Fate, list[tuple[str, TargetRollup]]](list)
+    kinds_by_fate = defaultdict[_Fate, set[str]](set)
     titles = {}
     for rollup in targets:
         for change, fate in _list_fates(rollup):
             name = destinations.name_object(change)
             pairs_by_fate[fate].append((name, rollup))
+            kinds_by_fate[fate].add(change.kind)
             titles[destinations.make_pattern(name, rollup), rollup.target.id] = change.title
 
     for fate, pairs in pairs_by_fate.items():
@@ -59,8 +61,8 @@ def list_deletion_lines(
             line = FindingLine(fate.severity, fate.label, "", fate.note, link=link)
             predicate = fate.predicate.plural if names[1:] else fate.predicate.singular
             if predicate.startswith(_IS_REFUSED):
-                claim = Clause(join_objects(names, 2) + _IS_REFUSED, DisplayStatus.IMMUTABLE)
-                line = line._replace(claim=claim)
+                subject = name_or_count(names, kinds_by_fate[fate])
+                line = line._replace(claim=Clause(subject + _IS_REFUSED, DisplayStatus.IMMUTABLE))
             line = line.with_names(": ", names, predicate)
             yield line.at(affected, destinations.locate_object(affected))
 

@@ -14,7 +14,7 @@ from foretell.model.invocation import Status
 from foretell.model.status.rollup import TargetRollup, list_open_diagnostics
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations, is_guessed
-from foretell.report.changes.sentences import join_objects, wrap_names
+from foretell.report.changes.sentences import name_or_count, wrap_names
 from foretell.report.changes.target_status import has_render_finding
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline_model import Clause, DisplayStatus
@@ -130,7 +130,8 @@ def _locate(
         place = "" if others else f" for {format_count(len(dict(pairs)), 'object')}"
 
     names, group = statements[0] if statements else destinations.group_applications(others)[0]
-    subject = join_objects(names, 2) if statements or len(names) == 1 else ""
+    kinds = (diagnostic.about.kind for diagnostic, _ in occurrences if diagnostic.about)
+    subject = name_or_count(names, kinds) if statements or len(names) == 1 else ""
     claim = _make_claim(occurrences[0][0], subject)
     return line.at(targets, place)._replace(claim=claim and claim._replace(targets=group))
 

@@ -71,13 +71,15 @@ def _list_uncovered_lines(report: CommitReport) -> Iterator[FindingLine]:
             "Blocked",
             ": no target reads these changed files, so mandatory rules can't see their effect",
             items=tuple(_list_items(blocking)),
-            claim=Clause(f"No rule can check {_join_files(blocking)}", DisplayStatus.BLOCKED),
+            claim=Clause(f"No rule can check {_name_or_count(blocking)}", DisplayStatus.BLOCKED),
             fails_check=True,
             advice=advice if report.lists_files else "",  # a server's own inventory has no branch
         )
 
     if others := [file for file in report.uncovered_files if not file.blocks]:
-        claim = Clause(f"Can't tell: no plan covers {_join_files(others)}", DisplayStatus.UNKNOWN)
+        claim = Clause(
+            f"Can't tell: no plan covers {_name_or_count(others)}", DisplayStatus.UNKNOWN
+        )
         for advice in dict.fromkeys(file.advice for file in others):
             text = f": {advice or 'review these changed files yourself'}:"
             items = tuple(_list_items([file for file in others if file.advice == advice]))
@@ -103,7 +105,10 @@ def _quote_path(file: ChangedFile) -> str:
     return format_code(file.path, limit=len(file.path))
 
 
-def _join_files(files: Sequence[ChangedFile]) -> str:
-    """Name the first file, and count the others."""
-    first = format_code(files[0].path)
-    return f"{first} and {format_count(len(files) - 1, 'other file')}" if files[1:] else first
+def _name_or_count(files: Sequence[ChangedFile]) -> str:
+    """Name one file, or count several, with their chart or overlay if they share one."""
+    if not files[1:]:
+        return format_code(files[0].path)
+    directory, *others = {file.directory for file in files}
+    where = f" in {format_code(directory)}" if directory and not others else ""
+    return format_count(len(files), "changed file") + where

@@ -23,9 +23,9 @@ from foretell.model.status.rollup import TargetRollup
 from foretell.model.status.summary_text import format_denial_note
 from foretell.model.verdict import Verdict
 from foretell.prose import ObjectKey, Text
-from foretell.reasons import Reason
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.sentences import Verb, join_objects, wrap_names
+from foretell.report.changes.sentences import Verb, name_or_count, wrap_names
+from foretell.report.changes.target_status import is_destroyed, is_standalone
 from foretell.report.sections.headline_model import Clause, DisplayStatus
 from foretell.text.wording import format_count
 
@@ -137,7 +137,7 @@ def list_finding_lines(
             line = _make_line(finding, _describe_check(finding, rollup))
             line = line._replace(text="", causes=causes, fails_check=_blocks(finding, rollup))
             # With a list, a path that isn't in it is probably not deployed.
-            is_unlisted = destinations.has_list and _is_standalone(rollup) and not line.fails_check
+            is_unlisted = destinations.has_list and is_standalone(rollup) and not line.fails_check
             if is_unlisted and line.severity is Severity.FAILS:
                 line = line._replace(severity=Severity.BREAKS)
 
@@ -162,10 +162,6 @@ def list_finding_lines(
                 merged._replace(link=link).at(affected, destinations.locate_object(affected))
             )
     return sort_lines(lines)
-
-
-def _is_standalone(rollup: TargetRollup) -> bool:
-    return any(diagnostic.reason is Reason.RENDERED_STANDALONE for diagnostic in rollup.diagnostics)
 
 
 def _list_alerting_findings(rollup: TargetRollup) -> Iterator[Finding]:
@@ -219,19 +215,24 @@ def _merge_findings(
     if len(problems) > 1:
         text = text.substitute(patterns)
 
-    line = line._replace(text=f": {text.styled}", claim=_make_claim(line, first, list(by_name)))
+    line = line._replace(text=f": {text.styled}", claim=_make_claim(line, by_name))
     if names := [name for name in list(by_name)[1:] if name not in mentioned]:
         period = "" if line.text.endswith((".", "?")) else "."
         line = line.with_names(f"{period} The same applies to ", names)
     return line
 
 
-def _make_claim(line: FindingLine, finding: Finding, names: Sequence[str]) -> Clause | None:
+def _make_claim(line: FindingLine, by_name: Mapping[str, Sequence[_Entry]]) -> Clause | None:
+    names = list(by_name)
+    entries = list(chain(*by_name.values()))
+    finding = entries[0].finding
     status = DisplayStatus.BLOCKED if line.fails_check else DisplayStatus.DELETES
     if finding.check == Check.NOT_CHECKED:
         verb = Verb("can't be validated", "can't be validated") if line.fails_check else None
     elif finding.severity is Severity.FAILS:
         verb = Verb("will fail", "will fail")
+    elif finding.check == Check.LOST_DATA and all(is_destroyed(one.rollup) for one in entries):
+        verb = Verb("is destroyed with its data", "are destroyed with their data")
     elif finding.check == Check.LOST_DATA:
         verb = Verb("loses its data", "lose their data")
     else:
@@ -239,7 +240,7 @@ def _make_claim(line: FindingLine, finding: Finding, names: Sequence[str]) -> Cl
     if verb is None:
         return None
 
-    subject = join_objects(names, 2) or "The deployment"
+    subject = name_or_count(names, (entry.finding.kind for entry in entries)) or "The deployment"
     text = f"{subject} {verb.plural if names[1:] else verb.singular}"
     return Clause(text, status, needs_pruning=IF_PRUNED in finding.text.facts)
 

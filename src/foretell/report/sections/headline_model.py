@@ -54,6 +54,8 @@ class Clause(NamedTuple):
     Attributes:
         targets: The text must be true of each of their destinations.
         needs_pruning: Whether it states a deletion that depends on pruning.
+        is_sum: Whether it counts objects that have different destinations. The text is then true
+            only of all `targets` together.
     """
 
     text: str
@@ -62,3 +64,4 @@ class Clause(NamedTuple):
     preposition: str = "on"
     ending: str = ""
     needs_pruning: bool = False
+    is_sum: bool = False

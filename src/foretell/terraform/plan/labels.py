@@ -7,7 +7,7 @@ For example, the address `aws_instance.web` with the notes `create before destro
 from collections.abc import Iterator
 from typing import Final
 
-from foretell.model.results.change import READ_DURING_APPLY
+from foretell.model.results.change import IMPORTED_FROM, MOVED_FROM, READ_DURING_APPLY
 from foretell.terraform.plan.plan import Change
 from foretell.terraform.plan.value_diff.attributes import (
     SENSITIVITY_NOTE,
@@ -102,9 +102,9 @@ def list_action_notes(change: Change) -> Iterator[str]:
 def _list_reason_notes(change: Change) -> Iterator[str]:
     """Yield labels that explain a change, such as `moved from x.a` or `forced by ami`."""
     if change.is_moved:
-        yield f"moved from {escape_text(change.previous_address)}"
+        yield f"{MOVED_FROM} {escape_text(change.previous_address)}"
     if change.is_imported:
-        yield f"imported from {describe_import(change)}"
+        yield f"{IMPORTED_FROM} {describe_import(change)}"
     if change.deposed:
         yield "deposed"
     if change.reason:

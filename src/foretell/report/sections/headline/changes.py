@@ -2,12 +2,12 @@
 
     HelmRelease `wiki` is removed from prod-eu and staging
     shop on prod: 4 to add, 1 to destroy
-    Chart `traefik` 40.0.0 → 41.0.0 on prod, and 3 other objects change
+    Chart `traefik` 40.0.0 → 41.0.0 on prod
     Deployment `orders`: replicas 2 → 0 on prod
-    Deployment `web` and 5 other objects change on prod and staging
+    Service `web` is deleted on prod, and 12 Deployments change `resources` on dev and prod
 
-Each form reads only the changed objects. It names those that have the same destinations, and ends
-with the rest, which it doesn't explain. A result of None means that the form doesn't fit.
+Each form reads only the changed objects. A name is true of each destination in its clause, and a
+count has the destinations of all its objects. A result of None means that the form doesn't fit.
 """
 
 from collections import Counter, defaultdict
@@ -16,8 +16,16 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import filterfalse
 
-from foretell.model.results.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
+from foretell.model.results.change import (
+    DEPLOYER_KINDS,
+    IF_PRUNED,
+    Action,
+    Effect,
+    Impact,
+    ResourceChange,
+)
 from foretell.model.results.change_summary import shorten_value
+from foretell.model.results.images import list_image_changes, split_image
 from foretell.model.results.impact import (
     classify_kind,
     get_impact,
@@ -33,8 +41,15 @@ from foretell.model.status.summary import TargetCategory
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations, Scopes
 from foretell.report.changes.quoting import format_code, quote_change, quote_name
-from foretell.report.changes.sentences import Verb, format_versions, join_objects, name_field
-from foretell.report.changes.target_status import is_application, is_stack
+from foretell.report.changes.sentences import (
+    Verb,
+    count_objects,
+    find_section,
+    format_versions,
+    name_field,
+    name_or_count,
+)
+from foretell.report.changes.target_status import is_application, is_destroyed, is_stack
 from foretell.report.changes.updates import (
     find_new_versions,
     list_declared_updates,
@@ -46,7 +61,7 @@ from foretell.report.sections.deletions import is_routine_deletion
 from foretell.report.sections.headline_model import NAMES_WIDTH, Clause, DisplayStatus
 from foretell.text.diff.fields import FieldAction, FieldChange
 from foretell.text.stages import rank_stage
-from foretell.text.wording import format_count, join_with_and
+from foretell.text.wording import join_with_and
 
 _MAX_NAMED = 2
 _APPLICATION_KINDS = ("Application", "ApplicationSet", "HelmRelease", "Kustomization")
@@ -54,6 +69,8 @@ _CHANGES = Verb("changes", "change")
 _IS_ADDED = Verb("is added", "are added")
 _IS_DELETED = Verb("is deleted", "are deleted")
 _IS_REMOVED = Verb("is removed", "are removed")
+_IS_IMPORTED = Verb("is imported", "are imported")
+_IS_MOVED = Verb("is moved", "are moved")
 _IS_STOPPED = Verb("is scaled to 0", "are scaled to 0")
 _VERBS = {
     Effect.CREATED: _IS_ADDED,
@@ -93,8 +110,22 @@ class _Object:
         )
 
     @property
+    def needs_pruning(self) -> bool:
+        return any(change.needs_pruning for change in self.changes)
+
+    @property
     def fate(self) -> tuple[Verb, bool]:
-        return self.verb, self.changes[0].needs_pruning
+        return self.verb, self.needs_pruning
+
+    @property
+    def kind(self) -> str:
+        return self.changes[0].kind
+
+    @property
+    def is_major(self) -> bool:
+        """Whether it's a workload, or holds data."""
+        is_workload = classify_kind(self.kind) is Impact.WORKLOAD
+        return is_workload or get_impact(self.changes[0]) is Impact.DATA_LOSS
 
     @cached_property
     def stage(self) -> int:
@@ -144,11 +175,8 @@ def _list_objects(groups: Sequence[ChangeGroup], destinations: Destinations) -> 
         obj.scopes = destinations.list_scopes(obj.targets)
 
     def rank(obj: _Object) -> tuple[float, ...]:
-        change = obj.changes[0]
-        is_workload = classify_kind(change.kind) is Impact.WORKLOAD
-        is_major = is_workload or get_impact(change) is Impact.DATA_LOSS
-        urgency = not obj.is_lost, change.needs_pruning, not obj.is_significant, -obj.stage
-        return *urgency, not is_major, rank_by_risk(change), -len(obj.scopes)
+        urgency = not obj.is_lost, obj.needs_pruning, not obj.is_significant, -obj.stage
+        return *urgency, not obj.is_major, rank_by_risk(obj.changes[0]), -len(obj.scopes)
 
     return sorted(objects.values(), key=rank)
 
@@ -161,6 +189,8 @@ def _is_counted(change: ResourceChange) -> bool:
 
 
 def _choose_verb(change: ResourceChange) -> Verb:
+    if change.effect is Effect.NONE and (change.is_imported or change.is_moved):
+        return _IS_IMPORTED if change.is_imported else _IS_MOVED
     return _IS_STOPPED if scales_to_zero(change) else _VERBS.get(change.effect, _CHANGES)
 
 
@@ -170,60 +200,140 @@ def _rank_destination(rollup: TargetRollup) -> int:
     return rank_stage(target.environment_name) or rank_stage(target.resource_name) or 0
 
 
-# Phrases
+# Clauses
 
 
 def _claim(text: str, objects: Sequence[_Object], destinations: Destinations) -> Clause:
-    """Return a claim about objects that have the same scopes."""
-    targets = objects[0].targets
-    needs_pruning = any(change.needs_pruning for obj in objects for change in obj.changes)
+    """Return a claim about objects, on the destinations where any of them changes."""
+    targets = _list_targets(objects)
     if all(map(is_stack, targets)):
-        where = destinations.locate_object(targets, NAMES_WIDTH)
-        return Clause(text + where, needs_pruning=needs_pruning)
-    return Clause(text, targets=targets, needs_pruning=needs_pruning)
+        return Clause(text + destinations.locate_object(targets, NAMES_WIDTH))
+    needs_pruning = all(obj.needs_pruning for obj in objects)
+    is_sum = len({obj.scopes for obj in objects}) > 1
+    return Clause(text, targets=targets, needs_pruning=needs_pruning, is_sum=is_sum)
 
 
-def _state(subject: str, objects: Sequence[_Object]) -> str:
-    """Append the verb that is true of all objects."""
-    verb, *others = {obj.verb for obj in objects}
-    verb = _CHANGES if others else verb
-    return f"{subject} {verb.plural if len(_list_names(objects)) > 1 else verb.singular}"
+def _list_targets(objects: Iterable[_Object]) -> list[TargetRollup]:
+    return list({rollup.target.id: rollup for obj in objects for rollup in obj.targets}.values())
 
 
 def _list_names(objects: Iterable[_Object]) -> list[str]:
     return list(dict.fromkeys(obj.name for obj in objects))
 
 
+def _unite_scopes(objects: Iterable[_Object]) -> Scopes:
+    return frozenset().union(*(obj.scopes for obj in objects))
+
+
 def _subtract(objects: Sequence[_Object], others: Sequence[_Object]) -> list[_Object]:
     return list(filterfalse(set(others).__contains__, objects))
+
+
+def _divide(objects: Sequence[_Object]) -> list[list[_Object]]:
+    """Return the objects of each clause: each kind of loss, the new objects, and all others."""
+    if len(objects) <= _MAX_NAMED and len({(obj.fate, obj.scopes) for obj in objects}) > 1:
+        return [[obj] for obj in objects]
+
+    losses = defaultdict[tuple[Verb, bool], list[_Object]](list)
+    added = []
+    others = []
+    for obj in objects:
+        if obj.is_lost:
+            losses[obj.fate].append(obj)
+        elif obj.verb is _IS_ADDED:
+            added.append(obj)
+        else:
+            others.append(obj)
+    return [clause for clause in (*losses.values(), added, others) if clause]
+
+
+def _state(objects: Sequence[_Object], destinations: Destinations, *, is_alone: bool) -> str:
+    """Return what is true of all objects, such as "3 Deployments change `resources`".
+
+    Args:
+        is_alone: Whether the headline has no other clause, and so has room for two names.
+    """
+    names = _list_names(objects)
+    kinds = {obj.kind for obj in objects}
+    verb, *other_verbs = {obj.verb for obj in objects}
+    verb = _CHANGES if other_verbs else verb
+    if len(names) == 1:
+        return f"{names[0]} {verb.singular}"
+
+    count = count_objects(len(names), kinds)
+    has_one_scope = len({obj.scopes for obj in objects}) == 1
+    may_name = has_one_scope and (is_alone or objects[0].is_lost)
+    if may_name and (subject := name_or_count(names, kinds)) != count:
+        return f"{subject} {verb.plural}"
+
+    if objects[0].is_lost:
+        return f"{count}{_name_main_loss(objects, destinations)} {verb.plural}"
+    if (image_count := _count_images(objects)) > 1:
+        return f"{image_count:,} images change"
+    field_name = _name_only_field(objects)
+    return f"{count} {verb.plural}" + (f" {format_code(field_name)}" if field_name else "")
+
+
+def _name_main_loss(objects: Sequence[_Object], destinations: Destinations) -> str:
+    """Return ", including Deployment `web`," if a workload or a store of data is among them."""
+    main = next((obj for obj in objects if obj.is_major), None)
+    if main is None:
+        return ""
+    if main.scopes == _unite_scopes(objects):
+        return f", including {main.name},"
+    return f", including {main.name}{destinations.locate_object(main.targets, NAMES_WIDTH)},"
+
+
+def _count_images(objects: Sequence[_Object]) -> int:
+    """Return the number of images that change, or 0 if anything else changes too."""
+    changes = [change for obj in objects for change in obj.changes]
+    versions = find_new_versions(changes)
+    repositories = set[tuple[str, str]]()
+    for change in changes:
+        images = [new for _, new in list_image_changes(change)]
+        others = filterfalse(is_checksum, list_other_fields(change, versions))
+        if change.effect is not Effect.UPDATED or not images or any(others):
+            return 0
+        repositories.update((image.rpartition("/")[0], split_image(image)[0]) for image in images)
+    return len(repositories)
+
+
+def _name_only_field(objects: Sequence[_Object]) -> str | None:
+    """Return the one field or section that changes in each object, apart from checksums."""
+    paths = set[str]()
+    for change in (change for obj in objects for change in obj.changes):
+        fields = list(filterfalse(is_checksum, change.fields))
+        if change.effect is not Effect.UPDATED or not fields:
+            return None
+        paths.update(field.path for field in fields)
+
+    # `LOG_LEVEL` says more than `env`, but `limits.cpu` needs its section, `resources`.
+    for names in (set(map(name_field, paths)), set(map(find_section, paths))):
+        if len(names) == 1 and "." not in min(names):
+            return min(names)
+    return None
 
 
 def _add_rest(
     claim: Clause, lead: Sequence[_Object], rest: Sequence[_Object], destinations: Destinations
 ) -> Clause:
-    """End a claim about `lead` with ", and 3 other objects change"."""
+    """End a claim about `lead` with clauses such as ", and 3 objects change on dev"."""
     if not rest:
         return claim
 
-    lead_names = set(_list_names(lead))
-    names = _list_names(rest)
-    scopes = {obj.scopes for obj in rest}
-    is_within_lead = all(other <= lead[0].scopes for other in scopes)
-    has_namesake = len(names) > 1 and not lead_names.isdisjoint(names)
-    if has_namesake or not (len(scopes) == 1 or is_within_lead):  # no one clause is true of all
-        targets = [rollup for obj in rest for rollup in obj.targets]
-        where = destinations.locate(targets, width=NAMES_WIDTH)
-        return claim._replace(ending=f", and more changes{where}")
-
-    subject = names[0]
-    if names[1:]:
-        is_counted = len(lead_names) > _MAX_NAMED
-        subject = f"{len(names):,} more" if is_counted else format_count(len(names), "other object")
-    ending = f", and {_state(subject, rest)}"
-    if len(scopes) == 1 and lead[0].scopes not in scopes:
-        ending += destinations.locate_object(rest[0].targets, NAMES_WIDTH)
-    needs_pruning = claim.needs_pruning or all(obj.changes[0].needs_pruning for obj in rest)
-    return claim._replace(ending=ending, needs_pruning=needs_pruning)
+    # As the headline's suffix, the condition would seem to apply to the last clause.
+    ending = f" {IF_PRUNED}" if claim.needs_pruning else ""
+    scopes = _unite_scopes(lead)
+    clauses = _divide(rest)
+    for clause in clauses:
+        ending += ", and " if clause is clauses[-1] else ", "
+        ending += _state(clause, destinations, is_alone=False)
+        if _unite_scopes(clause) != scopes:
+            scopes = _unite_scopes(clause)
+            ending += destinations.locate_object(_list_targets(clause), NAMES_WIDTH)
+        if clause[0].is_lost and clause[0].needs_pruning:
+            ending += f" {IF_PRUNED}"
+    return claim._replace(ending=ending, needs_pruning=False)
 
 
 # The forms
@@ -239,12 +349,16 @@ def _describe_application(objects: Sequence[_Object], destinations: Destinations
         return _describe_entry(objects, verb, destinations)
 
     lead = [obj for obj in roots if (obj.scopes, obj.fate) == (roots[0].scopes, roots[0].fate)]
-    claim = _state_presence(_list_names(lead), verb, _claim("", lead, destinations))
-    rest = [
-        obj
-        for obj in _subtract(objects, lead)
-        if any(change.deployer_key not in keys for change in obj.changes)
-    ]
+    subject = name_or_count(_list_names(lead), (obj.kind for obj in lead))
+    claim = _state_presence(subject, verb, _claim("", lead, destinations), is_plural=bool(lead[1:]))
+
+    def belongs_to_lead(obj: _Object) -> bool:
+        is_added_beside = obj.verb is verb is _IS_ADDED and obj.scopes <= lead[0].scopes
+        if is_added_beside and not obj.is_major:  # such as its Namespace
+            return True
+        return all(change.deployer_key in keys for change in obj.changes)
+
+    rest = list(filterfalse(belongs_to_lead, _subtract(objects, lead)))
     return _add_rest(claim, lead, rest, destinations)
 
 
@@ -262,20 +376,16 @@ def _describe_entry(
     name, *others = set(map(destinations.name_application, targets))
     if others or not (name and is_whole) or any(obj.verb is not verb for obj in objects):
         return None
-    if all(map(_is_destroyed, targets)):
+    if all(map(is_destroyed, targets)):
         return Clause(f"{name} is destroyed", targets=targets)
-    needs_pruning = any(obj.changes[0].needs_pruning for obj in objects)
-    return _state_presence([name], verb, Clause("", targets=targets, needs_pruning=needs_pruning))
+    needs_pruning = any(obj.needs_pruning for obj in objects)
+    claim = Clause("", targets=targets, needs_pruning=needs_pruning)
+    return _state_presence(name, verb, claim, is_plural=False)
 
 
-def _is_destroyed(rollup: TargetRollup) -> bool:
-    """Return whether a target with changes is a stack that is removed on request."""
-    return is_stack(rollup) and rollup.target.change == "removed"
-
-
-def _state_presence(names: Sequence[str], verb: Verb, claim: Clause) -> Clause:
+def _state_presence(subject: str, verb: Verb, claim: Clause, *, is_plural: bool) -> Clause:
     verb, preposition = (_IS_ADDED, "to") if verb is _IS_ADDED else (_IS_REMOVED, "from")
-    text = f"{join_objects(names, _MAX_NAMED)} {verb.plural if names[1:] else verb.singular}"
+    text = f"{subject} {verb.plural if is_plural else verb.singular}"
     return claim._replace(text=text, preposition=preposition)
 
 
@@ -284,9 +394,8 @@ def _describe_stacks(objects: Sequence[_Object], destinations: Destinations) -> 
 
     That is so for more than two resources, and for a stack that is destroyed.
     """
-    by_id = {rollup.target.id: rollup for obj in objects for rollup in obj.targets}
-    stacks = list(by_id.values())
-    names_objects = len(objects) <= _MAX_NAMED and not any(map(_is_destroyed, stacks))
+    stacks = _list_targets(objects)
+    names_objects = len(objects) <= _MAX_NAMED and not any(map(is_destroyed, stacks))
     if names_objects or not all(map(is_stack, stacks)) or not _summarize(stacks):
         return None
 
@@ -300,13 +409,22 @@ def _describe_stacks(objects: Sequence[_Object], destinations: Destinations) -> 
 
 
 def _summarize(stacks: Iterable[TargetRollup]) -> str:
-    counts = Counter(change.action for rollup in stacks for change in rollup.resources)
-    parts = (f"{counts[key]:,} to {verb}" for key, verb in _TERRAFORM_VERBS.items() if counts[key])
-    return ", ".join(parts)
+    changes = [change for rollup in stacks for change in rollup.resources]
+    actions = Counter(change.action for change in changes)
+    counts = {
+        "import": sum(change.is_imported for change in changes),
+        "move": sum(change.is_moved for change in changes),
+        **{verb: actions[action] for action, verb in _TERRAFORM_VERBS.items()},
+    }
+    return ", ".join(f"{count:,} to {verb}" for verb, count in counts.items() if count)
 
 
 def _describe_version(objects: Sequence[_Object], destinations: Destinations) -> Clause | None:
-    """Describe the version of a chart, or else of an image, if it's the main change."""
+    """Describe the version of a chart, or else of an image, if it explains the changes.
+
+    A new chart may change any object on its destinations, so only losses and major versions of
+    images get a clause.
+    """
     declared = _find_main_version(objects, list_declared_updates)
     labeled = _find_main_version(objects, list_label_updates)
     holders = declared or labeled or _find_main_version(objects, list_image_updates)
@@ -317,10 +435,8 @@ def _describe_version(objects: Sequence[_Object], destinations: Destinations) ->
     lead = list(holders)
     updates = [update for found in holders.values() for update in found]
     rest = _list_unexplained(objects, updates, destinations, is_chart=is_chart)
-    if max(obj.stage for obj in (*lead, *rest)) > max(obj.stage for obj in lead):
-        return None  # another change on production matters more than a version on staging
-    has_other_edits = not set(_list_names(lead)).isdisjoint(_list_names(rest))
-    if not is_chart and (has_other_edits or any(obj.is_lost for obj in rest)):
+    is_elsewhere = not _unite_scopes(rest) <= _unite_scopes(lead)
+    if rest and (is_elsewhere or not is_chart):
         return None
 
     subject = _name_chart(lead, updates) if is_chart else _name_images(holders, destinations)
@@ -338,7 +454,12 @@ def _describe_version(objects: Sequence[_Object], destinations: Destinations) ->
     version = _Object(
         subject, _CHANGES, targets, lead[0].changes, destinations.list_scopes(targets)
     )
-    return _add_rest(_claim(text, [version], destinations), [version], rest, destinations)
+    notable = [obj for obj in rest if obj.is_lost or any(map(_has_major_image, obj.changes))]
+    return _add_rest(_claim(text, [version], destinations), [version], notable, destinations)
+
+
+def _has_major_image(change: ResourceChange) -> bool:
+    return any(image.is_major for image in list_image_updates(change))
 
 
 def _find_main_version(
@@ -370,15 +491,19 @@ def _list_unexplained(
     changes = [change for obj in objects for change in obj.changes]
     versions = find_new_versions(changes)
     updated = {change.key for change in changes if not pairs.isdisjoint(_list_pairs(change))}
+    deleted = (change for change in changes if change.effect is Effect.DELETED)
+    old_jobs = {change.name for change in filter(is_routine_deletion, deleted)}  # `migrate-1.8.2`
 
     def is_explained(change: ResourceChange) -> bool:
+        if is_routine_deletion(change) and change.effect in (Effect.DELETED, Effect.CREATED):
+            return change.name.replace(updates[0].bare_new, updates[0].bare_old) in old_jobs
         if not (change.is_object_update and change.fields) or change.immutable_fields:
             return False
         if all(map(is_checksum, change.fields)):
             return False
         # A chart brings its own images and subcharts, but a major upgrade is news in itself.
         is_in_chart = is_chart and not updated.isdisjoint((change.key, change.deployer_key))
-        if not is_in_chart or any(image.is_major for image in list_image_updates(change)):
+        if not is_in_chart or _has_major_image(change):
             fields = (field for field in change.fields if not is_checksum(field))
             if not all(updates[0].bare_new in str(field.new) for field in fields):
                 return False
@@ -437,23 +562,20 @@ def _name_images(
 
 
 def _describe_objects(objects: Sequence[_Object], destinations: Destinations) -> Clause:
-    """Name the first objects. The others share their clause only if they share their scopes."""
+    """Name one or two objects, and count more. Losses come first, with their own destinations."""
     main = [obj for obj in objects if obj.is_significant or obj.is_lost] or objects
-    if edit := _describe_only_edit(main):
-        text = f"{join_objects(_list_names(main), _MAX_NAMED)}: {edit}"
-        has_one_scope = len({obj.scopes for obj in main}) == 1
-        return _claim(text, main, destinations) if has_one_scope else Clause(text)
+    clauses = _divide(main)
+    first, *others = clauses
+    if len(main) <= _MAX_NAMED and not others and (edit := _describe_only_edit(main)):
+        subject = name_or_count(_list_names(main), (obj.kind for obj in main))
+        return _claim(f"{subject}: {edit}", main, destinations)
 
-    shown = main if len(main) <= _MAX_NAMED else objects
-    first = shown[0]
-    lead = [obj for obj in shown if obj.scopes == first.scopes]
-    if first.is_lost:
-        lead = [obj for obj in lead if obj.is_lost and obj.fate == first.fate]
-    elif len(lead) <= _MAX_NAMED or first.verb is not _CHANGES:  # a new object doesn't "change"
-        lead = [obj for obj in lead if obj.verb is first.verb]
+    if not first[0].is_lost and len(set(map(_unite_scopes, clauses))) == 1:
+        texts = (_state(clause, destinations, is_alone=not others) for clause in clauses)
+        return _claim(", and ".join(texts), main, destinations)
 
-    claim = _claim(_state(join_objects(_list_names(lead), _MAX_NAMED), lead), lead, destinations)
-    return _add_rest(claim, lead, _subtract(shown, lead), destinations)
+    claim = _claim(_state(first, destinations, is_alone=not others), first, destinations)
+    return _add_rest(claim, first, _subtract(main, first), destinations)
 
 
 def _describe_only_edit(objects: Sequence[_Object]) -> str | None:

@@ -89,7 +89,7 @@ def _separate_condition(
 ) -> tuple[Clause, str]:
     """Return a claim and its condition. If only some destinations have one, keep the others."""
     targets: Sequence[TargetRollup]
-    if claim.ending or not (claim.targets or is_problem):  # it's about all changes
+    if claim.ending or claim.is_sum or not (claim.targets or is_problem):  # it's about all changes
         targets = [rollup for group in groups for rollup in group.targets if rollup.resources]
     else:
         targets = _select_same_condition(claim.targets, destinations)
