@@ -77,13 +77,14 @@ class Reason(StrEnum):
         "not-fetched",
         _HIDDEN,
         "a chart or file can't be downloaded",
-        "Check the URL and the credentials, and plan again",
+        "Check the URL and the network, and plan again",
     )
     """Foretell couldn't download a chart, a repository or a file.
 
     `cannot fetch a chart from charts.example.com: host not found`
 
-    Check the URL and [the credentials](../guides/registries.md), and plan again."""
+    Check the URL and the network, and plan again. If the server refuses the download, check [the
+    credentials](../guides/registries.md)."""
     NOT_ALLOWED = "not-allowed", _UNPLACED, "a source isn't allowed"
     """The files are at a URL that this plan isn't allowed to download from.
 

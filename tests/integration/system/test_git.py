@@ -424,7 +424,7 @@ async def test_credentials_are_sent_in_a_header_and_not_stored(
     port = server.sockets[0].getsockname()[1]
     url = parse_url_or_path(f"http://u:c%40nary-word@127.0.0.1:{port}/r.git")
     async with server:
-        with pytest.raises(AgentRejected, match="check the URL and the credentials") as caught:
+        with pytest.raises(AgentRejected, match="Check the URL and the credentials") as caught:
             await checkouts.resolve(url, "main")
     assert b"Authorization: Basic " + base64.b64encode(b"u:c@nary-word") in requests[0]
     assert "nary-word" not in str(caught.value)

@@ -138,7 +138,7 @@ async def test_an_http_client_connects_to_the_address_that_was_checked(
 async def test_the_error_of_a_download_omits_the_query(server: FakeServer) -> None:
     server.response = b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n"
     url = parse_url(f"http://127.0.0.1:{server.port}/crds.yaml?sig=canary")
-    with pytest.raises(AgentRejected, match=r"/crds\.yaml: status 403$"):
+    with pytest.raises(AgentRejected, match=r"/crds\.yaml: status 403\. Check the credentials$"):
         await Downloader(Network(("127.0.0.1",)), max_bytes=100).read(url)
 
 

@@ -10,6 +10,7 @@ import yaml
 from tests.support.canary import assert_absent
 from tests.support.everyday.lists import freeze, write_deployment, write_inventory, write_manifest
 from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.sources import CHART, TEMPLATE
 
 
 def write_settings(name: str = "settings", namespace: str = "shop", color: str = "red") -> str:
@@ -183,3 +184,264 @@ async def test_a_checksum_follows_only_from_a_changed_object_that_is_used(
 
     assert (FOLDED in run.comment) == is_folded
     assert ("+        checksum/0: " in run.comment) != is_folded
+
+
+def list_alerts(run: Run) -> list[str]:
+    return [line for line in run.comment.splitlines() if line.startswith("> - ")]
+
+
+def write_helmfile(*names: str, **options: Any) -> dict[str, str]:
+    releases = [{"name": name, "chart": "./chart", "namespace": name, **options} for name in names]
+    environments = "environments:\n  dev: {}\n  prod: {}"
+    return {
+        "helmfile.yaml.gotmpl": f"{environments}\n---\n{yaml.safe_dump({'releases': releases})}",
+        **write_inventory({"helmfile.yaml.gotmpl": ["dev", "prod"]}),
+    }
+
+
+RELEASES = ("bus", "ferry", "taxi", "tram")
+LISTED_RELEASES = write_inventory(
+    {"chart": {"environments": ["dev", "prod"], "releases": {name: {} for name in RELEASES}}}
+)
+
+
+@pytest.mark.parametrize(
+    "files", [LISTED_RELEASES, write_helmfile(*RELEASES)], ids=["listed", "helmfile"]
+)
+async def test_one_error_in_several_releases_is_one_alert(
+    shop: Shop, files: dict[str, str]
+) -> None:
+    old = write_settings("{{ .Release.Name }}")
+    new = old + '{{ fail (print .Release.Name " is closed") }}'
+
+    run = await shop.plan(CHART | files | {TEMPLATE: old}, {TEMPLATE: new})
+
+    (alert,) = list_alerts(run)
+    assert run.code == 1
+    assert "can't be rendered on dev and prod" in get_headline(run)
+    assert alert.startswith("> - **Error**")
+    assert all(name in alert for name in RELEASES)
+    assert re.search(r"templates/\w+.yaml:5:\d+\): &lt;release&gt; is closed$", alert)
+
+
+async def test_an_old_error_is_its_last_cause(shop: Shop) -> None:
+    values = 'ini: {{ readFile (printf "conf/%s.ini" .Environment.Name) }}\nsize: '
+    files = CHART | write_helmfile("bus", values=["values.gotmpl"]) | {TEMPLATE: write_settings()}
+
+    run = await shop.plan(files | {"values.gotmpl": values + "1"}, {"values.gotmpl": values + "2"})
+
+    assert list_alerts(run) == [
+        "> - **Unknown** on dev and prod: rendering fails with or without this change: "
+        "open conf/&lt;env&gt;.ini: no such file or directory"
+    ]
+
+
+CLAIM = write_manifest("v1", "PersistentVolumeClaim", "data", spec={})
+DEAD = {
+    "old/kustomization.yaml": "resources: [all.yaml]",
+    "old/all.yaml": "---\n".join([write_manifest("v1", "Namespace", "old"), CLAIM]),
+}
+
+
+@pytest.mark.parametrize(
+    ("edits", "headline"),
+    [
+        ({}, "Can't tell: no plan covers 2 changed files in `old`"),
+        (EDIT, "ConfigMap `settings`: color red → blue on dev (partly unknown)"),
+    ],
+    ids=["alone", "beside an edit"],
+)
+async def test_the_deletions_of_an_unlisted_path_do_not_lead(
+    shop: Shop, edits: dict[str, str], headline: str
+) -> None:
+    run = await shop.plan(LISTED | DEAD, {**edits, **dict.fromkeys(DEAD)})
+
+    assert get_headline(run) == headline
+    assert "> - **Loses data** in `old`, if it's deployed: " in run.comment
+    assert "> - **Deletes** in `old`, if it's deployed: Namespace `old`" in run.comment
+    assert "on its own" not in run.comment
+
+
+OVERLAYS = {
+    "base/kustomization.yaml": "resources: [settings.yaml]",
+    "base/settings.yaml": write_settings(),
+    **{f"zones/{name}/kustomization.yaml": "resources: [../../base]" for name in RELEASES},
+}
+
+
+async def test_the_fallbacks_share_one_line(shop: Shop) -> None:
+    source = {"repoURL": URL, "path": "dev"}
+    spec = {"project": "default", "source": source, "destination": {"name": "in-cluster"}}
+    root = {"argo/dev.yaml": write_manifest("argoproj.io/v1alpha1", "Application", "a", spec=spec)}
+    edits = {"base/settings.yaml": write_settings(color="blue")}
+
+    run = await shop.plan(CLUSTERS | root | OVERLAYS, edits)
+
+    (alert,) = list_alerts(run)
+    assert "each path was rendered on its own" in alert
+    assert all(f"zones/{name}" in run.comment for name in RELEASES)
+
+
+async def test_a_listed_chart_is_not_said_to_lack_a_deployer(shop: Shop) -> None:
+    entry = {"environments": ["prod"], "valuesFiles": ["values-prod.yaml"]}
+    files = CHART | write_inventory({"chart": entry})
+    files |= {f"chart/values-{name}.yaml": "color: red" for name in ("prod", "qa")}
+    files[TEMPLATE] = write_settings(color="{{ .Values.color }}")
+
+    run = await shop.plan(files, {"chart/values-qa.yaml": "color: blue"})
+
+    (alert,) = list_alerts(run)
+    assert "Not covered" in alert
+    assert "+  color: blue" in run.comment
+    assert "deploys it" not in run.text
+
+
+@pytest.mark.parametrize(
+    "inventory",
+    [write_inventory(PATHS), write_inventory(None, exclude=["docs"])],
+    ids=["listed", "guessed"],
+)
+async def test_a_deleted_kustomization_at_the_top_invents_no_change(
+    shop: Shop, inventory: dict[str, str]
+) -> None:
+    files = CLUSTERS | inventory | DEAD | {"kustomization.yaml": "resources: [old]"}
+
+    run = await shop.plan(files, {"kustomization.yaml": None})
+
+    assert not run.changes
+    assert run.uncovered_paths == ["kustomization.yaml"]
+
+
+async def test_a_new_kustomization_at_the_top_deletes_nothing(shop: Shop) -> None:
+    run = await shop.plan(LISTED | DEAD, {"kustomization.yaml": "resources: [old]"})
+    assert {change["action"] for change in run.changes} == {"add"}
+
+
+def write_unreachable_release(**replicas: int) -> str:
+    """Return a HelmRelease that can't be rendered, and a ConfigMap with its values."""
+    values = yaml.safe_dump({name: {"replicas": count} for name, count in replicas.items()})
+    source = {"kind": "HelmRepository", "name": "charts"}
+    spec = {
+        "chart": {"spec": {"chart": "db", "version": "1.0.0", "sourceRef": source}},
+        "valuesFrom": [{"kind": "ConfigMap", "name": "values"}],
+    }
+    repository = {"url": "https://charts.invalid"}
+    documents = [
+        write_manifest("helm.toolkit.fluxcd.io/v2", "HelmRelease", "db", spec=spec),
+        write_manifest("source.toolkit.fluxcd.io/v1", "HelmRepository", "charts", spec=repository),
+        write_manifest("v1", "ConfigMap", "values", data={"values.yaml": values}),
+    ]
+    return "---\n".join(documents)
+
+
+async def test_a_hunk_without_context_has_its_path_inside_a_config_map(shop: Shop) -> None:
+    def write_both(count: int) -> dict[str, str]:
+        return {
+            "dev/db.yaml": write_unreachable_release(api=count, zoo=1),
+            "prod/db.yaml": write_unreachable_release(queue=count, zoo=1),
+        }
+
+    run = await shop.plan(LISTED | write_both(1), write_both(2))
+
+    assert 'on dev · data["values.yaml"].api @@\n-      replicas: 1\n' in run.comment
+    assert 'on prod · data["values.yaml"].queue @@\n-      replicas: 1\n' in run.comment
+
+
+@pytest.mark.parametrize(
+    ("key_count", "other_edits", "is_shown"),
+    [(1, {}, True), (20, {}, False), (1, EDIT, False)],
+    ids=["short", "long", "beside a diff"],
+)
+async def test_changed_inputs_are_shown_only_if_short_and_alone(
+    shop: Shop, key_count: int, other_edits: dict[str, str], is_shown: bool
+) -> None:
+    def write_values(value: int) -> dict[str, str]:
+        return {"chart/values.yaml": "".join(f"k{n}: {value}\n" for n in range(key_count))}
+
+    files = CLUSTERS | CHART | write_inventory(PATHS | {"chart": ["prod"]})
+    files[TEMPLATE] = "{{ broken }}"
+
+    run = await shop.plan(files | write_values(1), write_values(2) | other_edits)
+
+    assert ("+k0: 2" in run.comment) == is_shown
+    assert (">   - Changed: `chart/values.yaml`" in run.comment) != is_shown
+
+
+async def test_a_header_does_not_name_a_random_field_of_another_hunk(shop: Shop) -> None:
+    roll = "roll: {{ randAlphaNum 9 | quote }}\n"
+    files = CHART | write_inventory({"chart": ["prod"]}) | {TEMPLATE: write_settings() + roll}
+
+    run = await shop.plan(files, {TEMPLATE: write_settings(color="blue") + roll}, "--no-validate")
+
+    assert "@@ ConfigMap shop/settings · data @@" in run.comment
+    assert "non-deterministic: roll" in str(run.changes)
+
+
+@pytest.mark.usefixtures("with_validation")
+async def test_a_refused_default_is_explained(shop: Shop) -> None:
+    old = write_deployment().replace("Deployment", "StatefulSet")
+    new = old.replace('{"replicas"', '{"updateStrategy": {"type": "OnDelete"}, "replicas"')
+
+    run = await shop.plan(LISTED | {"dev/web.yaml": old}, {"dev/web.yaml": new})
+
+    assert run.code == 3
+    assert "default of the live object. To remove it, add `rollingUpdate: null`" in run.comment
+
+
+PIPE = "helm template web ./chart | kubectl apply -f -"
+UPGRADE = "helm upgrade --install web ./chart"
+WITH_CLAIM = CHART | write_inventory({"chart": ["prod"]})
+WITH_CLAIM |= {TEMPLATE: write_settings(), "chart/templates/claim.yaml": CLAIM}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_certain"),
+    [
+        (PIPE, PIPE, False),
+        (f"{PIPE} --prune -l a=b", f"{PIPE} --prune -l a=b", True),
+        (f"{PIPE}\n\t{UPGRADE}", f"{PIPE}\n\t{UPGRADE}", True),
+        (UPGRADE, PIPE, True),
+        ("true", "true", True),
+    ],
+    ids=["applied", "pruned", "also upgraded", "only in the head", "no command"],
+)
+async def test_a_claim_that_is_only_applied_loses_its_data_only_if_pruned(
+    shop: Shop, old: str, new: str, is_certain: bool
+) -> None:
+    edits = {"Makefile": f"deploy:\n\t{new}\n", "chart/templates/claim.yaml": None}
+
+    run = await shop.plan(WITH_CLAIM | {"Makefile": f"deploy:\n\t{old}\n"}, edits)
+
+    assert "**Loses data**" in run.comment
+    assert ("[!CAUTION]" in run.comment) == is_certain
+    assert ("if your deployment prunes" in run.comment) != is_certain
+
+
+@pytest.mark.parametrize("command", [PIPE, UPGRADE])
+async def test_a_removed_chart_is_not_said_to_delete_everything(shop: Shop, command: str) -> None:
+    removed = dict.fromkeys(path for path in WITH_CLAIM if path.startswith("chart/"))
+    files = CLUSTERS | WITH_CLAIM | write_inventory(PATHS | {"chart": ["prod"]})
+
+    run = await shop.plan(
+        files | {"Makefile": f"deploy:\n\t{command}\n"}, {**removed, **write_inventory(PATHS)}
+    )
+
+    assert "everything is deleted" not in run.text
+    assert ("if your deployment prunes" in run.comment) == (command == PIPE)
+
+
+@pytest.mark.parametrize("is_new", [True, False], ids=["new", "old"])
+async def test_a_nested_error_keeps_its_cause_and_line(shop: Shop, is_new: bool) -> None:
+    calls = (
+        f'{{{{ define "h{n}" }}}}{{{{ include "h{n + 1}" . }}}}{{{{ end }}}}' for n in range(6)
+    )
+    helpers = "\n".join([*calls, '{{ define "h6" }}{{ len 1 }}{{ end }}'])
+    broken = {TEMPLATE: '{{ include "h0" . }}'}
+    files = CHART | write_inventory({"chart": ["prod"]}) | {"chart/templates/_h.tpl": helpers}
+    files |= {TEMPLATE: write_settings()} if is_new else broken
+
+    run = await shop.plan(files, broken | {"chart/values.yaml": "size: 2"})
+
+    (alert,) = list_alerts(run)
+    assert alert.endswith("len of type int")
+    assert (TEMPLATE.removeprefix("chart") + ":1:" in alert) == is_new

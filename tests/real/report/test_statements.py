@@ -286,7 +286,7 @@ async def test_an_unknown_names_its_release_and_not_the_neighbors(shop: Shop) ->
 async def test_an_error_is_not_blamed_on_each_changed_application(shop: Shop) -> None:
     run = await plan(shop, TWO_APPLICATIONS, {**NEW_QUEUE, "apps/web/web.yaml": "kind: ["})
 
-    assert run.document["headline"].startswith("apps can't be rendered")
+    assert run.document["headline"].startswith("Kustomization `apps` can't be rendered")
     assert "unknown" not in run.comment.lower()
 
 

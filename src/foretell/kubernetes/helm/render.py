@@ -236,13 +236,12 @@ def _copy_with_revision(chart: Path, directory: Path, revision: int) -> Path:
 def _describe_failure(
     completed: CompletedProcess, inputs: HelmInputs, chart: Path, scratch: Path
 ) -> str:
-    """Return helm's error without this machine's directories."""
+    """Return helm's error without this machine's directories, so that equal errors merge."""
     paths = {chart: chart.name, scratch: MAKE_RELATIVE}
     if inputs.chart.root:  # helm prints the resolved path of a symbolic link
         paths = {inputs.chart.root.resolve(): MAKE_RELATIVE, **paths}
     reason = format_helm_error(completed, paths) or f"status {completed.returncode}"
-    subject = f"chart {inputs.chart.name} as release {inputs.release_name}"
-    return f"helm could not render {subject}: {reason}"
+    return f"helm could not render chart {inputs.chart.name}: {reason}"
 
 
 def _may_need_cluster(inputs: HelmInputs) -> bool:

@@ -52,6 +52,7 @@ from foretell.kubernetes.helmfile.values_files import (
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.prose import Text
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
@@ -141,7 +142,7 @@ class Build(Frozen):
     opened: frozenset[str] = frozenset()
     edited: NoRepr[Mapping[str, EditedFile]] = field(default_factory=dict)
     missing_files: Mapping[str, RenderProblem] = field(default_factory=dict)
-    failure: str | None = None
+    failure: Text | str | None = None
     failure_reason: Reason = Reason.OLD_ERROR
     is_error: bool = False
     lacks_state_value: bool = False
@@ -383,11 +384,11 @@ def _read_outputs(
         return build
     if runs.last.returncode != 0:
         if _FAILED_DOWNLOAD.search(runs.last.stderr):
-            failure = "the helmfile uses a remote file, which a plan doesn't download"
-            return replace(build, failure=failure, failure_reason=Reason.UNSUPPORTED)
+            message = "the helmfile uses a remote file, which a plan doesn't download"
+            return replace(build, failure=message, failure_reason=Reason.UNSUPPORTED)
         if _EMPTY_VALUES_PATH in runs.last.stderr:
-            failure = "a release lists an empty path as a values file, which a plan can't skip"
-            return replace(build, failure=failure, failure_reason=Reason.UNSUPPORTED)
+            message = "a release lists an empty path as a values file, which a plan can't skip"
+            return replace(build, failure=message, failure_reason=Reason.UNSUPPORTED)
 
         reason = _format_error(
             runs.last.stderr, copy, build.opened, Secrets(secret_names, stated_secrets)
@@ -395,12 +396,13 @@ def _read_outputs(
         message = f"helmfile failed: {reason.replace(LINK_SUFFIX, '')}"
         if _UNEVALUATED_TEMPLATE.search(reason):
             message += " For helmfile 1, add .gotmpl to the name of the file with this template"
-        build = replace(build, failure=message, is_error=_fails_deployment(build, message))
+        failure = Text.of(message)
+        build = replace(build, failure=failure, is_error=_fails_deployment(build, message))
         if _MISSING_VARIABLE.search(reason):
-            return replace(build, failure=f"{message}. {VARIABLE_ADVICE}", is_error=False)
+            return replace(build, failure=failure.advise("{}", VARIABLE_ADVICE), is_error=False)
         if _MISSING_STATE_VALUE.search(reason):
             return replace(
-                build, failure=f"{message}. {_STATE_VALUE_ADVICE}", lacks_state_value=True
+                build, failure=failure.advise("{}", _STATE_VALUE_ADVICE), lacks_state_value=True
             )
         return build
 

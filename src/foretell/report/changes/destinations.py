@@ -23,7 +23,7 @@ and `web-prod` on prod get one name, `web-<env>`.
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import filterfalse
 from typing import NamedTuple
@@ -162,29 +162,23 @@ class Destinations:
 
     def merge_names(self, pairs: Iterable[tuple[str, TargetRollup]]) -> dict[str, str]:
         """Map each object's name to its pattern if another name has the same, or else to itself."""
-        patterns = defaultdict[str, set[str]](set)
-        for name, rollup in pairs:
-            patterns[name].add(self.make_pattern(name, rollup))
-
-        # A name with several patterns is deployed elsewhere too, so it isn't derived from one.
-        derived = {name: min(found) for name, found in patterns.items() if len(found) == 1}
-        counts = Counter(derived.values())
-        shared = {name: pattern for name, pattern in derived.items() if counts[pattern] > 1}
-        return {name: shared.get(name, name) for name in patterns}
+        return merge_patterns((name, self.make_pattern(name, rollup)) for name, rollup in pairs)
 
     def make_pattern(self, text: str, rollup: TargetRollup) -> str:
         """Replace the target's cluster and environment in the quoted names of a text."""
         if is_stack(rollup):
             return text  # people approve a plan by its addresses
 
+        placeholders = self.list_placeholders(rollup)
+        parts = text.split("`")
+        parts[1::2] = (replace_words(part, placeholders) for part in parts[1::2])
+        return "`".join(parts)
+
+    def list_placeholders(self, rollup: TargetRollup) -> dict[str, str]:
+        """Map the names of a target's cluster and environment to `<cluster>` and `<env>`."""
         destination = "" if is_guessed(rollup) else self._by_target_id[rollup.target.id]
         cluster = destination.rpartition("/")[2]
-        placeholders = {cluster: "<cluster>", rollup.target.environment_name: "<env>"}
-        parts = text.split("`")
-        for word in sorted(filter(None, placeholders), key=len, reverse=True):
-            whole_word = re.compile(rf"(?<![a-zA-Z0-9<]){re.escape(word)}(?![a-zA-Z0-9])")
-            parts[1::2] = (whole_word.sub(placeholders[word], part) for part in parts[1::2])
-        return "`".join(parts)
+        return {cluster: "<cluster>", rollup.target.environment_name: "<env>"}
 
     def name_application(self, rollup: TargetRollup) -> str:
         """Return the quoted name of a target's application or stack, or "" if none is declared."""
@@ -412,7 +406,8 @@ class Destinations:
 
     def _are_alone(self, targets: Sequence[TargetRollup]) -> bool:
         """Return whether these are paths, each the only affected one of its named cluster."""
-        if any(is_stack(one) or is_application(one) or self.is_unnamed(one) for one in targets):
+        needs_name = is_stack, is_application, _is_release, self.is_unnamed
+        if any(test(rollup) for rollup in targets for test in needs_name):
             return False
         ids = {rollup.target.id for rollup in targets}
         return all(self._affected_ids[name] <= ids for name in self.list_names(targets))
@@ -432,6 +427,31 @@ class Destinations:
         if self._has_one_application or not all(map(is_stack, targets)):
             return self.describe(targets)
         return self.locate_applications(targets).removeprefix(" in ").replace(", and in ", "; ")
+
+
+def replace_words(text: str, placeholders: Mapping[str, str]) -> str:
+    """Replace whole words, the longest first.
+
+    >>> replace_words("web-dev has a device", {"dev": "<env>"})
+    'web-<env> has a device'
+    """
+    for word in sorted(filter(None, placeholders), key=len, reverse=True):
+        whole_word = rf"(?<![a-zA-Z0-9<]){re.escape(word)}(?![a-zA-Z0-9])"
+        text = re.sub(whole_word, placeholders[word], text)
+    return text
+
+
+def merge_patterns(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """Map each text to its pattern if another text has the same, or else to itself."""
+    patterns = defaultdict[str, set[str]](set)
+    for text, pattern in pairs:
+        patterns[text].add(pattern)
+
+    # A text with several patterns occurs elsewhere too, so it isn't derived from one.
+    derived = {text: min(found) for text, found in patterns.items() if len(found) == 1}
+    counts = Counter(derived.values())
+    shared = {text: pattern for text, pattern in derived.items() if counts[pattern] > 1}
+    return {text: shared.get(text, text) for text in patterns}
 
 
 def has_own_namespace(key: ObjectKey) -> bool:

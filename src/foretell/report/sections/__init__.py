@@ -4,6 +4,7 @@
 
     headline/          the first line, with its types in `headline_model.py`
     alerts.py          problems, with `findings.py`, `deletions.py`, `diagnostics.py`
+    errors.py          the error messages of tools, shortened for an alert
     files.py           failed plans, and changed files that no plan covers
     effects.py         version labels, and edits of a Terraform state
     change_table.py    each distinct change, and the clusters that get it

@@ -147,10 +147,10 @@ def _list_errors(rollup: TargetRollup) -> Iterator[FindingLine]:
     for agent in rollup.agents:
         message = agent.invocation.message
         if agent.status is Status.ERRORED:
-            # Prefer the render errors to the message, which also repeats all other diagnostics.
-            errors = describe_new_errors(agent.invocation.evidence.diagnostics)
-            text = f": {errors or message or 'no reason given'}"
-            yield FindingLine(_RED, "Error", text, claim=claim, fails_check=True)
+            # `diagnostics.py` reports render errors, and the message would only repeat them.
+            if not describe_new_errors(agent.invocation.evidence.diagnostics):
+                text = f": {message or 'no reason given'}"
+                yield FindingLine(_RED, "Error", text, claim=claim, fails_check=True)
         elif message and agent.status is Status.UNSUPPORTED:
             yield FindingLine(Severity.NOTE, "Note", f": not supported: {message}")
 

@@ -2,55 +2,120 @@
 
     Unknown for HelmRelease `db` on dev, and for HelmRelease `web` on prod: cannot fetch a chart …
 
-If several alerts have the same advice, only the first states it.
+Errors that differ only by the name of a release or an environment have one cause. If several alerts
+have the same advice, only the first states it.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Hashable, Iterator, Sequence, Set
+from typing import NamedTuple
 
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.status.rollup import TargetRollup, list_open_diagnostics
 from foretell.reasons import Reason
-from foretell.report.changes.destinations import Destinations, is_guessed
+from foretell.report.changes.destinations import (
+    Destinations,
+    is_guessed,
+    merge_patterns,
+    replace_words,
+)
 from foretell.report.changes.sentences import name_or_count, wrap_names
 from foretell.report.changes.target_status import has_render_finding
+from foretell.report.sections.errors import find_last_cause, omit_callers
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline_model import Clause, DisplayStatus
 from foretell.text.wording import format_count
 
 _MAX_PLACE_LENGTH = 200
 _MAX_OBSERVATIONS = 3
-_Occurrence = tuple[Diagnostic, TargetRollup]
+_ERRORS = {
+    Reason.NEW_ERROR: omit_callers,
+    Reason.OLD_ERROR: find_last_cause,
+    Reason.ONLY_DEFAULTS: omit_callers,
+}
+"""The reasons whose facts have the output of a tool, and how to shorten that."""
+
+
+class _Occurrence(NamedTuple):
+    """One target's diagnostic. `observation` is its text in an alert, without the advice."""
+
+    diagnostic: Diagnostic
+    rollup: TargetRollup
+    observation: str
 
 
 def list_diagnostic_lines(
     targets: Sequence[TargetRollup], destinations: Destinations
 ) -> Iterator[FindingLine]:
-    """Yield a line for each distinct reason and text. Downloads that fail share one."""
-    by_cause = defaultdict[tuple[Reason, str], list[_Occurrence]](list)
-    for rollup in targets:
-        for diagnostic in _select_diagnostics(rollup):
-            is_download = diagnostic.reason in (Reason.NOT_FETCHED, Reason.NOT_ALLOWED)
-            key = diagnostic.reason, "" if is_download else diagnostic.detail
-            by_cause[key].append((diagnostic, rollup))
+    """Yield a line for each distinct cause. Downloads that fail share one."""
+    by_cause = defaultdict[Hashable, list[_Occurrence]](list)
+    for occurrence in _list_occurrences(targets, destinations):
+        by_cause[_identify_cause(occurrence)].append(occurrence)
 
     given_advice = set()
     for occurrences in by_cause.values():
-        line = _make_line([diagnostic for diagnostic, _ in occurrences])
+        line = _make_line(occurrences)
         if line.advice in given_advice:
             line = line._replace(advice="")
         given_advice.add(line.advice)
         yield _locate(line, occurrences, destinations)
 
 
+def _list_occurrences(
+    targets: Sequence[TargetRollup], destinations: Destinations
+) -> list[_Occurrence]:
+    occurrences = [
+        _Occurrence(diagnostic, rollup, _observe(diagnostic))
+        for rollup in targets
+        for diagnostic in _select_diagnostics(rollup)
+    ]
+    errors = [one for one in occurrences if one.diagnostic.reason in _ERRORS]
+    merged = merge_patterns((one.observation, _make_pattern(one, destinations)) for one in errors)
+    return [
+        one._replace(observation=merged.get(one.observation, one.observation))
+        for one in occurrences
+    ]
+
+
+def _observe(diagnostic: Diagnostic) -> str:
+    text, _ = diagnostic.text.split_advice()
+    if shorten := _ERRORS.get(diagnostic.reason):
+        text = text.substitute({one: shorten(one) for one in text.facts if isinstance(one, str)})
+    return diagnostic.brief or text.styled
+
+
+def _make_pattern(occurrence: _Occurrence, destinations: Destinations) -> str:
+    """Replace the names of the release and its destination in an error."""
+    diagnostic, rollup, observation = occurrence
+    release = diagnostic.about.name if diagnostic.about else destinations.name_application(rollup)
+    placeholders = {release: "<release>"} | destinations.list_placeholders(rollup)
+    return replace_words(observation, placeholders)
+
+
+def _identify_cause(occurrence: _Occurrence) -> Hashable:
+    diagnostic, rollup, observation = occurrence
+    if diagnostic.reason in (Reason.NOT_FETCHED, Reason.NOT_ALLOWED):
+        return diagnostic.reason
+    if diagnostic.reason in _ERRORS:
+        return diagnostic.reason, observation, _has_failed(rollup)
+    return diagnostic.reason, diagnostic.detail
+
+
+def _has_failed(rollup: TargetRollup) -> bool:
+    return any(agent.status is Status.ERRORED for agent in rollup.agents)
+
+
 def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
     """Yield the diagnostics that the change causes, unless another alert already reports them."""
     diagnostics = list_open_diagnostics(rollup)
     reasons = {diagnostic.reason for diagnostic in diagnostics}
-    # A render error makes everything below it unknown. That is noise until the error is fixed.
-    if not (rollup.status is Status.ERRORED and Reason.NEW_ERROR in reasons):
+    errors = [one for one in rollup.diagnostics if one.reason is Reason.NEW_ERROR]
+    if errors and _has_failed(rollup):
+        # A render error makes everything below it unknown. That is noise until the error is fixed.
+        yield from errors
+    else:
         has_finding = has_render_finding(rollup)
         for diagnostic in diagnostics:
             if not ((has_finding and diagnostic.is_certain) or is_consequence(diagnostic, reasons)):
@@ -85,17 +150,19 @@ def get_advice(diagnostic: Diagnostic) -> str:
     return diagnostic.text.split_advice()[1].styled or diagnostic.reason.advice
 
 
-def _make_line(diagnostics: Sequence[Diagnostic]) -> FindingLine:
-    first = diagnostics[0]
-    if first.reason is Reason.NEW_ERROR:
-        return FindingLine(Severity.FAILS, "Error", f": {first.text.styled}")
-
-    observations = (one.brief or one.text.split_advice()[0].styled for one in diagnostics)
-    texts = list(dict.fromkeys(observations))
-    if count := len(texts[_MAX_OBSERVATIONS:]):
-        texts[_MAX_OBSERVATIONS:] = [f"and {count} more: see `--output json`"]
+def _make_line(occurrences: Sequence[_Occurrence]) -> FindingLine:
+    first, rollup, _ = occurrences[0]
+    by_observation = {one.observation: one.diagnostic for one in occurrences}
+    texts = list(by_observation)[:_MAX_OBSERVATIONS]
+    advices = (get_advice(by_observation[observation]) for observation in texts)
+    advice = ". ".join(filter(None, dict.fromkeys(advices)))
+    if count := len(by_observation) - len(texts):
+        texts.append(f"and {count} more: see `--output json`")
     text = f": {'; '.join(texts)}"
-    advice = get_advice(first)
+
+    if first.reason is Reason.NEW_ERROR:
+        fails = _has_failed(rollup)
+        return FindingLine(Severity.FAILS, "Error", text, advice=advice, fails_check=fails)
     is_standing = first.is_preexisting and first.reason is not Reason.RENDERED_STANDALONE
     if is_standing or first.reason is Reason.REPAIRED:
         return FindingLine(Severity.NOTE, "Note", text, advice=advice)
@@ -109,7 +176,7 @@ def _locate(
     """Add the objects and their destinations, and the claim about the first of them."""
     pairs = [
         (destinations.identify(diagnostic.about).styled, rollup)
-        for diagnostic, rollup in occurrences
+        for diagnostic, rollup, _ in occurrences
         if diagnostic.about and diagnostic.about.kind
     ]
     statements = destinations.group_by_scopes(pairs)
@@ -119,20 +186,20 @@ def _locate(
         for names in wrap_names(all_names)
     ]
     named = {rollup.target.id for _, rollup in pairs}
-    others = [rollup for _, rollup in occurrences if rollup.target.id not in named]
+    others = [rollup for _, rollup, _ in occurrences if rollup.target.id not in named]
     if others:
         phrases.append(destinations.locate_applications(others))
 
-    targets = [rollup for _, rollup in occurrences]
+    targets = [rollup for _, rollup, _ in occurrences]
     place = ", and".join(filter(None, phrases))
     if len(place) > _MAX_PLACE_LENGTH and statements:
         line = line._replace(items=tuple(phrase.strip() for phrase in phrases if phrase))
         place = "" if others else f" for {format_count(len(dict(pairs)), 'object')}"
 
     names, group = statements[0] if statements else destinations.group_applications(others)[0]
-    kinds = (diagnostic.about.kind for diagnostic, _ in occurrences if diagnostic.about)
+    kinds = (diagnostic.about.kind for diagnostic, _, _ in occurrences if diagnostic.about)
     subject = name_or_count(names, kinds) if statements or len(names) == 1 else ""
-    claim = _make_claim(occurrences[0][0], subject)
+    claim = _make_claim(occurrences[0].diagnostic, subject)
     return line.at(targets, place)._replace(claim=claim and claim._replace(targets=group))
 
 

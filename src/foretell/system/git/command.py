@@ -19,6 +19,7 @@ from typing import Final
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.frozen import Frozen, replace
+from foretell.prose import Text
 from foretell.system.isolation.process import (
     CompletedProcess,
     Killed,
@@ -195,7 +196,7 @@ def make_remote_error(
     details = tail(completed.stderr)
     message = f"git could not read {repository}: {details or 'no reason given'}"
     if any(part in details.lower() for part in _PERMANENT_ERRORS):
-        return AgentRejected(f"{message}; check the URL and the credentials")
+        return AgentRejected(Text.of(message).advise("Check the URL and the credentials"))
     return AgentUnavailable(message)
 
 

@@ -16,6 +16,7 @@ from msgspec import field
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest, Unavailable
 from foretell.frozen import Frozen, NoRepr, replace
+from foretell.prose import compose
 from foretell.system.net.allowed_servers import UNRESTRICTED, Network, TlsFiles
 from foretell.system.net.http import (
     UNAVAILABLE_STATUSES,
@@ -61,7 +62,9 @@ class Downloader(Frozen):
         """Return a file. Raises AgentUnavailable if a retry may help, else AgentRejected."""
         response = await self.request(url)
         if response.status != 200:
-            raise AgentRejected(f"cannot download {_omit_query(url)}: status {response.status}")
+            text = compose("cannot download {}: status {}", _omit_query(url), response.status)
+            is_refusal = response.status in (401, 403)
+            raise AgentRejected(text.advise("Check the credentials") if is_refusal else text)
         return response.body
 
     async def request(self, url: Url, accept: str = "*/*") -> Response:
