@@ -10,6 +10,7 @@ import yaml
 from tests.support.canary import assert_absent
 from tests.support.everyday.lists import freeze, write_deployment, write_inventory, write_manifest
 from tests.support.everyday.plans import Run, Shop
+from tests.support.everyday.routes import URL
 from tests.support.everyday.sources import CHART, TEMPLATE
 
 

@@ -130,8 +130,13 @@ def _find_unrendered_readers(graph: SourceGraph, file: str, uses: Sequence[Sourc
 
 
 def _make_source_without_deployer(target: DiscoveredTarget, file: str) -> StandaloneSource:
-    # Don't claim that it has no deployer: one may be in a source that failed to render.
-    manner = compose("on its own, because nothing in the plan deploys it")
+    if file in target.files:  # the plan may deploy the chart with other values
+        manner = compose(
+            "with {} as its values, because Foretell found no other use of that file", file
+        )
+    else:
+        # Don't claim that it has no deployer: one may be in a source that failed to render.
+        manner = compose("on its own, because nothing in the plan deploys it")
     return StandaloneSource(target, _name_application(target, file), manner)
 
 
@@ -162,10 +167,7 @@ def _list_with_values_file(
             continue
 
         guess = replace(target, environment=environment, files=(file,))
-        manner = compose(
-            "with {} as its values, because Foretell found no other use of that file", file
-        )
-        yield StandaloneSource(guess, _name_application(guess, file), manner)
+        yield _make_source_without_deployer(guess, file)
 
 
 def _list_in_place_of_deployers(

@@ -12,6 +12,8 @@ from foretell.text.wording import join_names
 
 UNDEPLOYED = "Merged, not yet deployed"
 """The label of changes that a pull request doesn't cause."""
+IF_IT_IS_DEPLOYED = ", if it's deployed"
+"""Follows the place in an alert about a fallback render's deletions."""
 
 
 def is_stack(rollup: TargetRollup) -> bool:

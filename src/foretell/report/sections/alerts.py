@@ -16,7 +16,7 @@ from foretell.model.diagnostic import describe_diagnostics, describe_new_errors
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
 from foretell.model.results.result import join_notes
-from foretell.model.status.changed_file import ChangedFile
+from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.model.status.rollup import TargetRollup, list_open_diagnostics
 from foretell.model.status.state import InvocationState
 from foretell.model.status.summary_text import describe_changes, format_denial_note
@@ -42,14 +42,16 @@ def list_alerts(
     """Return red alerts, yellow ones, and then notes. Within each, the order below is kept.
 
     Args:
-        files: The changed files, to link each finding to the line that caused it.
+        files: The changed files, to link each finding to the line that caused it, and to omit
+            what "Not covered" already says.
     """
     lines = list_finding_lines(targets, destinations, files)
     lines += _merge_targets(_list_denials, targets, destinations, has_link=True)
     lines += _merge_targets(_list_rule_warnings, targets, destinations, has_link=True)
     lines += _merge_targets(_list_errors, targets, destinations)
     lines += list_deletion_lines(targets, destinations)
-    lines += list_diagnostic_lines(targets, destinations)
+    uncovered = {file.path for file in files if file.coverage is Coverage.NOT_COVERED}
+    lines += list_diagnostic_lines(targets, destinations, uncovered)
     lines += _merge_targets(_list_notes, targets, destinations)
     return sort_lines(lines)
 

@@ -19,7 +19,11 @@ from foretell.model.status.rollup import TargetRollup
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.quoting import format_code
 from foretell.report.changes.sentences import Verb, name_or_count
-from foretell.report.changes.target_status import list_unexplained_refusals
+from foretell.report.changes.target_status import (
+    IF_IT_IS_DEPLOYED,
+    is_standalone,
+    list_unexplained_refusals,
+)
 from foretell.report.sections.findings import DiffLink, FindingLine
 from foretell.report.sections.headline_model import Clause, DisplayStatus
 from foretell.text.wording import join_with_and
@@ -38,6 +42,7 @@ class _Fate(NamedTuple):
     label: str
     predicate: Verb
     note: str = ""
+    condition: str = ""
 
 
 def list_deletion_lines(
@@ -58,7 +63,7 @@ def list_deletion_lines(
         for names, affected in destinations.group_by_scopes(pairs):
             first = destinations.make_pattern(names[0], affected[0]), affected[0].target.id
             link = DiffLink(affected[0].target.id, titles[first])
-            line = FindingLine(fate.severity, fate.label, "", fate.note, link=link)
+            line = FindingLine(fate.severity, fate.label, fate.condition, fate.note, link=link)
             predicate = fate.predicate.plural if names[1:] else fate.predicate.singular
             if predicate.startswith(_IS_REFUSED):
                 subject = name_or_count(names, kinds_by_fate[fate])
@@ -84,6 +89,7 @@ def _list_fates(rollup: TargetRollup) -> Iterator[tuple[ResourceChange, _Fate]]:
     changes = sorted(rollup.resources, key=lambda one: (rank_by_risk(one), kind_counts[one.kind]))
     refused = list_unexplained_refusals(rollup)
     lost = {finding.object for finding in rollup.findings if finding.check == Check.LOST_DATA}
+    condition = IF_IT_IS_DEPLOYED if is_standalone(rollup) else ""
 
     for change in changes:
         note = ", ".join(filter(None, (change.reason, *change.notes)))
@@ -100,6 +106,6 @@ def _list_fates(rollup: TargetRollup) -> Iterator[tuple[ResourceChange, _Fate]]:
         elif is_destructive(change) and change.title not in lost:
             severity = Severity.NOTE if is_routine_deletion(change) else Severity.BREAKS
             label = "Replaces" if change.action is Action.REPLACE else "Deletes"
-            condition = f", {IF_PRUNED}" if change.needs_pruning else ""
-            endings = (cascade + condition for cascade in _CASCADES.get(change.kind, ("", "")))
-            yield change, _Fate(severity, label, Verb(*endings), note)
+            if_pruned = f", {IF_PRUNED}" if change.needs_pruning else ""
+            endings = (cascade + if_pruned for cascade in _CASCADES.get(change.kind, ("", "")))
+            yield change, _Fate(severity, label, Verb(*endings), note, condition)

@@ -2,17 +2,20 @@
 
     Unknown for HelmRelease `db` on dev, and for HelmRelease `web` on prod: cannot fetch a chart …
 
-Errors that differ only by the name of a release or an environment have one cause. If several alerts
-have the same advice, only the first states it.
+Errors that differ only by the name of a release or an environment have one cause. A fallback render
+is only there for its diff, so all its assumptions and Unknowns count as one cause too. If several
+alerts have the same advice, only the first states it.
 """
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Sequence, Set
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.finding import Severity
 from foretell.model.invocation import Status
+from foretell.model.plan import TargetId
 from foretell.model.status.rollup import TargetRollup, list_open_diagnostics
 from foretell.reasons import Reason
 from foretell.report.changes.destinations import (
@@ -22,7 +25,7 @@ from foretell.report.changes.destinations import (
     replace_words,
 )
 from foretell.report.changes.sentences import name_or_count, wrap_names
-from foretell.report.changes.target_status import has_render_finding
+from foretell.report.changes.target_status import has_render_finding, is_standalone
 from foretell.report.sections.errors import find_last_cause, omit_callers
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline_model import Clause, DisplayStatus
@@ -47,16 +50,29 @@ class _Occurrence(NamedTuple):
 
 
 def list_diagnostic_lines(
-    targets: Sequence[TargetRollup], destinations: Destinations
+    targets: Sequence[TargetRollup], destinations: Destinations, uncovered: Set[str] = frozenset()
 ) -> Iterator[FindingLine]:
-    """Yield a line for each distinct cause. Downloads that fail share one."""
+    """Yield a line for each distinct cause. Downloads that fail share one.
+
+    Args:
+        uncovered: The files that "Not covered" names. That alert stands for their fallback render.
+    """
+    all_occurrences = _list_occurrences(targets, destinations)
+    fallback_causes = defaultdict[TargetId, frozenset[Hashable]](frozenset)
+    for occurrence in filter(_qualifies_fallback, all_occurrences):
+        fallback_causes[occurrence.rollup.target.id] |= {_identify_cause(occurrence)}
+
     by_cause = defaultdict[Hashable, list[_Occurrence]](list)
-    for occurrence in _list_occurrences(targets, destinations):
-        by_cause[_identify_cause(occurrence)].append(occurrence)
+    for occurrence in all_occurrences:
+        rollup = occurrence.rollup
+        if not _qualifies_fallback(occurrence):
+            by_cause[_identify_cause(occurrence)].append(occurrence)
+        elif not (rollup.changed_files and rollup.changed_files <= uncovered):
+            by_cause[fallback_causes[rollup.target.id]].append(occurrence)
 
     given_advice = set()
     for occurrences in by_cause.values():
-        line = _make_line(occurrences)
+        line = _make_line(_merge_paths(occurrences))
         if line.advice in given_advice:
             line = line._replace(advice="")
         given_advice.add(line.advice)
@@ -94,9 +110,27 @@ def _make_pattern(occurrence: _Occurrence, destinations: Destinations) -> str:
     return replace_words(observation, placeholders)
 
 
+def _merge_paths(occurrences: Sequence[_Occurrence]) -> Sequence[_Occurrence]:
+    """Write "each path was rendered on its own", if only the path differs. It's the first fact."""
+    standalone = [one for one in occurrences if one.diagnostic.reason is Reason.RENDERED_STANDALONE]
+    texts = {one.diagnostic.text for one in standalone}
+    merged = {replace(text, facts=("each path", *text.facts[1:])).styled for text in texts}
+    if len(texts) < 2 or len(merged) > 1 or merged == {"each path"}:
+        return occurrences
+    others = [one for one in occurrences if one.diagnostic.reason is not Reason.RENDERED_STANDALONE]
+    return [*others, *(one._replace(observation=min(merged)) for one in standalone)]
+
+
+def _qualifies_fallback(occurrence: _Occurrence) -> bool:
+    """Return whether it's an assumption or an Unknown of a fallback render."""
+    diagnostic, rollup, _ = occurrence
+    is_other = diagnostic.is_warning or diagnostic.reason is Reason.NEW_ERROR
+    return not is_other and is_standalone(rollup)
+
+
 def _identify_cause(occurrence: _Occurrence) -> Hashable:
     diagnostic, rollup, observation = occurrence
-    if diagnostic.reason in (Reason.NOT_FETCHED, Reason.NOT_ALLOWED):
+    if diagnostic.reason in (Reason.NOT_FETCHED, Reason.NOT_ALLOWED, Reason.RENDERED_STANDALONE):
         return diagnostic.reason
     if diagnostic.reason in _ERRORS:
         return diagnostic.reason, observation, _has_failed(rollup)
@@ -154,17 +188,22 @@ def _make_line(occurrences: Sequence[_Occurrence]) -> FindingLine:
     first, rollup, _ = occurrences[0]
     by_observation = {one.observation: one.diagnostic for one in occurrences}
     texts = list(by_observation)[:_MAX_OBSERVATIONS]
-    advices = (get_advice(by_observation[observation]) for observation in texts)
+    advices = [get_advice(by_observation[observation]) for observation in texts]
+    is_one_cause = len({one.diagnostic.reason for one in occurrences}) == 1
+    if not is_one_cause:  # each fix stays beside its cause
+        for index in range(len(texts) - 1):
+            texts[index] += advices[index] and f". {advices[index]}"
+        advices = advices[-1:]
     advice = ". ".join(filter(None, dict.fromkeys(advices)))
     if count := len(by_observation) - len(texts):
         texts.append(f"and {count} more: see `--output json`")
-    text = f": {'; '.join(texts)}"
+    text = f": {('; ' if is_one_cause else '. ').join(texts)}"
 
     if first.reason is Reason.NEW_ERROR:
         fails = _has_failed(rollup)
         return FindingLine(Severity.FAILS, "Error", text, advice=advice, fails_check=fails)
     is_standing = first.is_preexisting and first.reason is not Reason.RENDERED_STANDALONE
-    if is_standing or first.reason is Reason.REPAIRED:
+    if is_one_cause and (is_standing or first.reason is Reason.REPAIRED):
         return FindingLine(Severity.NOTE, "Note", text, advice=advice)
     label = "Unknown" if first.hides_objects else "Warning"
     return FindingLine(Severity.BREAKS, label, text, advice=advice)

@@ -25,7 +25,7 @@ from foretell.model.verdict import Verdict
 from foretell.prose import ObjectKey, Text
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.sentences import Verb, name_or_count, wrap_names
-from foretell.report.changes.target_status import is_destroyed, is_standalone
+from foretell.report.changes.target_status import IF_IT_IS_DEPLOYED, is_destroyed, is_standalone
 from foretell.report.sections.headline_model import Clause, DisplayStatus
 from foretell.text.wording import format_count
 
@@ -135,7 +135,9 @@ def list_finding_lines(
         for finding in _list_alerting_findings(rollup):
             causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
             line = _make_line(finding, _describe_check(finding, rollup))
-            line = line._replace(text="", causes=causes, fails_check=_blocks(finding, rollup))
+            is_conditional = finding.check == Check.LOST_DATA and is_standalone(rollup)
+            start = IF_IT_IS_DEPLOYED if is_conditional else ""
+            line = line._replace(text=start, causes=causes, fails_check=_blocks(finding, rollup))
             # With a list, a path that isn't in it is probably not deployed.
             is_unlisted = destinations.has_list and is_standalone(rollup) and not line.fails_check
             if is_unlisted and line.severity is Severity.FAILS:
@@ -215,7 +217,7 @@ def _merge_findings(
     if len(problems) > 1:
         text = text.substitute(patterns)
 
-    line = line._replace(text=f": {text.styled}", claim=_make_claim(line, by_name))
+    line = line._replace(text=f"{line.text}: {text.styled}", claim=_make_claim(line, by_name))
     if names := [name for name in list(by_name)[1:] if name not in mentioned]:
         period = "" if line.text.endswith((".", "?")) else "."
         line = line.with_names(f"{period} The same applies to ", names)

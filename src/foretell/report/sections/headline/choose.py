@@ -13,16 +13,19 @@ list.
 """
 
 from collections.abc import Sequence
+from itertools import filterfalse
 
+from foretell.frozen import replace
 from foretell.model.plan import PlanStatus
-from foretell.model.results.change import IF_PRUNED
+from foretell.model.results.change import IF_PRUNED, Action
+from foretell.model.results.impact import is_destructive
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.rollup import TargetRollup
 from foretell.model.status.summary import TargetCategory, classify_target
 from foretell.reasons import Reason
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.target_status import is_unknown
+from foretell.report.changes.target_status import is_standalone, is_unknown
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline.changes import describe_changes
 from foretell.report.sections.headline.counts import describe_no_change, summarize_plan
@@ -63,6 +66,8 @@ def write_headline(
     if not (gaps or problems) and any(is_unknown(group.targets[0]) for group in groups):
         gaps.append(Clause("Can't tell what changes", DisplayStatus.UNKNOWN))
 
+    if not problems and destinations.has_list:
+        groups = _prefer_listed(groups, has_gaps=bool(gaps))
     claim = problems[0] if problems else describe_changes(groups, destinations)
     if claim is None:
         claim = gaps[0] if gaps else _describe_unmanaged(report, destinations)
@@ -76,6 +81,33 @@ def write_headline(
 
     headline = _locate(claim, destinations)
     return headline._replace(text=f"{headline.text} ({suffix})") if suffix else headline
+
+
+def _prefer_listed(groups: Sequence[ChangeGroup], *, has_gaps: bool) -> Sequence[ChangeGroup]:
+    """Leave out the fallback renders if a listed target changes, or else their deletions.
+
+    A path that isn't in the list is probably not deployed. Its deletions stay only if no gap can
+    take their place, because the headline would be "No changes".
+    """
+    listed = []
+    for group in groups:
+        if targets := tuple(filterfalse(is_standalone, group.targets)):
+            listed.append(replace(group, targets=targets))
+    if any(group.targets[0].has_changes or _changes_objects(group) for group in listed):
+        return listed
+    if not has_gaps:
+        return groups
+
+    def omit_deletions(group: ChangeGroup) -> ChangeGroup:
+        changes = tuple(shared for shared in group.changes if not is_destructive(shared.change))
+        return replace(group, changes=changes)
+
+    return list(filter(_changes_objects, map(omit_deletions, groups)))
+
+
+def _changes_objects(group: ChangeGroup) -> bool:
+    changes = (shared.change for shared in group.changes)
+    return any(change.is_object and change.action is not Action.NO_OP for change in changes)
 
 
 def _locate(claim: Clause, destinations: Destinations) -> Headline:
@@ -97,6 +129,8 @@ def _separate_condition(
 
     conditions = set(map(_find_condition, targets))
     stated = conditions - {""}
+    if claim.needs_pruning and conditions == {_IF_DEPLOYED}:
+        return claim, f"{_IF_DEPLOYED}, and {IF_PRUNED}"
     if claim.needs_pruning or not stated:
         return claim, IF_PRUNED if claim.needs_pruning else ""
     condition = stated.pop() if len(stated) == 1 else _IF_DEPLOYED
