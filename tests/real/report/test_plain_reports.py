@@ -137,7 +137,7 @@ async def test_a_failed_download_is_one_line(shop: Shop) -> None:
 
     assert len(list_alerts(run)) == 1, run.comment
     assert run.document["headline"].startswith("Can't tell: ")
-    assert "may be deleted" in run.log
+    assert ">   - 1 object may be deleted on east, north and west: ConfigMap `a`" in run.comment
 
 
 async def test_a_workload_of_another_kind_has_one_diff(shop: Shop) -> None:

@@ -26,7 +26,7 @@ from foretell.kubernetes.objects.identity import CLUSTER_SCOPED
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem, SkippedGenerator
 from foretell.model.diagnostic import Diagnostic
-from foretell.prose import ObjectKey
+from foretell.prose import ObjectKey, compose
 from foretell.reasons import Reason
 
 
@@ -231,8 +231,10 @@ def _describe_objects(
 
 
 def _describe_object(obj: RenderedObject, reason: Reason, action: str) -> Diagnostic:
-    detail = f"the object may be {action}, but the old or the new version can't be fully rendered"
-    return Diagnostic.of(reason, detail, obj.object_key)
+    text = compose(
+        "the object may be {}, but the old or the new version can't be fully rendered", action
+    )
+    return Diagnostic.of(reason, text, obj.object_key)
 
 
 def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, RenderedObject]]:

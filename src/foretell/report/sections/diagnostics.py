@@ -8,7 +8,7 @@ alerts have the same advice, only the first states it.
 """
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence, Set
+from collections.abc import Hashable, Iterable, Iterator, Sequence, Set
 from typing import NamedTuple
 
 from foretell.frozen import replace
@@ -71,12 +71,20 @@ def list_diagnostic_lines(
             by_cause[fallback_causes[rollup.target.id]].append(occurrence)
 
     given_advice = set()
+    described = set[TargetId]()
     for occurrences in by_cause.values():
         line = _make_line(_merge_paths(occurrences))
         if line.advice in given_advice:
             line = line._replace(advice="")
         given_advice.add(line.advice)
-        yield _locate(line, occurrences, destinations)
+        line = _locate(line, occurrences, destinations)
+
+        if line.label == "Unknown":
+            unknown = {one.target.id: one for one in line.targets if one.target.id not in described}
+            described.update(unknown)
+            deletions = _list_possible_deletions(unknown.values(), destinations)
+            line = line._replace(items=(*line.items, *deletions))
+        yield line
 
 
 def _list_occurrences(
@@ -158,6 +166,30 @@ def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
     for diagnostic in rollup.diagnostics:
         if diagnostic.is_warning or is_stated_assumption(diagnostic, rollup):
             yield diagnostic
+
+
+def _list_possible_deletions(
+    targets: Iterable[TargetRollup], destinations: Destinations
+) -> Iterator[str]:
+    """Yield lines about the objects that the head lacks, perhaps only because it's incomplete."""
+    pairs = []
+    for rollup in targets:
+        diagnostics = list_open_diagnostics(rollup)
+        reasons = {diagnostic.reason for diagnostic in diagnostics}
+        for diagnostic in diagnostics:
+            if diagnostic.about and is_consequence(diagnostic, reasons) and may_delete(diagnostic):
+                pairs.append((destinations.identify(diagnostic.about).styled, rollup))
+
+    for names, affected in destinations.group_by_scopes(pairs):
+        first, *others = wrap_names(names)
+        count = format_count(len(names), "object")
+        yield f"{count} may be deleted{destinations.locate(affected)}: {first}"
+        yield from others
+
+
+def may_delete(diagnostic: Diagnostic) -> bool:
+    """Return whether a diagnostic is about an object that only the base has rendered."""
+    return diagnostic.reason is Reason.ONE_SIDE and "deleted" in diagnostic.text.facts
 
 
 def is_consequence(diagnostic: Diagnostic, reasons: Set[Reason]) -> bool:

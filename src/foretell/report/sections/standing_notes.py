@@ -12,7 +12,7 @@ from foretell.model.diagnostic import Diagnostic, describe_diagnostics
 from foretell.model.finding import Check
 from foretell.model.status.rollup import TargetRollup, list_open_diagnostics
 from foretell.report.changes.sentences import wrap_names
-from foretell.report.sections.diagnostics import is_consequence, is_stated_assumption
+from foretell.report.sections.diagnostics import is_consequence, is_stated_assumption, may_delete
 
 _ORDINARY_FIRST_WORDS = ("the", "a", "it", "no", "too", "changes")
 """Any other first word of a sentence may be a name or a path, which must keep its case."""
@@ -34,7 +34,8 @@ def _select_diagnostics(rollup: TargetRollup) -> Iterator[Diagnostic]:
     reasons = {diagnostic.reason for diagnostic in list_open_diagnostics(rollup)}
     for diagnostic in rollup.diagnostics:
         if not diagnostic.is_preexisting:
-            if is_consequence(diagnostic, reasons):  # the alert of its cause stands for it
+            # The alert of its cause stands for it, and lists only the possible deletions.
+            if is_consequence(diagnostic, reasons) and not may_delete(diagnostic):
                 yield diagnostic
         elif not is_stated_assumption(diagnostic, rollup):
             yield diagnostic
