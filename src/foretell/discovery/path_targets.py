@@ -8,6 +8,7 @@ both revisions.
 """
 
 import posixpath
+from collections.abc import Iterable
 from contextlib import suppress
 
 from foretell.discovery.names import (
@@ -23,6 +24,7 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.sources.files.both_revisions import (
+    HEAD,
     RepositoryFiles,
     RevisionIndex,
     is_within,
@@ -85,12 +87,36 @@ def _build_directory(layout: RepositoryLayout, path: str) -> list[DiscoveredTarg
         # The change adds or removes the kustomization, and `MANIFESTS` renders both forms.
         # A revision gets a target only if it has the kustomization or YAML directly in `path`.
         revisions = files.list_revisions(kustomization)
-        for child in files.list_children(path):
-            if child in files.files and child.endswith((".yaml", ".yml")):
-                revisions |= files.list_revisions(child)
+        yaml_files = _select_yaml(files, files.list_children(path))
+        if HEAD in revisions:  # `foretell.yaml` doesn't show that the base deploys the directory
+            yaml_files.difference_update(layout.data_files)
+        revisions = revisions.union(*map(files.list_revisions, yaml_files))
 
     names = _read_overlay_names(layout, path)
     return [make_target(revision, tool, path, names) for revision in revisions]
+
+
+def keeps_only_data_files(layout: RepositoryLayout, path: str) -> bool:
+    """Return whether a directory loses its kustomization, and has manifests only further down.
+
+    Its own YAML, such as `foretell.yaml`, doesn't show that a tool deploys all of those manifests.
+    Nor does anything show that they're deleted.
+    """
+    files = layout.files
+    kustomization = layout.kustomizations.get(path)
+    if not kustomization or HEAD in files.list_revisions(kustomization):
+        return False
+
+    def select_remaining(paths: Iterable[str]) -> set[str]:
+        return {file for file in _select_yaml(files, paths) if HEAD in files.list_revisions(file)}
+
+    own = select_remaining(files.list_children(path))
+    manifests = select_remaining(files.list_files(path)).difference(layout.data_files)
+    return bool(own and manifests) and own.isdisjoint(manifests)
+
+
+def _select_yaml(files: RepositoryFiles, paths: Iterable[str]) -> set[str]:
+    return {path for path in paths if path in files.files and path.endswith((".yaml", ".yml"))}
 
 
 def _read_overlay_names(layout: RepositoryLayout, path: str) -> PathNames:

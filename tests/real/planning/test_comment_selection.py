@@ -446,3 +446,11 @@ async def test_a_nested_error_keeps_its_cause_and_line(shop: Shop, is_new: bool)
     (alert,) = list_alerts(run)
     assert alert.endswith("len of type int")
     assert (TEMPLATE.removeprefix("chart") + ":1:" in alert) == is_new
+
+
+async def test_a_deleted_overlay_with_a_leftover_patch_still_shows_its_loss(shop: Shop) -> None:
+    files = DEAD | {"old/patches/a.yaml": write_settings(), "old/all.yaml": CLAIM}
+
+    run = await shop.plan(CLUSTERS | files, dict.fromkeys(DEAD))
+
+    assert "**Loses data**" in run.comment

@@ -14,7 +14,11 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass
 
 from foretell.discovery.guess.values_files import EnvironmentFiles, find_values_files
-from foretell.discovery.path_targets import build_path_targets, make_target
+from foretell.discovery.path_targets import (
+    build_path_targets,
+    keeps_only_data_files,
+    make_target,
+)
 from foretell.discovery.scan.aliases import RepositoryAliases
 from foretell.discovery.scan.graph import SourceGraph
 from foretell.discovery.scan.helmfiles import DEFAULT_ENVIRONMENT, read_helmfile_names
@@ -66,6 +70,8 @@ class PathTargetBuilder:
         """Return a path's targets in all revisions."""
         if path in self.layout.helmfiles.roots:
             return self._build_helmfile(path)
+        if keeps_only_data_files(self.layout, path):
+            return []  # either guess would invent changes, so the file stays uncovered
         targets = build_path_targets(self.layout, path)
         if any(target.is_chart for target in targets):
             return self._build_chart(path, defaults=targets)
