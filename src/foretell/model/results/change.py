@@ -248,9 +248,15 @@ class ResourceChange:
         """The signs and lines of the diff, without context, indentation and checksums.
 
         Only changes that agree in these can share a diff. Equal `fields` almost always imply that.
+        A hunk without context also has its path, which may lead further than that of its fields.
         """
-        lines = Patch.read(self.diff).list_changed_lines()
-        return tuple(line[0] + _CHECKSUM_VALUE.sub(r"\1", line[1:].lstrip()) for line in lines)
+        lines = []
+        for hunk in Patch.read(self.diff).hunks:
+            changed = hunk.list_changed_lines()
+            if hunk.heading and len(changed) == len(hunk.rows):
+                lines.append(f"@{hunk.heading}")
+            lines += (line[0] + _CHECKSUM_VALUE.sub(r"\1", line[1:].lstrip()) for line in changed)
+        return tuple(lines)
 
     def make_field_key(self, field: FieldChange) -> str:
         """Return a key for grouping equal changes of one field."""

@@ -5,14 +5,15 @@ only. As in git and `patch`, "\r" and U+2028 are ordinary characters within a li
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import takewhile
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.text.diff.blocks import Block, group_blocks, make_blocks
-from foretell.text.diff.fields import FieldChange
+from foretell.text.diff.fields import FieldChange, PathStep, read_path
 from foretell.text.diff.hunks import Hunk, assign_fields
+from foretell.text.diff.indentation import list_parent_paths
 from foretell.text.diff.matching import DiffLimits, find_equal_runs
 
 _NO_NEWLINE = "\n\\ No newline at end of file"
@@ -52,7 +53,8 @@ def diff_texts(
         names: The labels of the `---` and `+++` lines.
         context: The number of equal lines around each change.
         fields: The field changes between the two texts. They add a path to the header of each hunk,
-            as in `@@ -12,7 +12,7 @@ spec.template.spec`.
+            as in `@@ -12,7 +12,7 @@ spec.template.spec`. Without context, that path continues
+            inside a string with several lines.
 
     Raises:
         InvalidRequest: `context` is negative.
@@ -71,7 +73,10 @@ def diff_texts(
 
     runs, is_approximate = find_equal_runs(old, new, limits)
     hunks = [_format_hunk(blocks, old, new) for blocks in group_blocks(make_blocks(runs), context)]
-    text = header + "".join(add_heading(hunk).text for hunk in assign_fields(hunks, fields))
+    headed: Iterable[Hunk] = map(add_heading, assign_fields(hunks, fields))
+    if context == 0:
+        headed = _add_full_paths(headed, old, new)
+    text = header + "".join(hunk.text for hunk in headed)
 
     equal_count = sum(run.length for run in runs)
     return TextDiff(
@@ -97,14 +102,37 @@ def split_lines(text: str) -> list[str]:
 def add_heading(hunk: Hunk) -> Hunk:
     """Append to the `@@` line the path of the map, list or string around all its changes."""
     parents = (field.steps if field.text_line else field.steps[:-1] for field in hunk.fields)
-    levels = zip(*parents, strict=False)
+    return _set_heading(hunk, _find_common_path(parents))
+
+
+def _add_full_paths(
+    hunks: Iterable[Hunk], old: Sequence[str], new: Sequence[str]
+) -> Iterator[Hunk]:
+    """Locate the hunks inside a text, such as a file in a ConfigMap, by their indentation."""
+    old_paths, new_paths = list(list_parent_paths(old)), list(list_parent_paths(new))
+    for hunk in hunks:
+        signs = Counter(row[0] for row in hunk.list_changed_lines())
+        paths = old_paths[hunk.old - 1 : hunk.old - 1 + signs["-"]]
+        paths += new_paths[hunk.new - 1 : hunk.new - 1 + signs["+"]]
+        path = _find_common_path(read_path(path) for path in paths if path is not None)
+        is_in_text = all(field.text_line for field in hunk.fields)
+        yield _set_heading(hunk, path) if is_in_text and len(path) > len(hunk.heading) else hunk
+
+
+def _find_common_path(paths: Iterable[Sequence[PathStep]]) -> str:
+    levels = zip(*paths, strict=False)
     shared_levels = takewhile(lambda steps: len(set(steps)) == 1, levels)
-    path = "".join(steps[0].notation for steps in shared_levels)
+    return "".join(steps[0].notation for steps in shared_levels)
+
+
+def _set_heading(hunk: Hunk, path: str) -> Hunk:
     if len(path) > _HEADING_PREFIX_LENGTH + _HEADING_SUFFIX_LENGTH:
         path = f"{path[:_HEADING_PREFIX_LENGTH]}…{path[-_HEADING_SUFFIX_LENGTH:]}"
     if not path:
         return hunk
-    return hunk._replace(text=hunk.text.replace("\n", f" {path}\n", 1), heading=path)
+    header, _, rows = hunk.text.partition("\n")
+    header = header.removesuffix(f" {hunk.heading}")
+    return hunk._replace(text=f"{header} {path}\n{rows}", heading=path)
 
 
 def format_hunk_header(old: range, new: range) -> str:
