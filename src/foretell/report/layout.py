@@ -42,7 +42,8 @@ from foretell.report.sections.cells import CellPart, FoldedList
 from foretell.report.sections.change_table import ChangeAndDestination, list_distinct_changes
 from foretell.report.sections.commit_diffs import (
     changes_only_version_labels,
-    is_needless_input,
+    list_omitted_inputs,
+    name_omitted_inputs,
     title_diffs,
 )
 from foretell.report.sections.deletions import is_deleted_or_kept
@@ -149,7 +150,8 @@ class ReportLayout:
         lines = list_alerts(self.targets, self.destinations, self.report.files)
         lines += list_unfinished_lines(self.targets, self.destinations)
         lines += list_state_lines(self.targets, self.destinations)
-        return sort_lines([*lines, *self.notices])
+        lines = sort_lines([*lines, *self.notices])
+        return list(name_omitted_inputs(lines, self._omitted_inputs))
 
     @cached_property
     def alerts(self) -> list[FindingLine]:
@@ -242,13 +244,15 @@ class ReportLayout:
     @cached_property
     def diffs(self) -> list[DiffGroup]:
         """The diffs, the most dangerous first. An object that is deleted or kept has none."""
-        omitted = set(self._version_label_changes)
-        for shared in self._shared_changes:
-            if is_deleted_or_kept(shared.change) or is_needless_input(shared):
-                omitted.add(shared)
+        omitted = {*self._version_label_changes, *self._omitted_inputs}
+        omitted.update(one for one in self._shared_changes if is_deleted_or_kept(one.change))
         groups = group_diffs(self._edit_groups, is_brief=True, omitted=omitted)
         titled = title_diffs(groups, self.destinations, self._implied_scopes)
         return [*titled, *list_undeployed_diffs(self.undeployed, self.destinations)]
+
+    @cached_property
+    def _omitted_inputs(self) -> list[SharedChange]:
+        return list_omitted_inputs(self._shared_changes)
 
     @cached_property
     def _version_label_changes(self) -> list[SharedChange]:

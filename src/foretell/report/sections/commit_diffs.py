@@ -9,9 +9,11 @@ Every changed object is named once: by a diff, by an alert if it's deleted, or i
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 
 from foretell.frozen import replace
+from foretell.model.plan import TargetId
 from foretell.model.results.change import DEPLOYER_KINDS, Action, Effect, Impact, ResourceChange
 from foretell.model.results.impact import is_metadata
 from foretell.model.results.result import UNRENDERED, VALUES
@@ -25,13 +27,18 @@ from foretell.report.changes.destinations import (
     Scopes,
     has_own_namespace,
 )
+from foretell.report.changes.quoting import format_code
 from foretell.report.changes.sentences import name_object, wrap_names
 from foretell.report.changes.target_status import is_stack
 from foretell.report.changes.updates import changes_only_versions
 from foretell.report.diffs.diff_groups import DiffGroup, list_tags_without_cluster
-from foretell.text.diff.hunks import Hunk, Patch
+from foretell.report.sections.deletions import is_deleted_or_kept
+from foretell.report.sections.findings import FindingLine
+from foretell.text.diff.hunks import Hunk, Patch, remove_header
 from foretell.text.wording import format_count, join_names
 
+_MAX_INPUT_LINES = 15
+_MAX_FILES = 5
 _CIPHERTEXT = re.compile(
     r"(ENC\[AES256_GCM,data:[\w+/=]{0,8})[\w+/=]*+,iv:[\w+/=]++,tag:[\w+/=]++,type:[a-z]++(?=\])"
     r"|\b(Ag[A-D][\w+/]{9})[\w+/]{670,}+=*+",
@@ -50,18 +57,57 @@ def changes_only_version_labels(change: ResourceChange, versions: NewVersions) -
     return is_only_metadata and changes_only_versions(change, versions)
 
 
-def is_needless_input(shared: SharedChange) -> bool:
-    """Return whether a change is an input, unless it's a file of a target that has no render."""
-    change = shared.change
-    if change.result_kind != UNRENDERED:
-        return not change.is_object and change.impact is Impact.NONE  # Helm values
+def list_omitted_inputs(changes: Sequence[SharedChange]) -> list[SharedChange]:
+    """Return the changes of Helm values and input files that get no diff.
 
-    def needs_input(rollup: TargetRollup) -> bool:
-        objects = (other for other in rollup.resources if other.kind not in DEPLOYER_KINDS)
-        has_render = any(other.action is not Action.NO_OP for other in objects)
-        return change.name in rollup.changed_files and not has_render
+    Files are shown only for targets without a render, if they're short and no rendered object has
+    a diff. A deployer doesn't count: it's only another input.
+    """
+    inputs = [shared for shared in changes if _is_input(shared.change)]
+    needed = list(filter(_replaces_render, inputs))
+    objects = (shared.change for shared in changes if shared.change.is_object)
+    has_render = any(
+        change.diff and change.kind not in DEPLOYER_KINDS and not is_deleted_or_kept(change)
+        for change in objects
+    )
+    line_count = sum(remove_header(shared.change.diff).count("\n") for shared in needed)
+    shown = set() if has_render or line_count > _MAX_INPUT_LINES else set(needed)
+    return [shared for shared in inputs if shared not in shown]
 
-    return not any(map(needs_input, shared.targets))
+
+def _is_input(change: ResourceChange) -> bool:
+    is_helm_values = not change.is_object and change.impact is Impact.NONE
+    return is_helm_values or change.result_kind == UNRENDERED
+
+
+def _replaces_render(shared: SharedChange) -> bool:
+    """Return whether a change is of a repository's file, and of a target that has no render."""
+    return any(_is_only_evidence(shared.change, rollup) for rollup in shared.targets)
+
+
+def _is_only_evidence(change: ResourceChange, rollup: TargetRollup) -> bool:
+    objects = (other for other in rollup.resources if other.kind not in DEPLOYER_KINDS)
+    has_render = any(other.action is not Action.NO_OP for other in objects)
+    is_file = change.result_kind == UNRENDERED and change.name in rollup.changed_files
+    return is_file and not has_render
+
+
+def name_omitted_inputs(
+    alerts: Iterable[FindingLine], omitted: Iterable[SharedChange]
+) -> Iterator[FindingLine]:
+    """Add the files without a diff to the first alert that says why their target has no render."""
+    paths_by_target = defaultdict[TargetId, set[str]](set)
+    for shared in omitted:
+        for rollup in shared.targets:
+            if _is_only_evidence(shared.change, rollup):
+                paths_by_target[rollup.target.id].add(shared.change.name)
+
+    for line in alerts:
+        targets = line.targets if line.label in ("Error", "Unknown") else ()
+        paths = {path for one in targets for path in paths_by_target.pop(one.target.id, ())}
+        if names := [format_code(path, limit=len(path)) for path in sorted(paths)]:
+            line = line._replace(items=(*line.items, f"Changed: {join_names(names, _MAX_FILES)}"))
+        yield line
 
 
 def title_diffs(
