@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from foretell.frozen import Frozen
-from foretell.model.results.change import Action, Impact, ResourceChange
+from foretell.model.results.change import NON_DETERMINISTIC, Action, Impact, ResourceChange
 from foretell.model.results.change_summary import PAST_TENSE, describe_outliers
 from foretell.model.results.images import list_image_changes
 from foretell.model.results.impact import DENIAL_RANK, MINOR_RANK, get_impact, rank_by_risk
@@ -232,7 +232,7 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
         return entry.shared  # unique, so an added or deleted object keeps its own diff
 
     # In a brief report, equal edits share a diff across targets and kinds of objects.
-    risk = entry.rank, list_tags_without_cluster(change) if is_brief else change.tags
+    risk = entry.rank, list_brief_tags(change) if is_brief else change.tags
     if is_brief and change.plan_text:
         return risk, _list_planned_lines(change)
     is_notable = entry.rank < MINOR_RANK or entry.without_bumps.changes_only_versions
@@ -258,9 +258,13 @@ def _make_group_key(entry: _RankedChange, *, is_brief: bool) -> Hashable:
     return risk, entry.target_names, content
 
 
-def list_tags_without_cluster(change: ResourceChange) -> tuple[str, ...]:
-    """Return the tags that are equal for all clusters of a hub."""
-    return tuple(tag for tag in change.tags if tag != f"cluster {change.cluster}")
+def list_brief_tags(change: ResourceChange) -> tuple[str, ...]:
+    """Return the tags that hold for each hunk, and for all clusters of a hub.
+
+    A random field needs no tag, because its line has a placeholder that says so.
+    """
+    tags = (tag for tag in change.tags if not tag.startswith(f"{NON_DETERMINISTIC}: "))
+    return tuple(tag for tag in tags if tag != f"cluster {change.cluster}")
 
 
 def _list_planned_lines(change: ResourceChange) -> tuple[str, ...]:

@@ -31,7 +31,7 @@ from foretell.report.changes.quoting import format_code
 from foretell.report.changes.sentences import name_object, wrap_names
 from foretell.report.changes.target_status import is_stack
 from foretell.report.changes.updates import changes_only_versions
-from foretell.report.diffs.diff_groups import DiffGroup, list_tags_without_cluster
+from foretell.report.diffs.diff_groups import DiffGroup, list_brief_tags
 from foretell.report.sections.deletions import is_deleted_or_kept
 from foretell.report.sections.findings import FindingLine
 from foretell.text.diff.hunks import Hunk, Patch, remove_header
@@ -201,7 +201,7 @@ def _add_tags(name: str, group: DiffGroup, first: NameGroup, destinations: Desti
     change = group.changes[0].change
     copies = [copy for copy, _ in _list_namesakes(group)]
     tags = ["new"] if change.effect is Effect.CREATED and "new target" not in change.tags else []
-    tags += list_tags_without_cluster(change)
+    tags += list_brief_tags(change)
     # A hub's clusters are named here, unless the destinations already tell them apart.
     clusters = sorted({copy.cluster for copy in copies} - {""})
     is_only_one = len(clusters) == 1 and all(copy.cluster for copy in copies)

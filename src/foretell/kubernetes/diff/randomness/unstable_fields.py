@@ -29,6 +29,7 @@ from foretell.kubernetes.objects.identity import (
     Objects,
     has_random_name,
 )
+from foretell.model.results.change import NON_DETERMINISTIC
 from foretell.prose import Text, compose, join_facts
 from foretell.secrets.masking import Secrets
 from foretell.secrets.privileges import find_privileges
@@ -43,7 +44,6 @@ from foretell.text.nested import (
 )
 from foretell.text.wording import pluralize
 
-_UNSTABLE_NOTE = "non-deterministic"
 NAME_PATH = ("metadata", "name")
 _KINDS_WITH_POD_TEMPLATE: frozenset[GroupKind] = frozenset(
     {("apps", "Deployment"), ("apps", "StatefulSet"), ("apps", "DaemonSet")}
@@ -129,9 +129,9 @@ class UnstableValues(Frozen):
     def make_notes(self, identity: Identity) -> list[str]:
         """Return a note for each field that varies between renders, or one for the whole object."""
         if identity in self.intermittent_objects:
-            return [_UNSTABLE_NOTE]
+            return [NON_DETERMINISTIC]
         fields = sorted(map(format_path, self.random_paths.get(identity, ())))
-        return [f"{_UNSTABLE_NOTE}: {name}" for name in fields]
+        return [f"{NON_DETERMINISTIC}: {name}" for name in fields]
 
     def make_warnings(self, *, lacks_values: bool) -> list[Text]:
         """Warn about fields that vary between renders, and the workloads that they restart."""
