@@ -170,7 +170,7 @@ async def test_objects_of_one_name_have_their_namespaces(shop: Shop) -> None:
         (
             ["a", "x-non-prod", "prod", "qa"],
             "in shop-prod and 3 other namespaces",
-            "web in shop-prod and",
+            "shop-prod/web",
         ),
     ],
 )
@@ -184,7 +184,8 @@ async def test_production_is_named_if_it_is_a_namespace(
 
     assert run.document["headline"] == f"Image `app` 1.0 → 1.1 {place} on eks-dev"
     assert f"@@ Deployment {title} " in run.comment
-    assert all(f"shop-{stage}" in run.comment for stage in stages)
+    diff = run.comment.partition("```diff")[2]
+    assert all(diff.count(f"shop-{stage}") == 1 for stage in stages)
 
 
 async def test_a_diff_names_its_destination_if_others_lack_it(shop: Shop) -> None:

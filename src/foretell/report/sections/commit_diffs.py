@@ -35,6 +35,7 @@ from foretell.report.diffs.diff_groups import DiffGroup, list_brief_tags
 from foretell.report.sections.deletions import is_deleted_or_kept
 from foretell.report.sections.findings import FindingLine
 from foretell.text.diff.hunks import Hunk, Patch, remove_header
+from foretell.text.stages import is_production
 from foretell.text.wording import format_count, join_names
 
 _MAX_INPUT_LINES = 15
@@ -180,9 +181,12 @@ def _name_first_object(
     names = {destinations.name_object(copy) for copy, _ in namesakes}
     if len(names) < 2:
         return name, {name}
+    if len(names) > MAX_NAMESPACES:  # the others follow in "The same in"
+        production = (copy for copy, _ in namesakes if is_production(copy.namespace))
+        name = next(map(destinations.name_object, production), name)
+        return name, {name}
     where = destinations.locate_namespaces((copy.key, rollup) for copy, rollup in namesakes)
-    are_all_named = len(names) <= MAX_NAMESPACES
-    return name_object(change) + where, names if are_all_named else set()
+    return name_object(change) + where, names
 
 
 def _list_namesakes(group: DiffGroup) -> list[tuple[ResourceChange, TargetRollup]]:
