@@ -691,3 +691,12 @@ def test_only_the_deployments_with_something_to_review_are_linked() -> None:
     comment = format_commit_comment(CommitReport("04e7f92" * 4, tuple(plans), risk=Risk.REVIEW))
 
     assert re.findall(r"\[Review (\w+) in Foretell\]", comment) == ["web", "api"]
+
+
+def test_a_stack_that_is_named_after_its_environment_is_named_once() -> None:
+    plans = plan_stack("live", add("x//x.a")), plan_stack("blue", add("x//x.a"), environment="blue")
+
+    comment = format_commit_comment(CommitReport("04e7f92", plans))
+
+    assert comment.startswith("### Foretell: `x.a` is added in live on prod, and on blue\n")
+    assert "blue on blue" not in comment

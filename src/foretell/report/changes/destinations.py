@@ -398,11 +398,21 @@ class Destinations:
             count = self._join(names, 0, noun, names, targets=targets)
             return f" in {count}{self.locate(targets, width=width) if len(statements) == 1 else ''}"
 
-        phrases = (
-            (f" in {join_with_and(names)}" if names else "") + self.locate(group, width=width)
-            for names, group in statements
-        )
+        phrases = []
+        self_named = []
+        for names, group in statements:
+            where = self.locate(group, width=width)
+            if where and self.is_named_after_destination(group):
+                self_named += group
+            else:
+                phrases.append(f" in {join_with_and(names)}{where}" if names else where)
+        phrases.append(self.locate(self_named, width=width))
         return ", and".join(filter(None, phrases))
+
+    def is_named_after_destination(self, targets: Sequence[TargetRollup]) -> bool:
+        """Return whether these are one stack, whose name would repeat in "blue on blue"."""
+        names = {*map(self.name_application, targets), *self.list_names(targets)}
+        return len(names) == 1 and all(map(is_stack, targets))
 
     def _are_alone(self, targets: Sequence[TargetRollup]) -> bool:
         """Return whether these are paths, each the only affected one of its named cluster."""

@@ -405,7 +405,9 @@ def _describe_stacks(objects: Sequence[_Object], destinations: Destinations) -> 
         summary = f"{_summarize(stacks)} in total"
     if others or len(names) > _MAX_NAMED:
         return Clause(f"Terraform: {summary}")
-    return Clause(join_with_and(names), targets=stacks, ending=f": {summary}")
+    is_repeated = destinations.locate(stacks) and destinations.is_named_after_destination(stacks)
+    subject = "Terraform" if is_repeated else join_with_and(names)
+    return Clause(subject, targets=stacks, ending=f": {summary}")
 
 
 def _summarize(stacks: Iterable[TargetRollup]) -> str:
