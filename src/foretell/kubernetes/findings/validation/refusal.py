@@ -11,7 +11,7 @@ from foretell.kubernetes.findings.pods import format_field
 from foretell.kubernetes.findings.validation.errors import QUOTED, FieldProblem
 from foretell.prose import Text, compose
 from foretell.secrets.masking import MASK, Secrets
-from foretell.text.nested import FieldPath, find_differences, get_at, get_field
+from foretell.text.nested import MISSING, FieldPath, find_differences, get_at, get_field
 from foretell.text.wording import shorten
 
 _MAX_DETAIL_LENGTH = 400
@@ -61,9 +61,26 @@ class ObjectRefusal(Frozen):
         if self.is_deletion:  # a fact, so that the override of an update doesn't cover this
             return compose("{} can't be {}: {}", self.resource, "deleted", text)
         subject = compose("{} can't create pods" if problem.is_in_pod else "{}", self.resource)
-        if self.field:
-            return compose("{}: `{}`: {}", subject, self.field, text)
-        return compose("{}: {}", subject, text)
+        if not self.field:
+            return compose("{}: {}", subject, text)
+
+        message = compose("{}: `{}`: {}", subject, self.field, text)
+        if self._is_default_of_old_type(versions):
+            message += compose(
+                ". That field is a default of the live object. To remove it, add `{}: null`, or "
+                "with server-side apply, patch the live object",
+                self.path[-1],
+            )
+        return message
+
+    def _is_default_of_old_type(self, versions: Sequence[ClusterObject]) -> bool:
+        """Return whether no manifest has the refused field, and the `type` beside it changes.
+
+        The server has filled in `rollingUpdate`, and an apply of `type: OnDelete` leaves it there.
+        """
+        is_set = any(get_at(one.value, self.path) not in (MISSING, None) for one in versions)
+        types = {str(get_at(one.value, (*self.path[:-1], "type"))) for one in versions}
+        return len(types) > 1 and not is_set and self.problem.reason != "required value"
 
 
 def _locate_field(manifest: object, field: str) -> FieldPath:
