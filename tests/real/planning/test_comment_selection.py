@@ -402,9 +402,10 @@ WITH_CLAIM |= {TEMPLATE: write_settings(), "chart/templates/claim.yaml": CLAIM}
         (f"{PIPE} --prune -l a=b", f"{PIPE} --prune -l a=b", True),
         (f"{PIPE}\n\t{UPGRADE}", f"{PIPE}\n\t{UPGRADE}", True),
         (UPGRADE, PIPE, True),
+        (PIPE, f"{PIPE} --prune -l a=b", True),
         ("true", "true", True),
     ],
-    ids=["applied", "pruned", "also upgraded", "only in the head", "no command"],
+    ids=["applied", "pruned", "also upgraded", "only in the head", "starts pruning", "no command"],
 )
 async def test_a_claim_that_is_only_applied_loses_its_data_only_if_pruned(
     shop: Shop, old: str, new: str, is_certain: bool

@@ -16,7 +16,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import replace
 from foretell.kubernetes.agent.manifests import DiffConfig, ManifestDiff, Manifests, make_cache_key
-from foretell.kubernetes.deployers.releases import DeployTool, ReleaseObjects
+from foretell.kubernetes.deployers.releases import ReleaseObjects
 from foretell.kubernetes.diff import (
     CompareOptions,
     collect_notes,
@@ -56,11 +56,7 @@ async def compare_target(
     diff = await compare_manifests(tools, base, head, diff_config)
     diagnostics = diff.diagnostics
     if base and head is None and are_all_deleted(diff.result.resources):
-        # Other applications may keep their objects, and so does a plain `kubectl apply`.
-        tools_used = {release.deployer_rules.tool for release in base.releases}
-        is_certain = not base.is_partial and DeployTool.APPLY not in tools_used
-        ending = ": everything is deleted" if is_certain else ""
-        diagnostics = (Diagnostic.note(TARGET_REMOVED_NOTE + ending), *diagnostics)
+        diagnostics = (Diagnostic.note(TARGET_REMOVED_NOTE), *diagnostics)
     if base is None and context.mode is ComparisonMode.REVISIONS:
         diagnostics = (*diagnostics, Diagnostic.note(TARGET_ADDED_NOTE))
     elif base is None:

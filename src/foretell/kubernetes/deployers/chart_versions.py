@@ -76,6 +76,7 @@ class ChartVersion:
         values_files: Likewise, the paths of the release's values files.
         outputs: For the path of each template in `directory`, a digest of its objects.
         assumed_names: The "namespace" and "release name" of the render, if CI may pass others.
+        is_never_pruned: CI only applies the output of `helm template`, which deletes no object.
     """
 
     # Compared:
@@ -111,6 +112,7 @@ class ChartVersion:
     values_files: tuple[str, ...] = field(default=(), repr=False, compare=False)
     outputs: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     assumed_names: Mapping[str, str] = field(default_factory=dict, compare=False)
+    is_never_pruned: bool = field(default=False, compare=False)
 
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether this version needs a kind of cluster data that `other` doesn't."""

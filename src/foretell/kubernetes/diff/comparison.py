@@ -325,5 +325,7 @@ def collect_notes(comparison: Comparison, subject: str) -> list[Diagnostic]:
     if comparison.empty:
         warnings.append(f"{subject} renders no objects on either side")
     if comparison.deletes_everything:
-        warnings.append(f"{subject} no longer renders any objects: everything is deleted")
+        is_certain = not any(change.needs_pruning for change in comparison.changes)
+        ending = ": everything is deleted" if is_certain else ""
+        warnings.append(f"{subject} no longer renders any objects{ending}")
     return [*comparison.notes, *map(Diagnostic.note, warnings)]

@@ -45,12 +45,14 @@ class CiSettings(Frozen):
         own_keys: Those of the commands that fit the release best.
         passes_namespace: It names a namespace other than `default`.
         has_unknown_release: Its release name has a variable.
+        never_prunes: All commands for the chart only apply the output of `helm template`.
     """
 
     keys: tuple[tuple[str, ...], ...] = ()
     own_keys: frozenset[tuple[str, ...]] = frozenset()
     passes_namespace: bool = False
     has_unknown_release: bool = False
+    never_prunes: bool = False
 
 
 class ChartCommands(Frozen):
@@ -101,6 +103,7 @@ def find_ci_settings(chart: ChartCommands, release: Release) -> CiSettings:
         own_keys=frozenset(key for command in own for key in command.list_set_keys()),
         passes_namespace=any(command.namespace not in ("", "default") for command in deploying),
         has_unknown_release=any(UNKNOWN_TEXT in command.release for command in deploying),
+        never_prunes=bool(deploying) and all(command.never_prunes for command in chart.commands),
     )
 
 

@@ -80,6 +80,7 @@ class HelmCommand(Frozen):
         may_be_test: Its job starts a temporary cluster, or its values are named for tests.
         is_in_task_file: It's in a Makefile or the like, so it may only be for local use.
         has_unknown_options: A variable may hold further options.
+        never_prunes: It's `helm template`, whose output kubectl applies without `--prune`.
         directory: Its probable working directory, after the `cd` commands before it.
         file: The workflow, script or Makefile that has it.
     """
@@ -90,6 +91,7 @@ class HelmCommand(Frozen):
     may_be_test: bool = False
     is_in_task_file: bool = False
     has_unknown_options: bool = False
+    never_prunes: bool = False
     directory: str = ""
     file: str = ""
 
@@ -149,7 +151,10 @@ def parse_helm_commands(path: str, text: str, *, substitute: bool = True) -> Ite
             is_saved = pipeline.saves_output or any(map(_saves_output, words))
             is_applied = _applies_manifests(pipeline.commands) or (is_saved and file_applies)
             for arguments in pipeline.commands:
-                if command := _parse_command(arguments, assignments, is_applied=is_applied):
+                command = _parse_command(
+                    arguments, assignments, is_applied=is_applied, may_prune="--prune" in text
+                )
+                if command:
                     yield replace(command, may_be_test=may_be_test, directory=directory)
 
 
@@ -190,13 +195,14 @@ def _applies_manifests(commands: list[list[str]]) -> bool:
 
 
 def _parse_command(
-    words: list[str], assignments: list[str], *, is_applied: bool
+    words: list[str], assignments: list[str], *, is_applied: bool, may_prune: bool
 ) -> HelmCommand | None:
     """Return the helm command in these words, which may start with a wrapper such as `sudo`.
 
     Args:
         assignments: The `--set` options of the whole file, which any variable may hold.
         is_applied: Whether kubectl may apply the command's output.
+        may_prune: Whether kubectl may also delete the objects that the output lacks.
     """
     verb = next((word for word in words if word in ("upgrade", "install", "template")), None)
     before_verb = words[: words.index(verb)] if verb else []
@@ -218,7 +224,13 @@ def _parse_command(
 
     if UNKNOWN_TEXT in others:
         options["--set"] += assignments
-    return HelmCommand(release, chart, dict(options), has_unknown_options=bool(others))
+    return HelmCommand(
+        release,
+        chart,
+        dict(options),
+        has_unknown_options=bool(others),
+        never_prunes=verb == "template" and not may_prune,
+    )
 
 
 def list_path_patterns(text: str) -> set[str]:

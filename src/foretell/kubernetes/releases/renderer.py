@@ -171,6 +171,7 @@ async def _describe(
         values_files=tuple(map(join, (*release.default_values, *values_files))),
         outputs={} if directory is None else _digest_templates(result),
         assumed_names=_find_assumed_names(inputs, ci_settings),
+        is_never_pruned=ci_settings.never_prunes,
     )
 
 

@@ -193,8 +193,9 @@ def _decide_removal_by(claim: Claim, case: ObjectCase, live: KubeObject) -> Pred
     if removal.effect is not Effect.DELETED:
         return removal
 
-    has_unknown_tool = deployer.is_direct and deployer.rules.tool is DeployTool.APPLY
-    needs_pruning = has_unknown_tool or deployer.head_or_base.needs_pruning
+    is_never_pruned = base.chart.is_never_pruned and deployer.head_or_base.chart.is_never_pruned
+    is_only_applied = deployer.rules.tool is DeployTool.APPLY or is_never_pruned
+    needs_pruning = (deployer.is_direct and is_only_applied) or deployer.head_or_base.needs_pruning
     if is_moved:
         # A finding has this text as a fact, so rewording it voids signed overrides.
         reason = f"its old owner {format_title(base.deployer)}".rstrip() + " can delete it first"
