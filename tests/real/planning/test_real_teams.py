@@ -114,6 +114,7 @@ CHART = {
     "chart/templates/web.yaml": write_deployment(),
 }
 NEEDS_VALUE = {"chart/templates/new.yaml": SETTINGS.replace("red", "{{ .Values.region.code }}")}
+NEW_SELECTOR = {"chart/templates/web.yaml": write_deployment().replace('"app"', '"name"')}
 STEPS = {"on": "push", "jobs": {"deploy": {"steps": [{"run": "helm upgrade web ./chart"}]}}}
 WORKFLOW = {".github/workflows/deploy.yml": json.dumps(STEPS)}
 
@@ -150,9 +151,10 @@ async def test_an_object_that_is_refused_with_the_defaults_is_unknown(
         ({}, NEEDS_VALUE | write_inventory({"chart": ["prod"]}), 1),
         (write_inventory(None, freeze()), NEEDS_VALUE, 3),
         ({}, {"chart/templates/new.yaml": "{{ $Undefined }}"}, 1),
-        ({}, {"chart/templates/web.yaml": write_deployment().replace('"app"', '"name"')}, 3),
+        ({}, NEW_SELECTOR, 3),
+        ({}, NEW_SELECTOR | NEEDS_VALUE, 3),
     ],
-    ids=["CI", "new CI", "list", "new list", "rule", "syntax", "immutable"],
+    ids=["CI", "new CI", "list", "new list", "rule", "syntax", "immutable", "both"],
 )
 async def test_deployed_defaults_and_certain_failures_still_block(
     shop: Shop, files: dict[str, str], edits: dict[str, str], code: int

@@ -109,6 +109,12 @@ def _exempt_defaults(done: Done, context: DispatchContext) -> Done:
 
     if all(diagnostic.reason is not Reason.ONLY_DEFAULTS for diagnostic in diagnostics):
         return done
+
+    # A placeholder for the missing value would keep each finding from blocking.
+    findings = (finding for result in results for finding in result.findings)
+    if any(one.severity is Severity.FAILS and _changes_immutable_field(one) for one in findings):
+        diagnostics = list(map(_reduce_placeholder_to_note, diagnostics))
+
     is_render_error = done.failure == describe_new_errors(done.diagnostics)
     return replace(
         done,
@@ -120,6 +126,11 @@ def _exempt_defaults(done: Done, context: DispatchContext) -> Done:
 
 def _blame_defaults(text: Text) -> Diagnostic:
     return Diagnostic.of(Reason.ONLY_DEFAULTS, compose("with only its default values: {}", text))
+
+
+def _reduce_placeholder_to_note(diagnostic: Diagnostic) -> Diagnostic:
+    is_new = diagnostic.reason is Reason.PLACEHOLDER and not diagnostic.is_preexisting
+    return Diagnostic.note(diagnostic.text) if is_new else diagnostic
 
 
 def _changes_immutable_field(finding: Finding) -> bool:
