@@ -94,7 +94,14 @@ async def test_only_helmfile_gets_the_variables(shop: Shop, monkeypatch) -> None
 
 @pytest.mark.parametrize(
     "variables",
-    [{"LD_PRELOAD": "a"}, {"HELMFILE_ENVIRONMENT": "a"}, {"PATH": "."}, {"A=B": ""}, {"env": "A"}],
+    [
+        {"LD_PRELOAD": "a"},
+        {"HELMFILE_ENVIRONMENT": "a"},
+        {"PATH": "."},
+        {"A=B": ""},
+        {"env": "A"},
+        {"HOST": "ref+vault://db#/host"},
+    ],
 )
 async def test_a_variable_of_the_tools_or_a_secret_is_refused(shop: Shop, variables: Any) -> None:
     edits = list_helmfile(environmentVariables=variables)

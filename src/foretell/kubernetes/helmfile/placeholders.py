@@ -135,6 +135,11 @@ def edit_file(path: str, text: str, stated: Collection[str] | None = None) -> st
     return _move_secrets_to_values(text.replace("\r\n", "\n")) if _is_helmfile(text) else text
 
 
+def has_secret_reference(text: str) -> bool:
+    """Return whether a text has a reference that helmfile resolves, such as `ref+vault://db`."""
+    return bool(_REFERENCE.search(text))
+
+
 def describe_edits(path: str, text: str, stated: Collection[str] = ()) -> EditedFile:
     """Return what a plan can't evaluate in a file that helmfile has opened."""
     is_template = _is_template(path, text)

@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from foretell.frozen import Frozen, NoRepr
+from foretell.kubernetes.helmfile.placeholders import has_secret_reference
 
 _VARIABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,200}")
 _TOOL_VARIABLE = re.compile(
@@ -55,5 +56,7 @@ def check_variables(variables: Mapping[str, str]) -> None:
             raise ValueError("expected names of letters, digits and underscores, such as REGION")
         if _TOOL_VARIABLE.fullmatch(name):
             raise ValueError(f"{name} configures helmfile, helm or the loader: remove it")
+        if has_secret_reference(value):
+            raise ValueError(f"{name} refers to a secret: remove it")
         if len(value) > _MAX_VALUE_LENGTH or "\0" in value:
             raise ValueError(f"{name} has over {_MAX_VALUE_LENGTH:,} characters, or a NUL")
