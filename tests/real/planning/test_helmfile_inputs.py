@@ -98,6 +98,7 @@ async def test_only_helmfile_gets_the_variables(shop: Shop, monkeypatch) -> None
         {"LD_PRELOAD": "a"},
         {"HELMFILE_ENVIRONMENT": "a"},
         {"PATH": "."},
+        {"KUBECONFIG": "a"},
         {"A=B": ""},
         {"env": "A"},
         {"HOST": "ref+vault://db#/host"},
