@@ -513,6 +513,36 @@ async def test_a_path_whose_change_a_peer_makes_safe_is_not_blamed(shop: Shop) -
     assert list_blamed(await shop.plan(files, edits)) == {"b": ["empty-selector"]}
 
 
+async def test_a_break_that_no_order_of_the_paths_shows_is_reported(shop: Shop) -> None:
+    def write_paths(app: str, port_name: str) -> dict[str, str]:
+        return {
+            "k8s/b/service.yaml": write_service(app, ports=[{"port": 80, "targetPort": "http"}]),
+            "k8s/c/web.yaml": write_pods(app, ports=[{"name": port_name, "containerPort": 3000}]),
+        }
+
+    run = await shop.plan(
+        SHOP | write_paths("shop", "http"), write_paths("store", "main") | BYSTANDERS
+    )
+
+    assert list_blamed(run) == {"b": ["missing-key-or-port"], "c": ["missing-key-or-port"]}
+
+
+async def test_a_path_that_only_shifts_the_broken_field_is_not_blamed(shop: Shop) -> None:
+    def write_paths(port_name: str, *other_ports: Any) -> dict[str, str]:
+        ports = [*other_ports, {"name": "web", "port": 80, "targetPort": "http"}]
+        return {
+            "k8s/b/service.yaml": write_service("shop", ports=ports),
+            "k8s/c/web.yaml": write_pods(
+                "shop", ports=[{"name": port_name, "containerPort": 3000}]
+            ),
+        }
+
+    edits = write_paths("main", {"name": "direct", "port": 3000})
+    run = await shop.plan(SHOP | write_paths("http"), edits)
+
+    assert list_blamed(run) == {"c": ["missing-key-or-port"]}
+
+
 async def test_an_object_that_a_peer_does_not_prune_is_no_joint_break(shop: Shop) -> None:
     source = {"repoURL": URL, "path": "config"}
     destination = {"name": "in-cluster", "namespace": "default"}

@@ -15,6 +15,10 @@ gets it if its own change has the same problem:
 - Alone, or after the peers whose paths sort before its own. If the paths are deployed in that
   order, one of them is the first to have it. This doesn't count if the break would go away without
   one peer's change, because that peer reports it.
+
+Some breaks show in no order. If both paths above change to `app: store`, and `k8s/web` also renames
+the Service's target port, the Service has no pods in between. So the port never seems to have
+worked. Such a break goes to each path without whose change it would go away.
 """
 
 from collections import defaultdict
@@ -83,6 +87,11 @@ class JointCheck(Frozen):
             if not await self._depends_on_one_peer(key):
                 applications[key] = in_other_orders[key]
 
+        for key in missed.keys() - applications.keys():
+            has_part = await self._depends_on(self._own_path, key)
+            if has_part and not await self._is_found_by_one_path(key):
+                applications[key] = _choose_application(self.own_input, missed[key])
+
         by_application = defaultdict[str, list[Finding]](list)
         for key, finding in missed.items():
             if key in applications:
@@ -112,7 +121,17 @@ class JointCheck(Frozen):
 
     async def _depends_on_one_peer(self, problem: ProblemKey) -> bool:
         for path in sorted(self._paths - {self._own_path}):
-            if problem not in await self._check_as_one(set(), self._paths - {path}):
+            if await self._depends_on(path, problem):
+                return True
+        return False
+
+    async def _depends_on(self, path: str, problem: ProblemKey) -> bool:
+        return problem not in await self._check_as_one(set(), self._paths - {path})
+
+    async def _is_found_by_one_path(self, problem: ProblemKey) -> bool:
+        """Return whether the change of any path has the break after those of all others."""
+        for path in sorted(self._paths):
+            if problem in await self._check_as_one(self._paths - {path}, self._paths):
                 return True
         return False
 
@@ -209,6 +228,14 @@ def _index_applications(review: Review) -> dict[ProblemKey, str]:
         for application, findings in review.findings.items()
         for finding in findings
     }
+
+
+def _choose_application(own_input: ClusterInput, finding: Finding) -> str:
+    """Return the application that changes the broken object, or else the first with a change."""
+    for application in own_input.applications:
+        if any(change.title == finding.object for change in application.changes):
+            return application.name
+    return min(own_input.applications, key=lambda application: not application.changes).name
 
 
 def _mask(
