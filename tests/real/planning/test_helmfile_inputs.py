@@ -202,6 +202,24 @@ async def test_a_new_use_blocks_unless_the_target_branch_gives_the_variable(
     assert (await shop.plan(files, edits)).code == code
 
 
+@pytest.mark.parametrize(("stated", "code"), [({"ZONE": ""}, 0), ({}, 3)])
+async def test_a_new_helmfile_may_use_the_variables_of_the_target_branch_s_pattern(
+    shop: Shop, stated: dict[str, str], code: int
+) -> None:
+    def list_all(variables: dict[str, str]) -> dict[str, str]:
+        entry = {"environments": ["prod"], "environmentVariables": variables}
+        rule = {"name": "any", "rego": 'package any\ndeny contains "never" if false'}
+        policy = {"name": "any", "rules": [{"planValidationOpa": rule}]}
+        return write_inventory({"*/helmfile.yaml.gotmpl": entry}, policy)
+
+    other = {"other/helmfile.yaml.gotmpl": "releases: [{name: a, chart: ../deploy/chart}]"}
+    new = write_helmfile("a", '{{ if env "ZONE" }}a: b{{ end }}')
+
+    run = await shop.plan(CHART | other | list_all(stated), new | list_all({"ZONE": ""}))
+
+    assert run.code == code
+
+
 @pytest.mark.parametrize("has_rule", [False, True])
 @pytest.mark.parametrize(
     "helmfile",

@@ -149,6 +149,7 @@ class InvocationBuilder:
             assumption=inputs.assumptions.get(pair.target.resource.identifier),
             record_diagnostics=record_diagnostics,
             hints=RoundHints(
+                has_trusted_inventory=inputs.authority == "trusted",
                 amendments=inputs.amendments.get(pair.target.key, ()),
                 listed_as=member.listed_as if member else None,
                 cluster_peers=member.peers if member else (),

@@ -92,8 +92,10 @@ class HelmfileAgent(DirectoryAgent):
         if known is None and states_variables and computed.base and computed.head:
             features = computed.base.features | computed.head.features
             computed = replace(computed, head=replace(computed.head, features=features))
+        # A new helmfile can have an entry on the target branch too, through a pattern.
+        is_vouched = sides.base or sides.dispatch.hints.has_trusted_inventory
         release_sets, notes = _reconcile(
-            computed, (sides.base and known) or (), is_strict=is_strict
+            computed, (is_vouched and known) or (), is_strict=is_strict
         )
 
         kube_contexts = {

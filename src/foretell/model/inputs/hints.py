@@ -47,6 +47,7 @@ class RoundHints:
 
     Attributes:
         is_base_config: Only the base's inventory defines the invocation. It's never applied.
+        has_trusted_inventory: No pull request has edited the inventory that defines it.
         amendments: Replacements that the engine applies to the agent's findings.
         listed_as: The target as its peers see it, if it has any.
         cluster_peers: The paths whose objects the checks look up too.
@@ -57,6 +58,7 @@ class RoundHints:
     """
 
     is_base_config: bool = False
+    has_trusted_inventory: bool = False
     amendments: tuple[Amendment, ...] = ()
     listed_as: ListedPath | None = None
     cluster_peers: tuple[ListedPath, ...] = ()
