@@ -141,8 +141,9 @@ class AppList:
             for file in set(target.input_files) - tree.files:
                 problems["missing", target.path, target.release, file] = (
                     f"{subject} has the values file `{file}`, which doesn't "
-                    "exist: correct or remove it. A path starts in the chart's directory, or with "
-                    f"`/` at the top of the repository{_name_closest_path(file, tree)}"
+                    "exist: correct or remove it. A path starts in the directory of the chart or "
+                    "helmfile, or with `/` at the top of the repository"
+                    f"{_name_closest_path(file, tree)}"
                 )
         return problems | _find_duplicate_releases(targets)
 

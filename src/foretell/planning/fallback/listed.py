@@ -125,7 +125,7 @@ def _is_resolved_by_entry(rollup: TargetRollup, listed_files: Set[str]) -> bool:
 
 
 def _find_files_of_other_branches(draft: DraftReport) -> set[str]:
-    """Return the files of each listed root that deploys itself from another branch or tag.
+    """Return the files of each listed root that deploys itself from another branch.
 
     The entry states where they're deployed, but only a render of that deployer shows when.
     """
