@@ -23,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from foretell.errors import Forbidden, ForetellError, InvalidRequest, RateLimited, Unavailable
+from foretell.errors import Forbidden, ForetellError, RateLimited, Unavailable
 from foretell.forges.github.workflow_commands import format_annotation_commands, format_output_value
 from foretell.forges.pipeline import (
     AttachRecord,
@@ -122,10 +122,9 @@ class Publisher(Frozen):
         secrets += filter(None, map(os.environ.get, FORGE_TOKEN_VARIABLES))
         if key := self.terraform.plan_key:
             secrets.append(key.get_secret_value())
-        text = str(error)
-        if isinstance(error, InvalidRequest) and error.problems:  # a report has one line for it
-            text = f"{error.message}: {'; '.join(map(str, error.problems))}"
-        message = mask_credentials(Secrets(values=secrets).mask_text(text))
+        masked = mask_credentials(Secrets(values=secrets).mask_text(str(error)))
+        # An error has an indented line for each problem, but its alert is one line.
+        message = masked.replace("\n  ", ": ", 1).replace("\n  ", "; ")
         report = make_failed_report(self.client.job, message)
         await self._write(report, self._list_required_fixes(report), passed=False)
 

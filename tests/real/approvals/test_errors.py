@@ -33,7 +33,7 @@ def test_an_invalid_inventory_replaces_the_comment_of_an_older_commit(
 ) -> None:
     comment = team.github.plan_again(1, TYPO, code=1)
 
-    assert "foretell.yaml:1: discovry: unknown key" in comment
+    assert "problems: foretell.yaml:1: discovry: unknown key" in comment
     assert not any(text in comment for text in ("network", "foretell-record", "<b>", "@kim"))
     assert has_failed(team)
 
