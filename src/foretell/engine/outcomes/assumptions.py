@@ -41,7 +41,7 @@ from foretell.prose import Text, compose
 from foretell.reasons import Reason
 
 _NOT_RENDERED = KindResult(Kind("manifest"), current="", proposed="", has_changes=None)
-_IMMUTABLE = re.compile(r"immutable|may not change|cannot change|updates to .* are forbidden")
+_IMMUTABLE = re.compile(r"immutable|may not change|cannot change|updates to .{0,400} are forbidden")
 """Matches the API server's words for a field that the built-in check doesn't know."""
 _UNREFERENCED = (AssumptionKind.NO_DEPLOYER, AssumptionKind.UNREFERENCED_RELEASE)
 

@@ -103,8 +103,8 @@ _EMPTY_VALUES_PATH = b'failed to render values files ""'
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 """Matches the mistakes in a template that don't depend on the value of a variable."""
 _MISSING_STATE_VALUE = re.compile(
-    r"Values\b[^<>]*+>: (?:map has no entry for key|nil pointer evaluating)|no value exist for key"
-    r"|environment values field"  # in a release's `condition`
+    r"Values\b[^<>]{0,200}+>: (?:map has no entry for key|nil pointer evaluating)"
+    r"|no value exist for key|environment values field"  # in a release's `condition`
 )
 _MISSING_VARIABLE = re.compile(r"required env var")
 _STATE_VALUE_ADVICE = (
