@@ -174,7 +174,8 @@ async def test_a_checkout_of_the_base_branch_is_an_error(github, branches, capsy
     branches.git("checkout", "main")
     assert await run_plan("-d", "web") == 1
     assert "neither the head of the pull request" in capsys.readouterr().err
-    assert github.writes() == []
+    (comment,) = github.comments.values()
+    assert "neither the head of the pull request" in comment.body
 
 
 async def test_a_shallow_clone_is_explained(github, branches, monkeypatch, capsys) -> None:
