@@ -72,6 +72,14 @@ async def test_the_footer_does_not_clear_the_place_that_a_changed_namespace_name
     assert f"<sub>Nothing changes on {cleared} · " in run.comment
 
 
+async def test_the_footer_does_not_clear_the_place_of_a_new_namespace(shop: Shop) -> None:
+    files = CLUSTERS | write_inventory(PATHS | {"hub": ["hub"]}) | {"hub/a.yaml": write_settings()}
+
+    run = await shop.plan(files, {"hub/b.yaml": write_manifest("v1", "Namespace", "shop-prod")})
+
+    assert "<sub>Nothing changes on dev · " in run.comment
+
+
 def write_generators(level: str = "info", password: str = "one") -> str:
     return json.dumps(
         {

@@ -1,6 +1,7 @@
 """Write the last line of a report: "Nothing changes on staging · 04e7f92 compared with 5d77023"."""
 
 from foretell.model.finding import NO_SCHEMA
+from foretell.model.results.change import ResourceChange
 from foretell.model.status.changed_file import Coverage
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.rollup import TargetRollup
@@ -70,7 +71,7 @@ def _list_unchanged(report: CommitReport, destinations: Destinations) -> list[Ta
     foreign_namespaces = {
         namespace
         for rollup in others
-        for namespace in {change.namespace for change in rollup.resources}
+        for namespace in set(map(_get_namespace, rollup.resources))
         if not _is_named_after(namespace, rollup, destinations)
     }
     return [
@@ -80,6 +81,10 @@ def _list_unchanged(report: CommitReport, destinations: Destinations) -> list[Ta
         and (rollup.target.environment_name, is_stack(rollup)) not in environments
         and not any(_is_named_after(name, rollup, destinations) for name in foreign_namespaces)
     ]
+
+
+def _get_namespace(change: ResourceChange) -> str:
+    return change.name if change.kind == "Namespace" else change.namespace
 
 
 def _is_named_after(namespace: str, rollup: TargetRollup, destinations: Destinations) -> bool:
