@@ -93,8 +93,10 @@ async def test_unused_defaults_add_no_error_or_unknown(
     assert [target["environmentName"] for target in shown] == ["staging"]
 
 
-async def test_breaking_defaults_that_rendered_is_an_error(shop: Shop) -> None:
-    result = await shop.plan(CHART, {TEMPLATE: CHART[TEMPLATE] + "# {{ .Values.db.host }}"})
+async def test_breaking_defaults_that_ci_installs_is_an_error(shop: Shop) -> None:
+    workflow = "jobs: {deploy: {steps: [{run: helm upgrade web ./chart}]}}"
+    files = CHART | {".github/workflows/deploy.yml": workflow}
+    result = await shop.plan(files, {TEMPLATE: CHART[TEMPLATE] + "# {{ .Values.db.host }}"})
 
     (errored,) = (target for target in result.targets if target["status"] == "errored")
     assert (result.code, errored["resourceName"]) == (1, "web")

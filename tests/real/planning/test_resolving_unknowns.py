@@ -290,7 +290,11 @@ RISKS: dict[str, tuple[Files, Files, str]] = {
         "review",
     ),
     "a comment": (OPTIONAL, {TEMPLATE: "{{/* a */}}\n# b\n" + OPTIONAL[TEMPLATE]}, "review"),
-    "a new nil pointer": (CHART, {TEMPLATE: NIL}, "blocked"),
+    "a new nil pointer": (
+        CHART | {"foretell.yaml": "discovery: {apps: {paths: {chart: [prod]}}}"},
+        {TEMPLATE: NIL},
+        "blocked",
+    ),
     "a recording": (CHART, {"spec/cassettes/a/expected_values.yml": "a: b"}, "review"),
     "Markdown": (flux(), {"apps/web/prod/README.md": ""}, "none"),
     "a changed URL": (argo(repoURL=OLD_URL), argo(), "unknown"),
