@@ -463,3 +463,11 @@ async def test_a_deleted_overlay_with_a_leftover_patch_still_shows_its_loss(shop
     run = await shop.plan(CLUSTERS | files, dict.fromkeys(DEAD))
 
     assert "**Loses data**" in run.comment
+
+
+async def test_the_headline_of_an_error_has_all_its_destinations(shop: Shop) -> None:
+    files = OVERLAYS | write_inventory({"zones/bus": ["dev"], "zones/tram": ["prod"]})
+
+    run = await shop.plan(files, {"base/settings.yaml": None})
+
+    assert get_headline(run) == "The change can't be rendered on dev and prod"

@@ -267,7 +267,9 @@ def _locate(
         line = line._replace(items=tuple(phrase.strip() for phrase in phrases if phrase))
         place = "" if others else f" for {format_count(len(dict(pairs)), 'object')}"
 
-    names, group = statements[0] if statements else destinations.group_applications(others)[0]
+    (names, group), *later = statements or destinations.group_applications(others)
+    if later and line.fails_check:  # the first name would hide the other failing destinations
+        names, group = [], targets
     kinds = (diagnostic.about.kind for diagnostic, _, _ in occurrences if diagnostic.about)
     subject = name_or_count(names, kinds) if statements or len(names) == 1 else ""
     claim = _make_claim(occurrences[0].diagnostic, subject)
