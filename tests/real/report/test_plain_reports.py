@@ -160,3 +160,25 @@ async def test_the_advice_on_the_key_is_in_the_jobs_log(shop: Shop) -> None:
     assert run.risk == "blocked"
     assert "PLAN_KEY" not in run.comment
     assert "PLAN_KEY" in run.log
+
+
+@pytest.mark.parametrize(("key", "is_unseen"), [("unused", True), ("color", False)])
+async def test_an_edit_is_traced_beside_a_source_that_is_not_downloaded(
+    shop: Shop, key: str, is_unseen: bool
+) -> None:
+    sources = [
+        {"repoURL": "https://charts.invalid", "chart": "db", "targetRevision": "1.0.0"},
+        {"repoURL": URL, "path": "tram"},
+    ]
+    files = write_inventory({"argo": ["prod"]}) | {
+        "argo/tram.yaml": application("tram", sources=sources),
+        "tram/Chart.yaml": CHART.format("1.0.0"),
+        "tram/templates/a.yaml": config_map("a", color="'{{ .Values.color }}'"),
+        "tram/values.yaml": "color: red\nunused: red\n",
+    }
+    values = files["tram/values.yaml"].replace(f"{key}: red", f"{key}: blue")
+
+    run = await plan(shop, files, {"tram/values.yaml": values})
+
+    assert (run.document["headline"] == "No rendered changes") == is_unseen
+    assert ("No visible effect" in run.comment) == is_unseen

@@ -51,8 +51,11 @@ class EditTracer(Frozen):
 
         traced = []
         for pair in pairs.pairs:
-            if not pair.is_affected or any(one.lacks_objects or one.replaced_by for one in pair):
+            if not pair.is_affected or any(one.replaced_by for one in pair):
                 traced.append(pair)
+                continue
+            if any(one.lacks_objects for one in pair):
+                traced.append(await self._trace_rendered_sources(pair))
                 continue
 
             paths = pair.changed_files
@@ -72,6 +75,16 @@ class EditTracer(Frozen):
                     effects = replace(effects, unseen=effects.unseen | edited)
             traced.append(replace(pair, effects=effects))
         return replace(pairs, pairs=traced)
+
+    async def _trace_rendered_sources(self, pair: SourcePair) -> SourcePair:
+        """Trace an incomplete Application, if one of its sources is a chart that did render."""
+        old, new = ({chart.directory for chart in side} - {None} for side in pair.charts)
+        is_one_source = (one.source_index is not None for one in pair.problems if one.lacks_objects)
+        if not (old and old == new and all(is_one_source)):
+            return pair
+
+        effects = await self._trace_charts(pair, await self._classify(pair, pair.changed_files))
+        return replace(pair, effects=replace(effects, changes_only_charts=False))
 
     async def _trace_charts(self, pair: SourcePair, files: Mapping[str, ChartFile]) -> FileEffects:
         """Return the effects of the changed files of a source's charts and values."""
