@@ -25,18 +25,19 @@ FILES = {
 }
 
 
-def check(root: Path, before: str, after: str, *, has_effect: bool = True) -> list[str]:
+def check(root: Path, before: str | None, after: str, *, has_effect: bool = True) -> list[str]:
     for name, text in FILES.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
     chart, sides = Chart("shop", root, root, read_chart(root)), []
-    for text in (before, after):
+    for text in (before or "", after):
         (root / "prod.yaml").write_text(text)
         files = [read_values_file(chart, "prod.yaml")]
         inputs = make_helm_inputs(CONFIG.read({"chart": "."}), chart, "shop", files)
         sides.append([ReleaseObjects(HELM, charts=(describe_chart(inputs),))])
     objects = [make("v1/ConfigMap", "shop")] if has_effect else []
-    application = compare_application([], objects, old_releases=sides[0], new_releases=sides[1])
+    old = [] if before is None else sides[0]
+    application = compare_application([], objects, old_releases=old, new_releases=sides[1])
     assert application.changes_deployers or not run_checks(ClusterInput([application]))
     return [finding.message for finding in run_checks(ClusterInput([application])).get("", ())]
 
@@ -60,6 +61,11 @@ def test_new_value(tmp_path: Path, values: str, expected: str) -> None:
     message = f"The chart shop doesn't read the new value {expected}"
     assert check(tmp_path, "", values) == ([message] if expected else [])
     assert not check(tmp_path, values, values)
+
+
+def test_a_value_is_not_called_new_without_an_old_release(tmp_path: Path) -> None:
+    (message,) = check(tmp_path, None, "replicas: 2")
+    assert message.startswith("The chart shop doesn't read the value `replicas`")
 
 
 def test_a_render_without_change_settles_a_diagnostic(tmp_path: Path) -> None:

@@ -100,8 +100,10 @@ def check_unread_values(cluster: Transition) -> Iterator[RawFinding]:
                 hint = compose(" (did you mean `{}`?)", value.meant) if value.meant else ""
                 names.append(compose("`{}`{}", value.path, hint))
         if names:
+            # A release without an old version may only have moved, or failed to render.
+            value_noun = compose("the new value" if pair.old else "the value")
             message = compose(
-                "The chart {} doesn't read the new value {}", pair.new.name, join_facts(names)
+                "The chart {} doesn't read {} {}", pair.new.name, value_noun, join_facts(names)
             )
             yield pair.report(Check.UNKNOWN_VALUES, message)
 
