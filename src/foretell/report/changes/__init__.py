@@ -2,6 +2,7 @@
 
     change_groups.py    `group_by_changes` groups the targets that have equal changes
     digests.py          identifies a change or a group across plans
+    followers.py        separates an edit from the renames and checksums that follow it
     sentences.py        `list_facts` describes the change of one object
     destinations.py     `Destinations` names where it happens
     updates.py          finds new versions of images and charts

@@ -2,5 +2,6 @@
 
 Start reading at `fields.py` for values. It pairs the elements of lists with `align.py`. For texts,
 start at `unified.py`, which formats the equal and changed lines that `matching.py` finds.
-`hunks.py` takes a formatted diff apart again, for reports.
+`indentation.py` finds the path of a hunk without context. `hunks.py` takes a formatted diff
+apart again, for reports.
 """
