@@ -700,3 +700,12 @@ def test_a_stack_that_is_named_after_its_environment_is_named_once() -> None:
 
     assert comment.startswith("### Foretell: `x.a` is added in live on prod, and on blue\n")
     assert "blue on blue" not in comment
+
+
+def test_the_unknown_of_a_fallback_does_not_lead() -> None:
+    (invocation,) = diagnostic_chart().invocations
+    diagnostics = (*invocation.evidence.diagnostics, Diagnostic(Reason.RENDERED_STANDALONE, "so"))
+    fallback = replace(invocation, evidence=Evidence(diagnostics=diagnostics))
+    real = make_target("prod", "prod", invocation)
+
+    assert write_first_line(make_target("dev", "dev", fallback), real).endswith(" on prod")

@@ -63,7 +63,7 @@ def list_diagnostic_lines(
         fallback_causes[occurrence.rollup.target.id] |= {_identify_cause(occurrence)}
 
     by_cause = defaultdict[Hashable, list[_Occurrence]](list)
-    for occurrence in all_occurrences:
+    for occurrence in sorted(all_occurrences, key=_qualifies_fallback):  # fallbacks don't lead
         rollup = occurrence.rollup
         if not _qualifies_fallback(occurrence):
             by_cause[_identify_cause(occurrence)].append(occurrence)
