@@ -106,6 +106,11 @@ class Finding(Message):
         """Whether it's only a note about the setup, which the comment leaves out."""
         return self.is_preexisting and self.severity is Severity.NOTE
 
+    @property
+    def is_restart_note(self) -> bool:
+        """Whether it only says that a workload restarts, which gets no alert."""
+        return self.check == Check.RESTART and self.severity is Severity.NOTE
+
     def append(self, addition: Text) -> "Finding":
         """Return the finding with a longer text."""
         text = self.text + addition

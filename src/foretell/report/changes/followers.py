@@ -19,7 +19,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.model.finding import Check, Severity
+from foretell.model.finding import Check
 from foretell.model.results.change import Action, Effect, ResourceChange
 from foretell.model.results.change_summary import assess_change
 from foretell.model.results.version_fields import is_checksum
@@ -117,8 +117,7 @@ def _find_conspicuous_objects(rollup: TargetRollup) -> set[ObjectKey | None]:
 
     keys: set[ObjectKey | None] = {one.key for one in rollup.resources if one.immutable_fields}
     for finding in rollup.findings:
-        is_restart = finding.check == Check.RESTART and finding.severity is Severity.NOTE
-        if not (is_restart or finding.is_standing):
+        if not (finding.is_restart_note or finding.is_standing):
             keys.add(finding.about)
     return keys
 

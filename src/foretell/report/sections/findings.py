@@ -171,8 +171,7 @@ def _list_alerting_findings(rollup: TargetRollup) -> Iterator[Finding]:
     for finding in rollup.findings:
         is_downtime_note = finding.check == Check.DOWNTIME and finding.severity is Severity.NOTE
         is_repeated = is_downtime_note and finding.object in stopped  # by `deletions.py`
-        is_restart = finding.check == Check.RESTART and finding.severity is Severity.NOTE
-        if not (is_repeated or is_restart or finding.is_standing):
+        if not (is_repeated or finding.is_restart_note or finding.is_standing):
             yield finding
 
 
