@@ -94,9 +94,8 @@ class HelmfileAgent(DirectoryAgent):
             computed = replace(computed, head=replace(computed.head, features=features))
         # A new helmfile can have an entry on the target branch too, through a pattern.
         is_vouched = sides.base or sides.dispatch.hints.has_trusted_inventory
-        release_sets, notes = _reconcile(
-            computed, (is_vouched and known) or (), is_strict=is_strict
-        )
+        vouched = known if known and is_vouched else ()
+        release_sets, notes = _reconcile(computed, vouched, is_strict=is_strict)
 
         kube_contexts = {
             release.kube_context for release_set in release_sets for release in release_set.releases

@@ -36,7 +36,7 @@ _IS_REFUSED = " can't be updated in place"
 
 
 class _Fate(NamedTuple):
-    """An alert without its objects. `predicate` follows their names."""
+    """An alert without its objects. `condition` precedes their names, and `predicate` follows."""
 
     severity: Severity
     label: str
@@ -93,6 +93,7 @@ def _list_fates(rollup: TargetRollup) -> Iterator[tuple[ResourceChange, _Fate]]:
 
     for change in changes:
         note = ", ".join(filter(None, (change.reason, *change.notes)))
+        is_renamed_by_hash = change.key_without_hash != change.key  # shown as one modified object
         if change in refused:
             fields = join_with_and(list(map(format_code, change.immutable_fields)))
             text = f"{_IS_REFUSED}, because of {fields}"
@@ -100,7 +101,7 @@ def _list_fates(rollup: TargetRollup) -> Iterator[tuple[ResourceChange, _Fate]]:
         elif scales_to_zero(change):
             predicate = Verb(" is scaled to 0", " are scaled to 0")
             yield change, _Fate(Severity.BREAKS, "Downtime", predicate)
-        elif change.effect is Effect.KEPT and change.key_without_hash == change.key:
+        elif change.effect is Effect.KEPT and not is_renamed_by_hash:
             predicate = Verb(" stays, but is no longer managed", " stay, but are no longer managed")
             yield change, _Fate(Severity.NOTE, "Note", predicate, note)
         elif is_destructive(change) and change.title not in lost:

@@ -353,8 +353,8 @@ def _describe_application(objects: Sequence[_Object], destinations: Destinations
     claim = _state_presence(subject, verb, _claim("", lead, destinations), is_plural=bool(lead[1:]))
 
     def belongs_to_lead(obj: _Object) -> bool:
-        is_added_beside = obj.verb is verb is _IS_ADDED and obj.scopes <= lead[0].scopes
-        if is_added_beside and not obj.is_major:  # such as its Namespace
+        are_both_added = verb is _IS_ADDED and obj.verb is _IS_ADDED
+        if are_both_added and obj.scopes <= lead[0].scopes and not obj.is_major:  # its Namespace
             return True
         return all(change.deployer_key in keys for change in obj.changes)
 
