@@ -440,6 +440,18 @@ async def test_a_removed_chart_is_not_said_to_delete_everything(shop: Shop, comm
     assert ("if your deployment prunes" in run.comment) == (command == PIPE)
 
 
+@pytest.mark.parametrize("command", [PIPE, UPGRADE])
+async def test_an_emptied_chart_deletes_everything_unless_it_is_only_applied(
+    shop: Shop, command: str
+) -> None:
+    edits = {TEMPLATE: "", "chart/templates/claim.yaml": None}
+
+    run = await shop.plan(WITH_CLAIM | {"Makefile": f"deploy:\n\t{command}\n"}, edits)
+
+    assert "no longer renders any objects" in run.text
+    assert ("everything is deleted" in run.text) == (command == UPGRADE)
+
+
 @pytest.mark.parametrize("is_new", [True, False], ids=["new", "old"])
 async def test_a_nested_error_keeps_its_cause_and_line(shop: Shop, is_new: bool) -> None:
     calls = (

@@ -526,6 +526,43 @@ def test_the_headline_of_several_stacks_has_their_destructions() -> None:
     )
 
 
+def test_a_stack_that_is_named_after_its_destination_is_named_once() -> None:
+    blue = plan_stack("blue", add("x//a"), add("x//b"), recreate("y//c"), environment="blue")
+    green = plan_stack("green", environment="green")
+
+    layout = ReportLayout(CommitReport("1", (blue, green), lists_files=True))
+
+    assert layout.headline.text == "Terraform on blue: 2 to add, 1 to replace"
+
+
+@pytest.mark.parametrize(
+    ("change", "predicate"), [("removed", "is destroyed with its data"), ("", "loses its data")]
+)
+def test_the_headline_tells_a_requested_destruction_from_a_loss(
+    change: str, predicate: str
+) -> None:
+    plan = plan_samples.plan(plan_samples.change("aws_db_instance.orders", "delete", {"id": "1"}))
+    planned = make_plan_result(plan).result
+    result = replace(make_result("plan", *planned.resources), findings=planned.findings)
+    invocation = make_invocation(result, agent=CLOUD)
+    target = replace(make_target("prod", "shop", invocation), change=change)
+
+    layout = ReportLayout(commit(Risk.REVIEW, target))
+
+    assert predicate in layout.headline.text
+
+
+def test_the_headline_of_a_fallback_states_both_conditions_of_a_deletion() -> None:
+    deletion = replace(make_deletion("Deployment/shop/web"), needs_pruning=True)
+    target = deploy(f"{ASSUMED}/apps/web", deletion)
+    evidence = Evidence(diagnostics=(Diagnostic(Reason.RENDERED_STANDALONE, "on its own"),))
+    target = replace(target, invocations=(replace(target.invocations[0], evidence=evidence),))
+
+    layout = ReportLayout(commit(Risk.REVIEW, target))
+
+    assert layout.headline.text.endswith("(if deployed, and if your deployment prunes)")
+
+
 def test_long_diffs_are_cut_early_only_if_nobody_approves_them_and_the_rest_is_linked() -> None:
     text = "".join(f"key{number}: some value\n" for number in range(250))
     changes = [make_change(Action.ADD, f"ConfigMap/shop/{name}", "", text) for name in "abcdefghij"]
