@@ -195,6 +195,20 @@ async def test_a_checksum_follows_only_from_a_changed_object_that_is_used(
     assert ("+        checksum/0: " in run.comment) != is_folded
 
 
+async def test_the_checksums_of_many_changed_objects_are_folded(shop: Shop) -> None:
+    names = [f"settings-{index}" for index in range(5)]
+    sources = [{"configMapRef": {"name": name}} for name in names]
+
+    def write_objects(checksums: str, color: str) -> dict[str, str]:
+        files = {f"dev/{name}.yaml": write_settings(name, "", color) for name in names}
+        return files | {"dev/web.yaml": write_with_checksums(checksums, envFrom=sources)}
+
+    run = await shop.plan(LISTED | write_objects("12345", "red"), write_objects("abcde", "blue"))
+
+    assert get_headline(run) == "5 ConfigMaps change `color` on dev"
+    assert FOLDED in run.comment
+
+
 def list_alerts(run: Run) -> list[str]:
     return [line for line in run.comment.splitlines() if line.startswith("> - ")]
 

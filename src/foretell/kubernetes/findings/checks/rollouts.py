@@ -59,10 +59,10 @@ def check_restarts(cluster: Transition) -> Iterator[RawFinding]:
             continue
 
         message = compose("{} restarts", workload)
-        # Reports read these facts, to tell whether a new checksum follows from a shown change.
+        # Reports need all these facts, to tell whether each checksum follows from a shown change.
         used = dict.fromkeys(link.target for link in list_config_links(workload))
         if configs := [changed[address] for address in used if address in changed]:
-            message += compose(" with the changed {}", join_facts(configs))
+            message += compose(" with the changed {}", join_facts(configs, limit=len(configs)))
         yield workload.report(Severity.NOTE, Check.RESTART, _TEMPLATE, message)
         if restart is _Restart.WITH_DOWNTIME:
             message = compose("{} is down while it restarts, because {}", workload, reason)
