@@ -209,6 +209,13 @@ async def test_the_checksums_of_many_changed_objects_are_folded(shop: Shop) -> N
     assert FOLDED in run.comment
 
 
+async def test_a_headline_does_not_misquote_a_value_with_a_backtick(shop: Shop) -> None:
+    run = await shop.plan(LISTED, {"dev/settings.yaml": write_settings(color="Host(`a`)")})
+
+    assert get_headline(run) == "ConfigMap `settings` changes on dev"
+    assert "+  color: Host(`a`)" in run.comment
+
+
 def list_alerts(run: Run) -> list[str]:
     return [line for line in run.comment.splitlines() if line.startswith("> - ")]
 

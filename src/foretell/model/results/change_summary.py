@@ -172,8 +172,11 @@ def shorten_path(steps: Sequence[PathStep]) -> str:
 def shorten_value(value: object) -> str | None:
     """Format a value for a summary.
 
-    Returns None if the value can't be shown: it's a placeholder, isn't one line, or is too long.
+    Returns None if the value can't be shown: it's a placeholder, isn't one line, is too long, or
+    has a backtick, which would end a code span.
     """
     text = (value.strip(" ") or '""') if isinstance(value, str) else json.dumps(value)
-    is_readable = len(text) <= _MAX_VALUE_LENGTH and text.isprintable() and "\\" not in text
-    return text if is_readable and not text.startswith(_PLACEHOLDER_PREFIXES) else None
+    is_readable = len(text) <= _MAX_VALUE_LENGTH and text.isprintable()
+    if not is_readable or "\\" in text or "`" in text:
+        return None
+    return None if text.startswith(_PLACEHOLDER_PREFIXES) else text
