@@ -79,8 +79,8 @@ class EditTracer(Frozen):
     async def _trace_rendered_sources(self, pair: SourcePair) -> SourcePair:
         """Trace an incomplete Application, if one of its sources is a chart that did render."""
         old, new = ({chart.directory for chart in side} - {None} for side in pair.charts)
-        gaps = [problem for problem in pair.problems if problem.lacks_objects]
-        if not old or old != new or any(gap.source_index is None for gap in gaps):
+        problems = [problem for problem in pair.problems if problem.lacks_objects]
+        if not old or old != new or any(problem.source_index is None for problem in problems):
             return pair
 
         effects = await self._trace_charts(pair, await self._classify(pair, pair.changed_files))
