@@ -354,7 +354,8 @@ def _describe_application(objects: Sequence[_Object], destinations: Destinations
 
     def belongs_to_lead(obj: _Object) -> bool:
         are_both_added = verb is _IS_ADDED and obj.verb is _IS_ADDED
-        if are_both_added and obj.scopes <= lead[0].scopes and not obj.is_major:  # its Namespace
+        # A new application often comes with minor objects, such as its Namespace.
+        if are_both_added and obj.scopes <= lead[0].scopes and not obj.is_major:
             return True
         return all(change.deployer_key in keys for change in obj.changes)
 
