@@ -173,7 +173,7 @@ def shorten_value(value: object) -> str | None:
     """Format a value for a summary.
 
     Returns None if the value can't be shown: it's a placeholder, isn't one line, is too long, or
-    has a backtick, which would end a code span.
+    has a backslash or a backtick. A backtick would end a code span.
     """
     text = (value.strip(" ") or '""') if isinstance(value, str) else json.dumps(value)
     is_readable = len(text) <= _MAX_VALUE_LENGTH and text.isprintable()
