@@ -2,8 +2,7 @@
 
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG
 from foretell.frozen import replace
-from foretell.inventory.identity import make_workspace_id
-from foretell.model.plan import DeploymentId, WorkspaceId
+from foretell.model.plan import DeploymentId
 from foretell.system.ids import new_id
 from tests.support.server.live_server import LiveServer
 
@@ -17,9 +16,10 @@ _RECORDS = (
 
 async def add_rollouts(server: LiveServer) -> None:
     """Add copies of the storefront: one partly rolled out, and one with missing records."""
-    workspace_id = WorkspaceId(make_workspace_id("demo"))
     async with server.backend.store.begin() as tx:
-        storefront = await tx.find_deployment(workspace_id, "storefront")
+        workspace = await tx.find_workspace("demo")
+        assert workspace
+        storefront = await tx.find_deployment(workspace.id, "storefront")
         assert storefront
         copies = [
             replace(
@@ -32,7 +32,7 @@ async def add_rollouts(server: LiveServer) -> None:
             )
             for slug, selector in _RESOURCE_SELECTORS.items()
         ]
-        await tx.put_items(workspace_id, copies)
+        await tx.put_items(workspace.id, copies)
 
     for slug, tag, selector in _RECORDS:
         path = f"/v1/workspaces/demo/deployments/{slug}/current"

@@ -62,6 +62,11 @@ def index_items(inventory: Inventory, kind: InventoryKind) -> dict[str, Inventor
     return {item.ref: item for item in items_by_kind[kind]}
 
 
+def list_items(inventory: Inventory) -> list[InventoryItem]:
+    """Return the items of all kinds."""
+    return [item for kind in InventoryKind for item in index_items(inventory, kind).values()]
+
+
 def _find_changes(
     kind: InventoryKind, old: Mapping[str, InventoryItem], new: Mapping[str, InventoryItem]
 ) -> Iterator[ItemChange]:

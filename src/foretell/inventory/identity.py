@@ -1,4 +1,7 @@
-"""Ids of inventory items. They are derived from names, so the same file gives the same ids."""
+"""Ids of parsed inventory items. They are derived from names, so a file always gives the same ids.
+
+A server stores its workspaces and items under random ids, because they can be renamed.
+"""
 
 from uuid import UUID, uuid5
 

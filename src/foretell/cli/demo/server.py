@@ -12,20 +12,24 @@ from typing import TYPE_CHECKING
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
 from foretell.cli.demo.tools import find_demo_helm
 from foretell.cli.shared.options import get_command_name
+from foretell.errors import Conflict
 from foretell.frozen import Frozen, NoRepr
-from foretell.inventory.changes import index_items
-from foretell.inventory.identity import make_workspace_id
-from foretell.inventory.load import LoadedInventory, load_inventory
+from foretell.inventory.changes import list_items
+from foretell.inventory.load import load_inventory
 from foretell.inventory.selectors import make_matcher
 from foretell.model.inputs.context import Version
-from foretell.model.inputs.inventory import InventoryKind
+from foretell.model.inputs.inventory import Inventory
 from foretell.model.inputs.target import select_inventory_targets
 from foretell.model.plan import PlanRequest, WorkspaceId, make_page_path
 from foretell.model.roles import Role
+from foretell.system.ids import new_id
 from foretell.system.settings import Settings
 
 if TYPE_CHECKING:
     from foretell.server.setup import Backend
+
+_WORKSPACE_SLUG = "demo"
+_WORKSPACE_NAME = "Demo"
 
 
 class _DemoAccess(Frozen):
@@ -64,15 +68,16 @@ async def create_example(backend: "Backend") -> Path:
     """Create the demo repository and workspace, and return the inventory file.
 
     Deletes the repository that an earlier `foretell serve --demo` created, even if it was edited.
+    Raises Conflict if the user has a workspace of their own with the demo's slug.
     """
+    workspace_id = await _find_or_create_workspace(backend)
     directory = _get_repository_directory(backend.settings)
     shutil.rmtree(directory, ignore_errors=True)
     await make_repository(directory)
 
     file = write_server_inventory(directory)
-    loaded = load_inventory([file])
-    await _save_inventory(backend, loaded)
-    await _record_base_version_as_deployed(backend, loaded)
+    inventory = await _save_inventory(backend, workspace_id, load_inventory([file]).inventory)
+    await _record_base_version_as_deployed(backend, workspace_id, inventory)
     return file
 
 
@@ -84,7 +89,7 @@ async def _submit_demo_plan(backend: "Backend") -> _DemoAccess:
 
     store = backend.store
     clock = backend.clock
-    workspace_id = WorkspaceId(make_workspace_id("demo"))
+    workspace_id = await _find_or_create_workspace(backend)
     grant = Grant("demo", Role.ADMIN, workspace_id, clock.now() + SESSION_TTL)
     secret, token = await create_token(store, clock, grant)
     async with store.begin() as tx:
@@ -96,7 +101,7 @@ async def _submit_demo_plan(backend: "Backend") -> _DemoAccess:
     plan = await submit(
         store, backend.tasks.selectors, clock, limits=backend.tasks.limits, submission=submission
     )
-    page_path = make_page_path("demo", deployment.slug, plan.id)
+    page_path = make_page_path(_WORKSPACE_SLUG, deployment.slug, plan.id)
     return _DemoAccess(token=secret, login_path=f"/login?code={code}&next={page_path}")
 
 
@@ -113,28 +118,49 @@ def write_server_inventory(repository: Path) -> Path:
     return file
 
 
-async def _save_inventory(backend: "Backend", loaded: LoadedInventory) -> None:
+async def _find_or_create_workspace(backend: "Backend") -> WorkspaceId:
     from foretell.server.store.inventory import Workspace
 
-    slug = loaded.workspace
-    workspace = Workspace(WorkspaceId(make_workspace_id(slug)), slug, "Demo")
     async with backend.store.begin() as tx:
-        await tx.put_workspace(workspace)
-        for kind in InventoryKind:
-            await tx.put_items(workspace.id, [*index_items(loaded.inventory, kind).values()])
+        await tx.lock_workspace_slugs()
+        workspace = await tx.find_workspace(_WORKSPACE_SLUG)
+        if workspace is None:
+            workspace = Workspace(WorkspaceId(new_id()), _WORKSPACE_SLUG, _WORKSPACE_NAME)
+            await tx.put_workspace(workspace)
+
+    if workspace.name != _WORKSPACE_NAME:
+        raise Conflict(
+            f"the workspace {_WORKSPACE_SLUG} isn't the example, and --demo would overwrite it. "
+            "Give it another slug, or start the server without --demo"
+        )
+    return workspace.id
 
 
-async def _record_base_version_as_deployed(backend: "Backend", loaded: LoadedInventory) -> None:
+async def _save_inventory(
+    backend: "Backend", workspace_id: WorkspaceId, inventory: Inventory
+) -> Inventory:
+    """Add or replace the inventory's items, and return them with their stored ids."""
+    from foretell.server.store.item_ids import assign_ids
+
+    async with backend.store.begin() as tx:
+        stored = await tx.get_inventory(workspace_id)
+        inventory = assign_ids(inventory, stored=stored)
+        await tx.put_items(workspace_id, list_items(inventory))
+    return inventory
+
+
+async def _record_base_version_as_deployed(
+    backend: "Backend", workspace_id: WorkspaceId, inventory: Inventory
+) -> None:
     from foretell.server.steps.record import Recording, record
 
-    inventory = loaded.inventory
     tasks = backend.tasks
     for deployment in inventory.deployments:
         targets = select_inventory_targets(
             deployment, inventory, PlanRequest(BASE_TAG), make_matcher()
         )
         recording = Recording(
-            workspace_id=WorkspaceId(make_workspace_id(loaded.workspace)),
+            workspace_id=workspace_id,
             deployment=deployment,
             inventory=inventory,
             targets=targets,

@@ -14,7 +14,6 @@ import re
 from typing import Any
 
 from foretell.errors import InvalidRequest, Problem
-from foretell.frozen import replace
 from foretell.inventory.changes import index_items
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load import LoadedInventory, parse_untrusted_inventory
@@ -45,14 +44,13 @@ async def parse_item_body(
     *,
     body: dict[str, Any],
 ) -> InventoryItem:
-    """Return the item in `body`, with the id or name from the URL.
+    """Return the item in `body`, with the name from the URL, unless the URL has an id.
 
     Raises InvalidRequest. Its field paths are relative to the body.
     """
-    url_id = parse_uuid(url_ref)
-    if url_id is not None:
+    if parse_uuid(url_ref):
         _, item = await _parse_item_fields(services, workspace_slug, kind, body)
-        return copy_with_id(item, url_id)
+        return item
 
     ref_key = _REF_KEYS.get(kind, "name")
     fields = {ref_key: url_ref, **body}
@@ -99,8 +97,3 @@ async def parse_inventory_body(
     # the two files as inconsistent.
     files = {"the URL": f"workspace: {json.dumps(workspace_slug)}\n", "body": text}
     return await parse_untrusted_inventory(files, services.agents, services.isolation)
-
-
-def copy_with_id(item: InventoryItem, id: str) -> InventoryItem:
-    """Return the item with another id."""
-    return replace(item, id=id)  # type: ignore[arg-type]  # every id type is a str

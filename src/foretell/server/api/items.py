@@ -26,6 +26,7 @@ from foretell.inventory.changes import (
     compare_inventories,
     find_changed_deployments,
     index_items,
+    list_items,
 )
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load.schema import (
@@ -43,13 +44,15 @@ from foretell.model.inputs.inventory import (
     Policy,
 )
 from foretell.model.verdict import list_rules
-from foretell.server.api.item_parsing import copy_with_id, parse_inventory_body, parse_item_body
+from foretell.server.api.item_parsing import parse_inventory_body, parse_item_body
 from foretell.server.api.services import Services
 from foretell.server.auth.dependencies import Access
 from foretell.server.auth.tokens import Caller
 from foretell.server.plans.outdated import mark_outdated
 from foretell.server.store.inventory import Workspace
+from foretell.server.store.item_ids import assign_ids, copy_with_id
 from foretell.server.store.postgres import Tx
+from foretell.system.ids import new_id
 from foretell.text.wording import pluralize
 
 MODELS: Mapping[InventoryKind, type[BaseModel]] = {
@@ -136,8 +139,7 @@ async def save_item(
     warnings = await _check_rules(services, [item]) if isinstance(item, Policy) else []
     async with edit_inventory(services, access) as (tx, inventory):
         old = lookup.find(inventory)
-        if old is not None:
-            item = copy_with_id(item, old.id)
+        item = copy_with_id(item, old.id if old else parse_uuid(lookup.ref) or new_id())
         await tx.put_items(workspace.id, [item])
     return SavedItem(item, is_new=old is None, warnings=warnings)
 
@@ -266,7 +268,6 @@ def _collect_configs(inventory: Inventory) -> list[object]:
 async def _replace_inventory(
     tx: Tx, workspace: Workspace, *, old: Inventory, new: Inventory, changes: list[ItemChange]
 ) -> None:
-    items_to_save = []
     for kind in InventoryKind:
         old_items = index_items(old, kind)
         deleted_ids = [
@@ -277,11 +278,7 @@ async def _replace_inventory(
         if deleted_ids:
             await tx.delete_items(workspace.id, kind, deleted_ids)
 
-        for ref, item in index_items(new, kind).items():
-            items_to_save.append(
-                copy_with_id(item, old_items[ref].id) if ref in old_items else item
-            )
-    await tx.put_items(workspace.id, items_to_save)
+    await tx.put_items(workspace.id, list_items(assign_ids(new, stored=old)))
 
 
 async def _check_rules(services: Services, policies: Iterable[Policy]) -> list[Problem]:

@@ -105,6 +105,10 @@ class Inventories(Session):
         """Insert or update a workspace. Raises Conflict if another workspace has its slug."""
         await self.execute("put_workspace", asdict(workspace))
 
+    async def lock_workspace_slugs(self) -> None:
+        """Take the lock for creating and renaming workspaces."""
+        await self.execute("lock_key", {"key": "workspace slugs"})
+
     async def lock_workspace(self, workspace_id: WorkspaceId) -> None:
         """Take the lock for changes of the inventory and of records, before any other lock.
 

@@ -1,5 +1,6 @@
 """The inventory over HTTP has the same checks as files."""
 
+import asyncio
 from typing import Any
 
 import msgspec
@@ -7,9 +8,11 @@ import pytest
 from structlog.testing import capture_logs
 
 from foretell.model.inputs.inventory import InventoryKind
+from foretell.model.roles import Role
 from foretell.server.api.documents import InventoryChangesDocument, ItemDocument
 from foretell.server.api.item_documents import make_item_document
 from foretell.server.api.items import MODELS
+from foretell.server.auth.tokens import Grant, create_token
 from tests.support.server.api_harness import NO_WAIT, PLAN_PATH, ApiHarness, make_items
 
 pytestmark = pytest.mark.slow
@@ -343,3 +346,58 @@ async def test_a_deployment_keeps_its_repository(idle_api: ApiHarness) -> None:
             f"{SHOP}/deployments/fleet", json={"name": "fleet", "repository": repository}
         )
         assert (await client.get(f"{SHOP}/deployments/fleet")).json()["repository"] == repository
+
+
+@pytest.mark.parametrize("whole_inventory", [False, True])
+@pytest.mark.parametrize("kind", InventoryKind)
+async def test_a_new_item_does_not_replace_one_that_had_its_name(
+    idle_api: ApiHarness, kind: InventoryKind, whole_inventory: bool
+) -> None:
+    ref_key = {"deployments": "slug", "resources": "identifier"}.get(kind, "name")
+    old, new = ({**BODIES[kind], ref_key: ref} for ref in ("legacy", "team"))
+    async with idle_api.client("admin") as client:
+        await client.delete(f"{SHOP}/inventory")
+        first_id = (await client.put(f"{SHOP}/{kind}/team", json=new)).json()["id"]
+        await client.put(f"{SHOP}/{kind}/{first_id}", json=old)
+        if whole_inventory:
+            key = "jobAgents" if kind is InventoryKind.AGENT else kind
+            saved = await client.put(f"{SHOP}/inventory", json={key: [old, new]})
+        else:
+            saved = await client.put(f"{SHOP}/{kind}/team", json=new)
+        legacy, team = [await client.get(f"{SHOP}/{kind}/{ref}") for ref in ("legacy", "team")]
+    assert saved.is_success, saved.text
+    assert legacy.json()["id"] == first_id != team.json()["id"]
+
+
+async def test_a_new_workspace_does_not_replace_one_that_had_its_slug(idle_api: ApiHarness) -> None:
+    team, legacy = "/v1/workspaces/team", "/v1/workspaces/legacy"
+    inventory = INVENTORY.replace("shop", "team")
+    async with idle_api.client("root") as client:
+        old_id = (await client.put(team, json={})).json()["id"]
+        await client.put(f"{team}/inventory", content=inventory, headers=YAML)
+        plan = await client.post(
+            f"{team}/deployments/web/plan", json={"version": {"tag": "1"}}, headers=NO_WAIT
+        )
+        await client.put(team, json={"slug": "legacy"})
+
+        created = await client.put(team, json={})
+        applied = await client.put(f"{team}/inventory", content=inventory, headers=YAML)
+        plan_path = f"deployments/web/plan/{plan.json()['id']}"
+        plans = [await client.get(f"{workspace}/{plan_path}") for workspace in (legacy, team)]
+
+    grant = Grant("old", Role.VIEWER, old_id)
+    idle_api.tokens["old"], _ = await create_token(idle_api.store, idle_api.clock, grant)
+    async with idle_api.client("old") as client:
+        reads = [await client.get(f"{workspace}/deployments/web") for workspace in (legacy, team)]
+
+    assert (created.status_code, applied.status_code) == (201, 200)
+    assert [response.status_code for response in plans] == [200, 404]
+    assert [response.status_code for response in reads] == [200, 404]
+
+
+async def test_a_workspace_that_is_created_twice_at_once_exists_once(idle_api: ApiHarness) -> None:
+    async with idle_api.client("root") as client:
+        requests = (client.put("/v1/workspaces/team", json={}) for _ in range(4))
+        responses = await asyncio.gather(*requests)
+    assert sorted(response.status_code for response in responses) == [200, 200, 200, 201]
+    assert len({response.json()["id"] for response in responses}) == 1

@@ -9,7 +9,7 @@ from typing import Annotated
 from fastapi import APIRouter, Path, Request, Response
 
 from foretell.errors import Conflict, Forbidden, InvalidRequest, Problem
-from foretell.inventory.identity import make_workspace_id, parse_uuid
+from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load.schema import SLUG
 from foretell.model.plan import WorkspaceId
 from foretell.report.document.encoding import encode
@@ -30,6 +30,7 @@ from foretell.server.auth.dependencies import AnyAdmin
 from foretell.server.auth.tokens import Caller, require_workspace
 from foretell.server.store.inventory import Workspace
 from foretell.server.store.postgres import Tx
+from foretell.system.ids import new_id
 
 router = APIRouter(prefix="/v1/workspaces")
 
@@ -53,6 +54,7 @@ async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -
     body = await read_model(request, WorkspaceBody)
     try:
         async with get_services(request).store.begin() as tx:
+            await tx.lock_workspace_slugs()
             old = await _find_workspace(tx, ref, caller)
             workspace = _build_workspace(old, ref, body)
             if old and old.slug != workspace.slug:
@@ -98,4 +100,5 @@ def _build_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> Wo
     if slug != ref:
         message = f"workspace {ref!r} doesn't exist; to create it, omit `slug` from the body"
         raise InvalidRequest(message, [Problem("path", "workspaceId", message)])
-    return Workspace(WorkspaceId(make_workspace_id(slug)), slug, body.name or slug)
+    # A renamed workspace keeps its id, so an id that is derived from the slug could be taken.
+    return Workspace(WorkspaceId(new_id()), slug, body.name or slug)
