@@ -9,7 +9,7 @@ from pathlib import Path
 
 SUBMODULE = "<submodule>"
 
-Files = Mapping[str, str | Path | None]
+Files = Mapping[str, str | bytes | Path | None]
 """The content of each path: its text, SUBMODULE, a symbolic link's target, or None if deleted."""
 
 _CONFIG = (
@@ -57,7 +57,7 @@ def write_files(directory: Path, files: Files) -> None:
             path.mkdir()
             run_git(directory, "update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},{name}")
         else:
-            path.write_text(content)
+            path.write_bytes(content if isinstance(content, bytes) else content.encode())
 
 
 def _remove(path: Path) -> None:

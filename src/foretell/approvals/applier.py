@@ -42,6 +42,7 @@ from foretell.terraform.plan.result import make_plan_result
 from foretell.terraform.plan.stack_result import StackRun, add_stack_facts
 from foretell.terraform.stack import Stack
 from foretell.terraform.terragrunt.copy import EXCLUDED, UNSUPPORTED
+from foretell.text.decoding import decode_for_search
 from foretell.text.wording import join_names
 
 _MAX_LISTED: Final = 15
@@ -159,7 +160,7 @@ def _make_masker(target: MergedTarget, prepared: PreparedSide, stack: Stack) -> 
         if ".tfvars" in name:
             masker.add_input_file(text)
     for name in stack.var_files:
-        masker.add_input_file((stack.tree / name).read_text("utf-8", "replace"))
+        masker.add_input_file(decode_for_search((stack.tree / name).read_bytes()))
     return masker
 
 

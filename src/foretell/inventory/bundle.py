@@ -30,7 +30,7 @@ def _merge_documents(paths: Sequence[Path]) -> dict[str, Any]:
     """Merge the documents as the loader does: join their top-level lists, and merge their maps."""
     merged: dict[str, Any] = {}
     for file in find_inventory_files(paths):
-        for document in load_documents(file.read_text(encoding="utf-8"), source=str(file)):
+        for document in load_documents(file.read_bytes(), source=str(file)):
             for key, value in document.value.items():
                 if isinstance(value, list):
                     merged[key] = [*merged.get(key, []), *value]

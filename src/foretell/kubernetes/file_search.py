@@ -3,7 +3,6 @@
 A *word* is a run of ASCII letters and digits: `web-db` has the words `web` and `db`.
 """
 
-import codecs
 import os
 import re
 import zlib
@@ -14,6 +13,7 @@ from functools import cache, lru_cache, partial
 from pathlib import Path
 
 from foretell.system.reads import FrozenCheckout
+from foretell.text.decoding import decode_for_search
 
 Extractor = Callable[[bytes], frozenset[str]]
 
@@ -83,19 +83,29 @@ def pad_word(word: bytes) -> bytes:
 
 
 def read_input(root: Path, path: str) -> bytes:
-    """Return a file's searchable content, which is empty for links and binary or missing files.
+    """Return `read_input_text` in UTF-8, in which words and patterns are found faster."""
+    return read_input_text(root, path).encode()
+
+
+def read_input_text(root: Path, path: str) -> str:
+    """Return a file's searchable text, which is empty for links and binary or missing files.
 
     A gzip file, such as a packed chart, is decompressed. The result is cut at `_MAX_FILE_BYTES`.
     """
+    content = read_original(root, path)
+    if content.startswith(_GZIP_MAGIC):
+        with suppress(zlib.error):
+            decompressor = zlib.decompressobj(_GZIP_WBITS)
+            return decode_for_search(decompressor.decompress(content, _MAX_FILE_BYTES))
+
+    text = decode_for_search(content)
+    return "" if "\0" in text else text
+
+
+def read_original(root: Path, path: str) -> bytes:
+    """Return a file's bytes up to `_MAX_FILE_BYTES`, or none for a link or a missing file."""
     file = f"{root}/{path}"
     if not os.path.isfile(file) or os.path.islink(file):
         return b""
     with open(file, "rb") as stream:
-        content = stream.read(min(os.path.getsize(file), _MAX_FILE_BYTES))
-
-    if content.startswith(_GZIP_MAGIC):
-        with suppress(zlib.error):
-            return zlib.decompressobj(_GZIP_WBITS).decompress(content, _MAX_FILE_BYTES)
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return content.replace(b"\0", b"")  # enough to find ASCII words
-    return b"" if b"\0" in content else content
+        return stream.read(min(os.path.getsize(file), _MAX_FILE_BYTES))

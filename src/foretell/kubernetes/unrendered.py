@@ -24,6 +24,7 @@ from foretell.secrets.names import SecretNames
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.secrets.sensitivity import SensitiveFlags
 from foretell.system.tree import safe_join
+from foretell.text.decoding import decode_file
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.nested import find_maps, map_strings
@@ -205,8 +206,8 @@ def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
             return _MISSING_FILE
         if not file.is_file() or file.stat().st_size > _MAX_FILE_BYTES:
             return _UNREADABLE_FILE
-        text = file.read_text(encoding="utf-8")
-    except (AgentRejected, UnicodeDecodeError):
+        text = decode_file(file.read_bytes(), path).replace("\r\n", "\n")
+    except (AgentRejected, InvalidRequest):
         return _UNREADABLE_FILE
 
     if keys := [key for set_file, key in inputs.set_files if set_file == path]:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import has_inventory
+from foretell.inventory.load.files import read_any_file
 from foretell.model.inputs.inventory import Policy, PolicyRule
 from foretell.policy.suite_files import EXAMPLE_SUFFIXES, RULE_SUFFIX, is_rule_file
 
@@ -21,7 +22,7 @@ def read_standalone_policies(paths: Sequence[Path]) -> list[Policy]:
     files = [file for path in paths for file in find_standalone_rules(path)]
     rules_by_directory: dict[Path, list[PolicyRule]] = {file.parent: [] for file in sorted(files)}
     for file in files:
-        rules_by_directory[file.parent].append(PolicyRule(file.name, _read_text(file)))
+        rules_by_directory[file.parent].append(PolicyRule(file.name, read_any_file(file)))
 
     return [
         Policy(id="", name=str(directory), rules=tuple(rules))
@@ -44,7 +45,8 @@ def read_suite(directory: Path) -> dict[str, str]:
     Raises InvalidRequest if there are no Rego files.
     """
     files = {
-        str(path.relative_to(directory)): _read_text(path) for path in _find_policy_files(directory)
+        str(path.relative_to(directory)): read_any_file(path)
+        for path in _find_policy_files(directory)
     }
     if not any(name.endswith(RULE_SUFFIX) for name in files):
         raise InvalidRequest(f"{directory} has no rules (.rego)")
@@ -62,7 +64,7 @@ def read_rules(directory: Path, only_rule: str) -> dict[str, str]:
         name = str(path.relative_to(directory))
         is_selected = not only_rule or only_rule in (name, name.removesuffix(RULE_SUFFIX))
         if is_rule_file(name) and is_selected:
-            rules[name] = _read_text(path)
+            rules[name] = read_any_file(path)
 
     if not rules:
         missing = f"rule {only_rule!r}" if only_rule else "rules (.rego)"
@@ -82,12 +84,3 @@ def _find_policy_files(directory: Path) -> list[Path]:
 
 def _is_hidden(path: Path) -> bool:
     return any(part.startswith(".") for part in path.parts)
-
-
-def _read_text(path: Path) -> str:
-    """Return the file's text. Raises InvalidRequest if it can't be read."""
-    try:
-        return path.read_text("utf-8")
-    except (OSError, UnicodeDecodeError) as error:
-        reason = getattr(error, "strerror", None) or error
-        raise InvalidRequest(f"cannot read {path}: {reason}") from error

@@ -23,6 +23,7 @@ from typing import Self
 
 from foretell.frozen import Frozen
 from foretell.system.tree import list_entries
+from foretell.text.decoding import decode_for_search
 
 _MAX_LINKS = 40
 """Linux follows this many links in one path."""
@@ -112,7 +113,7 @@ class FrozenCheckout:
         if path.endswith(".md") or not os.path.isfile(file):
             return None if os.path.isdir(file) else []
         with open(file, "rb") as stream:
-            content = stream.read(_MAX_SEARCHED_BYTES)
+            content = decode_for_search(stream.read(_MAX_SEARCHED_BYTES)).encode()
         is_data = path.endswith(_DATA_SUFFIXES)
         return list_paths_to_parents(omit_parents_in_commands(content) if is_data else content)
 

@@ -21,6 +21,7 @@ from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StackSetup, Stat
 from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.stack_result import ReadOutput
 from foretell.terraform.stack import digest_directory
+from foretell.text.decoding import decode_for_search
 
 LOCK_FILE: Final = ".terraform.lock.hcl"
 _REMOVED_WITH_PROVISIONER: Final = re.compile(r'(?s)(?>.*?\bremoved\s*+[{/"]).*\bprovisioner\b')
@@ -85,7 +86,7 @@ def _read_member(plan_file: Path, name: str, max_bytes: int) -> bytes:
 
 
 def _read_text(file: Path) -> str:
-    return file.read_text("utf-8", "replace") if file.is_file() else ""
+    return decode_for_search(file.read_bytes()) if file.is_file() else ""
 
 
 def _read_provider_locks(file: Path) -> dict[str, list[str]]:
@@ -132,6 +133,6 @@ def _read_module_files(directories: Iterable[Path]) -> Iterator[str]:
     for directory in directories:
         for file in directory.glob("[!.]*"):
             if file.name.endswith(CONFIGURATION_SUFFIXES) and not file.is_dir():
-                text = file.read_text("utf-8", "replace")
+                text = decode_for_search(file.read_bytes())
                 # Decode escapes, or a JSON file could disguise a key as "\u0072emoved".
                 yield _JSON_ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), text)

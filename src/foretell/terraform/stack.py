@@ -30,6 +30,7 @@ from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.syntax import is_too_deep
 from foretell.terraform.graph.units import Unit
 from foretell.terraform.plan.approval import Scope, make_file_scope
+from foretell.text.decoding import decode_for_search, is_utf16
 from foretell.text.paths import join, list_parents
 
 DATA_DIR: Final = ".terraform"
@@ -89,6 +90,8 @@ class Stack(Frozen):
         paths = [require_file(self.tree, self.module, name, "backend file") for name in names]
         config: dict[str, Any] = {}
         for path in paths:
+            if is_utf16((self.tree / path).read_bytes()):  # `terraform init` refuses it too
+                raise AgentRejected(f"backend file {path} is UTF-16 text: save it as UTF-8")
             settings = read_values(path, self.read_text(path))
             if settings is None or not is_known(settings):
                 raise AgentRejected(f'backend file {path}: expected lines such as key = "value"')
@@ -137,7 +140,7 @@ def read_module_files(tree: Path, directory: str, suffixes: Sequence[str] = ()) 
     all_suffixes = *CONFIGURATION_SUFFIXES, *VAR_FILE_SUFFIXES, *suffixes
     files = (file for file in (tree / directory).glob("*") if file.name.endswith(all_suffixes))
     return {
-        file.name: file.read_text("utf-8-sig", "replace")
+        file.name: decode_for_search(file.read_bytes())
         for file in files
         if os.path.isfile(file) and file.resolve().is_relative_to(tree.resolve())
     }
@@ -171,7 +174,7 @@ class DiskTree(Frozen):
         if real_path is None:
             return None
         with open(real_path, "rb") as file:
-            return file.read(_MAX_SEARCHED_BYTES).decode("utf-8-sig", "replace")
+            return decode_for_search(file.read(_MAX_SEARCHED_BYTES))
 
     def list_files(self, directory: str) -> Iterable[str]:
         is_outside = Reads(self.root).add(directory) is None

@@ -15,6 +15,7 @@ from json.encoder import encode_basestring
 from typing import Any, Final
 
 from foretell.errors import InvalidRequest
+from foretell.text.decoding import decode_file
 from foretell.text.nested import map_strings
 
 _MAX_DIGITS: Final = 4000
@@ -53,14 +54,12 @@ def loads(document: str | bytes, *, source: str = "the document") -> Any:
     quoting the input.
     """
     try:
-        text = document if isinstance(document, str) else _decode_bytes(document)
+        text = document if isinstance(document, str) else decode_file(document, source)
         value = _parse(text.removeprefix("\ufeff"))
     except json.JSONDecodeError as error:
         location = f"line {error.lineno}, column {error.colno}"
         reason = error.msg.removesuffix(" at")
         raise InvalidRequest(f"{source} is not JSON: {reason} at {location}") from None
-    except UnicodeDecodeError as error:
-        raise InvalidRequest(f"{source} is not text: byte {error.start} is not UTF-8") from None
     except RecursionError:
         raise InvalidRequest(f"{source} is nested too deeply to be read") from None
 
@@ -96,10 +95,6 @@ def _check_depth(value: Any, source: str) -> None:
         if not level:
             return
     raise InvalidRequest(f"{source} is nested deeper than {_MAX_DEPTH} levels")
-
-
-def _decode_bytes(document: bytes) -> str:
-    return document.decode(json.detect_encoding(document))
 
 
 def _parse(text: str) -> Any:

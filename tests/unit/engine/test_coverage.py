@@ -56,7 +56,7 @@ class Files:
     def read(self, path: str) -> tuple[str, str]:
         return self.base.get(path, ""), self.head.get(path, "")
 
-    def is_truncated(self, path: str) -> bool:
+    def is_partly_read(self, path: str) -> bool:
         return False
 
     def contains(self, path: str, pattern: re.Pattern[str]) -> bool:

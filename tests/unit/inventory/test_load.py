@@ -379,7 +379,7 @@ def test_missing_files_are_named(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match=r"contains no \.yaml"):
         load_inventory([tmp_path])
     (tmp_path / "a.yaml").write_bytes(b"\xff\xfe\xfa")
-    with pytest.raises(InvalidRequest, match="isn't UTF-8 text"):
+    with pytest.raises(InvalidRequest, match="Save the file as UTF-8"):
         load_inventory([tmp_path])
 
 

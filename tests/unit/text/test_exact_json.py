@@ -55,7 +55,7 @@ def test_deep_nesting_is_an_error(text: str) -> None:
 def test_bytes_can_have_a_byte_order_mark_or_be_utf_16() -> None:
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):
         assert loads('{"é": 1}'.encode(encoding)) == {"é": 1}
-    with pytest.raises(InvalidRequest, match="not UTF-8"):
+    with pytest.raises(InvalidRequest, match="valid UTF-8"):
         loads(b'{"a": "\xff"}')
 
 

@@ -1,5 +1,6 @@
 """Manifests and values are refused if a deployer may read them differently."""
 
+import codecs
 from typing import Any
 
 import pytest
@@ -25,7 +26,6 @@ from foretell.text.yaml import load_plain_documents, load_plain_values
         ("a: 1\x85---\x85b: 1", 1, "the character U+0085"),
         ("a: 1\n# x\u2028b: 1", 2, "the character U+2028"),
         ("a: 1\n---\n\ufeffb: 1", 3, "the character U+FEFF"),
-        ("a: 1".encode("utf-16"), 1, "text that isn't UTF-8"),
         ("a: false\n<<: {a: true}", 2, "a merge key that overrides"),
         ("<<: {a: 1}\n<<: {a: 2}", 2, "a merge key that overrides"),
         ("a: 1\n'<<': {b: 1}", 2, "the key << in quotes"),
@@ -59,3 +59,15 @@ def test_ambiguous_text_is_refused(text: str | bytes, line: int, construct: str)
 )
 def test_ordinary_text_is_accepted(text: str, values: list[Any]) -> None:
     assert [document.value for document in load_plain_documents(text, source="here")] == values
+
+
+def test_utf16_is_accepted_only_where_all_tools_read_it() -> None:
+    single = "---\na: 1\n".encode("utf-16")
+    assert [document.value for document in load_plain_documents(single, source="f")] == [{"a": 1}]
+    with pytest.raises(AmbiguousYaml, match=r"^f: .* UTF-16"):
+        load_plain_values(single, source="f")
+
+    # The bytes of the last text's comment are a separator for kustomize.
+    for text in ("a: 1\n---\nb: 2", "---\n---\nb: 2", "a: 1 # \u2d0a\u2d2d\u4e0a"):
+        with pytest.raises(AmbiguousYaml, match="several documents in UTF-16"):
+            load_plain_documents(codecs.BOM_UTF16_LE + text.encode("utf-16-le"), source="f")

@@ -168,7 +168,7 @@ def test_stream_is_split_into_documents(text: str, values: list[Any]) -> None:
         ("{{", "if this is a template"),
         (": :", "invalid YAML"),
         ("a: \x07", "control characters"),
-        (b"a: \xff", "not UTF-8 text (byte 3)"),
+        (b"a: \xff", "line 1: this isn't valid UTF-8"),
         ("a: 1\n...\nb: 2\n", "here, line 3"),
         ("[" * 300 + "]" * 300, "nested deeper than 200"),
         ("- " * 300, "nested deeper than 200"),

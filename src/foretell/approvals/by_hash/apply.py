@@ -33,6 +33,7 @@ from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
 from foretell.terraform.plan.redaction import MaskingRules
+from foretell.text.decoding import decode_for_search
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -182,4 +183,4 @@ def _read_input_files(directory: Path, names: Sequence[str]) -> Iterator[str]:
     for file in auto_loaded + named:
         with suppress(OSError):  # Terraform reports unreadable files itself
             if file.is_file():  # skip pipes: only Terraform may consume their content
-                yield file.read_text("utf-8", "replace")
+                yield decode_for_search(file.read_bytes())

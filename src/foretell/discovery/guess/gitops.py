@@ -120,8 +120,7 @@ def _is_root(path: str, objects: Iterable[GitOpsObject]) -> bool:
 def _list_base_objects(graph: SourceGraph, path: str) -> Iterator[GitOpsObject]:
     base = graph.layout.files.sides.base_or_head
     for file in graph.list_parts(path) & graph.layout.gitops_objects.keys():
-        text = (base.read(file) or b"").decode(errors="replace")
-        yield from find_gitops_objects(convert_json_documents(text))
+        yield from find_gitops_objects(convert_json_documents(base.read_text(file)))
 
 
 def _is_referenced(graph: SourceGraph, path: str, roots: Set[str], unchanged: Set[str]) -> bool:

@@ -107,9 +107,9 @@ def may_be_values(files: RepositoryFiles, file: str, chart: str) -> bool:
         return True
 
     chart_keys = read_chart_keys(files, chart)
-    for content in (revision.read(file) for revision in files.revisions):
-        keys = _list_top_level_keys((content or b"").decode(errors="replace"))
-        if content is not None and (not keys or resembles_values(keys, chart_keys)):
+    for revision in files.revisions:
+        keys = _list_top_level_keys(revision.read_text(file))
+        if file in revision.files and (not keys or resembles_values(keys, chart_keys)):
             return True
     return False
 

@@ -232,7 +232,7 @@ def _list_source_urls(obj: GitOpsObject, urls_by_source: Mapping[str, list[str]]
 
 
 def _read_base(layout: RepositoryLayout, file: str) -> str:
-    return (layout.files.sides.base_or_head.read(file) or b"").decode(errors="replace")
+    return layout.files.sides.base_or_head.read_text(file)
 
 
 def _matches(url: Url, others: Iterable[str]) -> bool:

@@ -55,10 +55,8 @@ class Helmfiles:
 
         declared: dict[RevisionIndex, set[str]] = {}
         for revision in self._files.list_revisions(root):
-            contents = (self._files.revisions[revision].read(part) or b"" for part in parts)
-            declared[revision] = {
-                name for content in contents for name in _read_environments(content)
-            }
+            texts = map(self._files.revisions[revision].read_text, parts)
+            declared[revision] = {name for text in texts for name in _read_environments(text)}
 
         # helmfile deploys a file without environments only in `default`, even if its neighbors in
         # `helmfile.d` have some. Add `default` to all revisions, or else a pull request that
@@ -134,8 +132,8 @@ def _list_sections(keys: str, text: str) -> list[str]:
     return re.findall(rf"(?m)^(?:{keys}):(.*+(?>{inner_line})*+)", text)
 
 
-def _read_environments(content: bytes) -> Iterator[str]:
-    text = _TEMPLATE_LINE.sub("", simplify(content.decode(errors="replace")))
+def _read_environments(helmfile: str) -> Iterator[str]:
+    text = _TEMPLATE_LINE.sub("", simplify(helmfile))
     for section in _list_sections("environments", text):
         yield from _list_outer_keys(section)
 

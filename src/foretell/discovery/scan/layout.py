@@ -117,12 +117,11 @@ class RepositoryLayout:
         includes = self._includes.setdefault(directory, {})
 
         # Search an unchanged file only once.
-        revisions_by_content = defaultdict(set)
+        revisions_by_text = defaultdict(set)
         for index, revision in enumerate(self.files.revisions):
-            revisions_by_content[revision.read(file) or b""].add(index)
+            revisions_by_text[revision.read_text(file)].add(index)
 
-        for content, revisions in revisions_by_content.items():
-            text = content.decode(errors="replace")
+        for text, revisions in revisions_by_text.items():
             if has_field(text, "kind", "Component"):
                 self.components.add(directory)
             paths = [join(directory, name) for name in find_kustomization_paths(text)]

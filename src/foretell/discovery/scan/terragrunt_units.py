@@ -17,6 +17,7 @@ from foretell.frozen import Frozen
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, RevisionTree
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.units import UNIT_FILE, UNIT_FILES, Unit, read_unit
+from foretell.text.decoding import decode_for_search
 from foretell.text.paths import join
 
 # A backend block with settings. An empty `backend "s3" {}` is left for Terragrunt to fill in.
@@ -118,7 +119,7 @@ class _CachingTree(Frozen):
     def read_text(self, path: str) -> str | None:
         if path not in self.texts:
             content = self.revision.read(path)
-            self.texts[path] = None if content is None else content.decode("utf-8-sig", "replace")
+            self.texts[path] = None if content is None else decode_for_search(content)
         return self.texts[path]
 
     def list_files(self, directory: str) -> Iterable[str]:

@@ -95,8 +95,7 @@ class StackDirectories:
         texts = {}
         for path in self.files.list_children(directory):
             if path in tree.files and (path.endswith(CONFIGURATION_SUFFIXES) or is_automatic(path)):
-                content = tree.read(path) or b""
-                texts[posixpath.basename(path)] = content.decode("utf-8-sig", "replace")
+                texts[posixpath.basename(path)] = tree.read_text(path)
         return texts
 
     def has_backend(self, directory: str, revision: RevisionIndex) -> bool:

@@ -156,7 +156,7 @@ class CoverageCalculator:
             return False
 
         # Check all of the content too, because a real manifest can have such a name.
-        if self._files.is_truncated(path):
+        if self._files.is_partly_read(path):
             return False
         try:
             for text in filter(None, self._files.read(path)):

@@ -6,15 +6,17 @@ import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
+from functools import partial
 from pathlib import Path
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, InvalidRequest
 from foretell.model.file_formats import is_renderer_code
 from foretell.system.tree import list_entries, safe_join
+from foretell.text.decoding import decode_chunks_for_search, decode_file, decode_for_search
 
 _MAX_BYTES = 4 * 1024**2
 """Limits the time and memory for large data files. A Kubernetes object is smaller than this."""
-_MAX_MATCH_BYTES = 100
+_MAX_MATCH_LENGTH = 100
 _CONFIG_OR_SCRIPT = re.compile(r".*(?:\.(?:ya?ml|gotmpl|tf|tofu|tf\.json|hcl|cue|sh)|Makefile)")
 _DEPLOY_WORDS = ("helm ", "helm-", "helm_", "kubectl ", "config_updater:")
 """With the last one, Prow copies files of the repository into ConfigMaps."""
@@ -36,12 +38,8 @@ class ComparedCheckouts:
     def read(self, path: str) -> tuple[str, str]:
         return _read_start(self._base, path), _read_start(self._head, path)
 
-    def is_truncated(self, path: str) -> bool:
-        for root in (self._base, self._head):
-            with suppress(AgentRejected, OSError):
-                if safe_join(root, path).stat().st_size > _MAX_BYTES:
-                    return True
-        return False
+    def is_partly_read(self, path: str) -> bool:
+        return any(_is_partly_read(root, path) for root in (self._base, self._head))
 
     def contains(self, path: str, pattern: re.Pattern[str]) -> bool:
         return any(_contains(root, path, pattern) for root in (self._base, self._head))
@@ -137,20 +135,33 @@ def _may_refer_to_paths(file: str) -> bool:
     return bool(_CONFIG_OR_SCRIPT.fullmatch(file)) or is_renderer_code(file)
 
 
+def _read_start(root: Path, path: str) -> str:
+    return decode_for_search(_read_bytes(root, path, _MAX_BYTES))
+
+
+def _is_partly_read(root: Path, path: str) -> bool:
+    content = _read_bytes(root, path, _MAX_BYTES + 1)
+    try:
+        decode_file(content, path)
+    except InvalidRequest:
+        return True
+    return len(content) > _MAX_BYTES
+
+
 def _contains(root: Path, path: str, pattern: re.Pattern[str]) -> bool:
     """Search a whole file in chunks, to limit the memory use."""
     with suppress(AgentRejected, OSError), safe_join(root, path).open("rb") as file:
-        overlap = b""  # a match can start in the previous chunk
-        while chunk := file.read(_MAX_BYTES):
-            if pattern.search((overlap + chunk).decode(errors="replace")):
+        overlap = ""  # a match can start in the previous chunk
+        for text in decode_chunks_for_search(iter(partial(file.read, _MAX_BYTES), b"")):
+            if pattern.search(overlap + text):
                 return True
-            overlap = chunk[-_MAX_MATCH_BYTES:]
+            overlap = text[-_MAX_MATCH_LENGTH:]
     return False
 
 
-def _read_start(root: Path, path: str) -> str:
+def _read_bytes(root: Path, path: str, max_bytes: int) -> bytes:
     try:
         with safe_join(root, path).open("rb") as file:
-            return file.read(_MAX_BYTES).decode(errors="replace")
+            return file.read(min(os.fstat(file.fileno()).st_size, max_bytes))
     except (AgentRejected, OSError):
-        return ""
+        return b""

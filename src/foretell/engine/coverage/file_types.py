@@ -28,8 +28,8 @@ class ComparedFiles(Protocol):
     def read(self, path: str) -> tuple[str, str]:
         """Return the start of a file in the base and in the head, each "" if it's missing."""
 
-    def is_truncated(self, path: str) -> bool:
-        """Return whether `read` omits the end of a large file, which could hide any change."""
+    def is_partly_read(self, path: str) -> bool:
+        """Return whether `read` omits an end or replaces invalid bytes, which can hide an edit."""
 
     def contains(self, path: str, pattern: re.Pattern[str]) -> bool:
         """Return whether either revision has a short pattern, even after the end of `read`."""
@@ -183,7 +183,8 @@ def may_set_variable(path: str, name: str, files: ComparedFiles) -> bool:
         return True
 
     old_text, new_text = files.read(path)
-    changed_lines = set(old_text.splitlines()) ^ set(new_text.splitlines())
+    old_lines, new_lines = set(old_text.splitlines()), set(new_text.splitlines())
+    changed_lines = old_lines | new_lines if files.is_partly_read(path) else old_lines ^ new_lines
     return any(name in re.findall(r"\w+", line) for line in changed_lines)
 
 
@@ -209,7 +210,7 @@ def classify_opaque_file(path: str, files: ComparedFiles, *, is_read: bool) -> I
         return InputType.SUBMODULE
     if posixpath.basename(path) != ".gitattributes":
         return None
-    if files.is_truncated(path):
+    if files.is_partly_read(path):
         return InputType.GIT_ATTRIBUTES
 
     old_text, new_text = files.read(path)
@@ -336,7 +337,7 @@ def _classify_standalone_file(path: str, files: ComparedFiles) -> InputType | No
 
     if name == "index.yaml" and _is_chart_index(path, files):
         return None  # it has an `apiVersion`, but isn't a manifest
-    is_large_document = name.endswith((".yaml", ".yml", ".json")) and files.is_truncated(path)
+    is_large_document = name.endswith((".yaml", ".yml", ".json")) and files.is_partly_read(path)
     if is_large_document and files.contains(path, _API_VERSION):
         return InputType.MANIFEST
     if any(map(_API_VERSION.search, files.read(path))):
@@ -371,7 +372,7 @@ def _is_component_config(path: str, files: ComparedFiles) -> bool:
     """Return whether a file is a KubeletConfiguration or the like, which is no API object."""
     text = "\n".join(files.read(path))
     versions = _API_VERSION_VALUE.findall(text)
-    if not versions or _METADATA.search(text) or files.is_truncated(path):
+    if not versions or _METADATA.search(text) or files.is_partly_read(path):
         return False
     return all(map(_COMPONENT_API.match, versions))
 

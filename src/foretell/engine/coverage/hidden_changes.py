@@ -63,7 +63,7 @@ def changes_template_logic(path: str, files: ComparedFiles) -> bool:
     is_helmfile = "helmfile" in path and bool(_HELMFILE_KEY.search(f"{old_text}\n{new_text}"))
     if not (is_helmfile or path.endswith(".gotmpl") or is_renderer_code(path)):
         return False
-    if files.is_truncated(path):
+    if files.is_partly_read(path):
         return True
     return _VERSION_OR_DIGEST.sub("", old_text) != _VERSION_OR_DIGEST.sub("", new_text)
 

@@ -22,6 +22,7 @@ from foretell.model.finding import Finding, Severity
 from foretell.model.status.changed_file import ChangedFile
 from foretell.model.status.rollup import TargetRollup, pair_findings_with_files
 from foretell.system.tree import safe_join
+from foretell.text.decoding import decode_for_search
 from foretell.text.diff.fields import FieldChange, read_path
 from foretell.text.yaml.lines import ManifestLines
 
@@ -234,6 +235,6 @@ def _read(root: Path, path: str) -> str:
     try:
         file = safe_join(root, path)
         is_readable = file.is_file() and file.stat().st_size <= _MAX_FILE_BYTES
-        return file.read_text("utf-8", "replace") if is_readable else ""
+        return decode_for_search(file.read_bytes()) if is_readable else ""
     except (AgentRejected, OSError):
         return ""

@@ -20,7 +20,7 @@ from foretell.text.paths import list_parents
 
 UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
 """Files that have no Kubernetes objects, aren't named like values, and belong to no known tool."""
-_TOP_LEVEL_KEY = re.compile(r"""(?m)^\ufeff?["']?([\w-]++)["']?:""")
+_TOP_LEVEL_KEY = re.compile(r"""(?m)^["']?([\w-]++)["']?:""")
 
 
 def mark_blocking_files(

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from foretell.errors import InvalidRequest
+from foretell.text.decoding import decode_file
 
 YAML_EXTENSIONS = (".yaml", ".yml")
 _MAX_FILE_BYTES = 16 * 1024 * 1024
@@ -27,9 +28,7 @@ def read_any_file(path: Path) -> str:
     try:
         if path.stat().st_size > _MAX_FILE_BYTES:
             raise InvalidRequest(f"{path} is larger than {_MAX_FILE_BYTES:,} bytes; split it")
-        return path.read_text("utf-8")
-    except UnicodeDecodeError as error:
-        raise InvalidRequest(f"{path} isn't UTF-8 text (byte {error.start})") from error
+        return decode_file(path.read_bytes(), str(path)).replace("\r\n", "\n")
     except OSError as error:
         raise InvalidRequest(f"cannot read {path}: {error.strerror}") from error
 

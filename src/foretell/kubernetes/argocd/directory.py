@@ -21,13 +21,14 @@ from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import GitPath
 from foretell.prose import Text
 from foretell.reasons import Reason
+from foretell.text.decoding import decode_for_search
 from foretell.text.yaml import load_plain_documents
 
 MANIFEST_SUFFIXES = (".yaml", ".yml", ".json", ".jsonnet")
 """The files that Argo CD reads from a directory. Flux reads a subset of them."""
-_SKIP_MARKER = b"+argocd:skip-file-rendering"
-_MANIFEST_KEYS = (b"apiVersion:", b"kind:", b"metadata:")
-_MAY_SPELL_KIND = re.compile(rb"kind|[\\!]")
+_SKIP_MARKER = "+argocd:skip-file-rendering"
+_MANIFEST_KEYS = ("apiVersion:", "kind:", "metadata:")
+_MAY_SPELL_KIND = re.compile(r"kind|[\\!]")
 """YAML can spell the key `kind` only literally, with an escape, or with the tag `!!binary`."""
 
 
@@ -50,7 +51,7 @@ def read_directory(
 
         # Peek without recording the read: a file that Argo CD skips must not count as deployed.
         content = replace(reader, reads=None).read(path)
-        if _SKIP_MARKER in content:
+        if _SKIP_MARKER in decode_for_search(content):
             continue
         if subpath.endswith(".jsonnet"):
             jsonnet_files.append(
@@ -93,14 +94,15 @@ def _check_for_manifests(content: bytes, file: str) -> bool:
     the file looks like a manifest, or starts with a valid object (`getObjsFromYAMLOrJSON`).
     Unlike this function, Argo CD also tolerates JSON that decodes as an OCI manifest.
     """
-    looks_like_manifest = file.endswith(".json") or all(key in content for key in _MANIFEST_KEYS)
+    text = decode_for_search(content)
+    looks_like_manifest = file.endswith(".json") or all(key in text for key in _MANIFEST_KEYS)
     try:
         values = [document.value for document in load_plain_documents(content, source=file)]
     except InvalidRequest as error:
         if looks_like_manifest:
             raise
         # Argo CD's parser may accept YAML that ours rejects, so skip it only if it has no `kind`.
-        if _MAY_SPELL_KIND.search(content):
+        if _MAY_SPELL_KIND.search(text):
             raise NotRenderable(
                 Text.of(error.message).advise(
                     "Argo CD may still find objects in it: correct the file, or add it to "

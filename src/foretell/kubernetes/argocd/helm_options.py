@@ -30,7 +30,7 @@ from foretell.kubernetes.argocd.spec import HELM_SECRETS
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import parse_source_url
-from foretell.kubernetes.sources.set_values import escape_value
+from foretell.kubernetes.sources.set_values import decode_set_file, escape_value
 from foretell.kubernetes.sources.specs import (
     ArgoSource,
     Assignment,
@@ -168,8 +168,9 @@ class HelmOptions(Frozen):
             yield _make_assignment(entry, value, force_string=entry.get_bool("forceString"))
 
         for entry in self.options.get_maps("fileParameters"):
-            content = self._read(locate_file(self.source, entry.get_str("path"), self.environment))
-            value = escape_value(content.decode(errors="replace"))
+            path = entry.get_str("path")
+            content = self._read(locate_file(self.source, path, self.environment))
+            value = escape_value(decode_set_file(content, path))
             yield _make_assignment(entry, value, force_string=True)
 
 

@@ -23,6 +23,7 @@ from foretell.system.git.changes import get_outdated_branch_warning
 from foretell.system.isolation.sandbox import ThreadIsolation
 from foretell.system.toolchain import Toolchain
 from foretell.system.tree import find_work_tree
+from foretell.text.decoding import decode_file
 
 
 class TwoPaths(Frozen):
@@ -127,10 +128,7 @@ def _read_ignore_file(path: str) -> str:
         raise InvalidRequest(f"{path} is a directory. --ignore needs a file")
 
     content, _name = read_side(path).files[0]
-    try:
-        return content.decode()
-    except UnicodeDecodeError as error:
-        raise InvalidRequest(f"{path} is not UTF-8 text (byte {error.start})") from error
+    return decode_file(content, path)
 
 
 async def _check_changes(comparison: Comparison, request: DiffRequest) -> Review:

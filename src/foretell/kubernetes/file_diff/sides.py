@@ -3,7 +3,6 @@
 Each side of the comparison is limited to `MAX_BYTES`. Larger input is never read in full.
 """
 
-import codecs
 import os
 import sys
 from collections.abc import Iterator, Sequence
@@ -15,6 +14,7 @@ from foretell.frozen import Frozen
 from foretell.secrets.masking import mask_credentials
 from foretell.system.git import Checkouts
 from foretell.system.tree import WORKTREE, find_work_tree, remove_read_only, safe_join
+from foretell.text.decoding import is_utf16
 from foretell.text.yaml import YamlLimits
 
 STDIN = "-"
@@ -24,8 +24,6 @@ MAX_BYTES = YamlLimits().characters
 MAX_FILES = 20_000
 
 _KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml")
-_BOMS = (codecs.BOM_UTF8, codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE, codecs.BOM_UTF16_LE,
-         codecs.BOM_UTF16_BE)  # fmt: skip
 
 
 class DiffSide(Frozen):
@@ -157,7 +155,7 @@ def _read_manifest_file(path: Path, name: str, remaining_bytes: int) -> bytes:
             content = _read_limited(file, name, remaining_bytes)
     except OSError as error:
         raise InvalidRequest(f"cannot read {name}: {error.strerror}") from error
-    if b"\0" in content and not content.startswith(_BOMS):
+    if b"\0" in content and not is_utf16(content):
         raise InvalidRequest(f"{name} is a binary file. Manifests are YAML or JSON")
     return content
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.file_search import read_input, read_original
 from foretell.kubernetes.helm.files.data_files import find_unused_data_files
 from foretell.kubernetes.helm.files.helmignore import HELMIGNORE, make_ignore_check
 from foretell.kubernetes.helm.files.metadata import METADATA_FILES, read_dependencies
@@ -75,7 +75,7 @@ def _record_files(reads: Reads, directory: str) -> dict[str, str]:
     """
     paths = reads.list_files(directory)
     ignore_file = reads.add(posixpath.join(directory, HELMIGNORE))
-    is_ignored = make_ignore_check(read_input(reads.root, ignore_file) if ignore_file else b"")
+    is_ignored = make_ignore_check(read_original(reads.root, ignore_file) if ignore_file else b"")
 
     loaded = {}
     for path in paths:

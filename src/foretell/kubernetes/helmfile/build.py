@@ -30,7 +30,7 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.file_search import read_input_text
 from foretell.kubernetes.helmfile.command import LINK_SUFFIX, BuildCommand, find_binary
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
 from foretell.kubernetes.helmfile.placeholders import (
@@ -419,7 +419,7 @@ def _read_outputs(
 
 def _list_unused_variables(root: Path, build: Build) -> list[str]:
     """Return the names of variables that should have no effect, because no call names them."""
-    texts = (read_input(root, path).decode(errors="replace") for path in sorted(build.opened))
+    texts = (read_input_text(root, path) for path in sorted(build.opened))
     words = (word for text in texts for word in _VARIABLE_NAME.findall(text))
     used = {name for file in build.edited.values() for name in file.variables}
     names = dict.fromkeys((*_COMMON_VARIABLES, *words))
@@ -440,7 +440,7 @@ def _format_error(output: bytes, copy: Path, opened: Collection[str], secrets: S
     text = _QUOTED_INPUT.sub("…", output.decode(errors="replace").replace(f"{copy}/", ""))
     for path in opened:
         for name in (path, path + ORIGINAL_SUFFIX):
-            _collect_secrets(read_input(copy, name).decode(errors="replace"), secrets)
+            _collect_secrets(read_input_text(copy, name), secrets)
     return shorten(secrets.mask_text(" ".join(text.split())), _MAX_ERROR_LENGTH)
 
 

@@ -14,7 +14,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence, Set
 
-from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.file_search import read_input, read_input_text
 from foretell.system.reads import Reads, list_paths_to_parents, omit_parents_in_commands
 from foretell.text.paths import find_reachable
 
@@ -136,7 +136,7 @@ class _Search:
         directory = posixpath.dirname(file)
         if b".." in content:
             text = content if self._runs_commands else omit_parents_in_commands(content)
-            for reference in _list_references(text.decode(errors="replace")):
+            for reference in _list_references(text.decode()):
                 self._references.add(reference)
                 self._paths_from_root.add(posixpath.join("/", directory, reference))
 
@@ -148,7 +148,7 @@ class _Search:
         # The releases of an unrelated helmfile in the same directory must not widen the search.
         names_releases = b"releases:" in content or file.startswith(self._home)
         if names_releases and file not in self._other_helmfiles:
-            self._release_words.update(_NAME.findall(content.decode(errors="replace")))
+            self._release_words.update(_NAME.findall(content.decode()))
 
 
 class _RootSearch(_Search):
@@ -184,12 +184,12 @@ class _RootSearch(_Search):
             self._add_named_paths(file, is_in_root=False)
 
     def _list_included(self, file: str) -> Iterator[str]:
-        text = read_input(self._reads.root, file).decode(errors="replace")
+        text = read_input_text(self._reads.root, file)
         for pattern in _list_included_files(text):
             yield from self._reads.add_files(pattern)
 
     def _add_named_paths(self, file: str, *, is_in_root: bool) -> None:
-        text = read_input(self._reads.root, file).decode(errors="replace")
+        text = read_input_text(self._reads.root, file)
         for pattern in set(_list_named_paths(text, is_in_root=is_in_root)):
             if pattern == _WHOLE_REPOSITORY or self._may_exist(pattern):
                 self._named_paths.add(pattern)

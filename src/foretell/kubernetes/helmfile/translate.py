@@ -49,6 +49,7 @@ from foretell.kubernetes.sources.files.directories import RepositoryReader, is_c
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import (
+    decode_set_file,
     escape_value,
     format_placeholder,
     list_placeholders,
@@ -421,7 +422,7 @@ def _set_value(
     if value := entry.get_str("value"):
         text = _escape(value)
     elif file := entry.get_str("file"):
-        text = escape_value(read_file(file).decode(errors="replace"))
+        text = escape_value(decode_set_file(read_file(file), file))
         force_string = True
     elif items := entry.get_strs("values"):
         text = "{" + ",".join(map(_escape, items)) + "}"

@@ -24,7 +24,7 @@ from typing import Any, TypeVar
 
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
 from foretell.frozen import Frozen
-from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.file_search import read_input_text
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.artifacts import is_ignored_by_git
@@ -104,7 +104,7 @@ def create_missing_files(
     computed = set[str]()
     may_generate_files = False
     for state in states:
-        words = set(_WORD.findall(read_input(root, state.file).decode(errors="replace")))
+        words = set(_WORD.findall(read_input_text(root, state.file)))
         releases = state.fields.get_maps("releases")
         may_generate_files |= any(map(has_prepare_hook, (state.fields, *releases)))
         for release in releases:

@@ -17,6 +17,7 @@ from foretell.kubernetes.jsonnet import tanka
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.system.reads import Reads
+from foretell.text.decoding import decode_for_search
 from foretell.text.paths import list_parents
 
 _IMPORT = re.compile(
@@ -135,7 +136,7 @@ class _ImportFinder:
                 file = self._resolve(directory, name)
                 if file and is_code and file not in code_by_file:
                     content = self._reader.read(self._reader.find(file))
-                    code_by_file[file] = content.decode(errors="replace")
+                    code_by_file[file] = decode_for_search(content)
                     pending.append((posixpath.dirname(file), code_by_file[file]))
         return code_by_file
 

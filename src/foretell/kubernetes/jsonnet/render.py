@@ -12,7 +12,7 @@ from foretell.engine.agent.errors import RendererError, mask_quoted_secrets
 from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, NotRenderable, ToolUnusable
 from foretell.frozen import replace
-from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.file_search import read_input_text
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.jsonnet import child, tanka
 from foretell.kubernetes.jsonnet.program import JsonnetProgram
@@ -109,7 +109,7 @@ def _raise_error(
 
     # The message can quote a secret from a variable or from any imported file.
     files = {path for paths in program.imports.values() for path in paths.values() if path}
-    texts = [read_input(program.root, path).decode(errors="replace") for path in files]
+    texts = [read_input_text(program.root, path) for path in files]
     message = mask_quoted_secrets(
         _shorten_error(error_text), [program.source.values, *texts], secret_names
     )

@@ -35,6 +35,7 @@ from foretell.system.isolation.process import Limits, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.output import tail
 from foretell.system.toolchain import KUSTOMIZE
+from foretell.text.decoding import decode_for_search
 
 _ORIGIN = "config.kubernetes.io/origin"
 _ANNOTATIONS = {
@@ -224,7 +225,7 @@ def _format_error(
 
     secrets = Secrets(secret_names)
     for content in build.files.values():
-        collect_secrets(content.decode("utf-8", "replace"), secrets)
+        collect_secrets(decode_for_search(content), secrets)
     return tail(secrets.mask_text(text), _MAX_ERROR_LENGTH)
 
 

@@ -21,7 +21,7 @@ def read_kustomization(reader: RepositoryReader, directory: Path) -> Fields:
         raise AgentRejected(
             f"{reader.relative_path(directory)} has no kustomization.yaml: check the path"
         )
-    return Fields.parse(reader.read(file), reader.relative_path(file))
+    return Fields.parse(reader.read_document(file).text, reader.relative_path(file))
 
 
 class KustomizationDirectory:

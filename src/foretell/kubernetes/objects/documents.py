@@ -13,12 +13,12 @@ import yaml
 from foretell.errors import AmbiguousYaml, InvalidRequest
 from foretell.frozen import Frozen
 from foretell.kubernetes.objects.identity import KubeObject
+from foretell.text.decoding import decode_file
 from foretell.text.nested import FieldPath, describe_type, get_at, get_map, replace_at
 from foretell.text.yaml import (
     LoadedDocument,
     ParsedDocument,
     check_key_case,
-    decode_text,
     load_plain_documents,
 )
 
@@ -72,7 +72,7 @@ class ObjectParser:
         quoting_warnings: list[str] = []
         duplicate_warnings: list[str] = []
         for stream, source in streams:
-            text = decode_text(stream, source) if isinstance(stream, bytes) else stream
+            text = decode_file(stream, source) if isinstance(stream, bytes) else stream
             if progress := _PULL_PROGRESS.match(text):
                 text = text[progress.end() :]
                 warnings.append(f"{source}: ignored Helm's progress text (Pulled:, Digest:)")

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from foretell.errors import ForetellError
+from foretell.errors import ForetellError, InvalidRequest
 from foretell.kubernetes.releases.ci_commands import (
     is_ci_file,
     list_ci_files,
@@ -20,6 +20,7 @@ from foretell.kubernetes.releases.ci_commands import (
 )
 from foretell.kubernetes.releases.command_parser import list_path_patterns, remove_test_jobs
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
+from foretell.text.decoding import decode_file
 from foretell.text.nested import FieldPath, find_scalars
 from foretell.text.yaml import load_documents
 
@@ -59,12 +60,19 @@ def select_edited_pipelines(files: RepositoryFiles, changed_paths: Iterable[str]
     called = set(list_ci_files(files, follow_tests=False))
     edited = []
     for path in changed_paths:
-        if path in called or is_ci_file(files, path):
-            texts = ((tree.read(path) or b"").decode(errors="replace") for tree in files.revisions)
-            old, new = (list(_list_instructions(path, text)) for text in texts)
-            if old != new:
-                edited.append(path)
+        if (path in called or is_ci_file(files, path)) and _has_edited_instructions(files, path):
+            edited.append(path)
     return edited
+
+
+def _has_edited_instructions(files: RepositoryFiles, path: str) -> bool:
+    try:
+        texts = [decode_file(tree.read(path) or b"", path) for tree in files.revisions]
+    except InvalidRequest:
+        return True  # the edit may be in the bytes that aren't text
+
+    old, new = (list(_list_instructions(path, text.replace("\r\n", "\n"))) for text in texts)
+    return old != new
 
 
 def runs_deploying_command(files: RepositoryFiles, path: str) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from foretell.errors import AgentRejected, NotRenderable
+from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.helm.cache import store_chart
 from foretell.kubernetes.helm.chart import Chart
@@ -24,7 +24,7 @@ from foretell.kubernetes.helm.values import check_value_count, merge_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.files.directories import RepositoryReader
-from foretell.kubernetes.sources.set_values import set_text, set_values
+from foretell.kubernetes.sources.set_values import decode_set_file, set_text, set_values
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX, EncryptedValues, GitPath, Release
 from foretell.system.reads import Reads
 from foretell.system.tree import safe_join
@@ -71,16 +71,10 @@ def read_inputs(
     for assignment in release.assignments:
         set_values(values, assignment.text, assignment.source, force_string=assignment.force_string)
     for key, file in sorted(release.set_files.items()):
-        set_text(values, key, _read_text(replace(chart, root=checkouts[file]), file.path))
+        set_file = read_input_file(replace(chart, root=checkouts[file]), file.path)
+        set_text(values, key, decode_set_file(set_file, file.path))
     check_value_count(values, f"release {release.name}")
     return replace(inputs, values=values, skips_schema_validation=release.skips_schema_validation)
-
-
-def _read_text(chart: Chart, name: str) -> str:
-    try:
-        return read_input_file(chart, name).decode()
-    except UnicodeDecodeError:  # values reach helm as YAML, which can't carry these bytes
-        raise NotRenderable(f"{name} in `setFiles` isn't UTF-8 text") from None
 
 
 def _replace_encrypted_values(values: Any) -> Any:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from foretell.errors import AgentRejected
+from foretell.errors import AgentRejected, NotRenderable
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
 from foretell.text.nested import find_scalars
 
@@ -54,6 +54,17 @@ def set_text(values: dict[str, Any], key: str, text: str) -> dict[str, Any]:
     """
     set_values(values, f"{key}={escape_value(text)}", "setFiles", force_string=True)
     return values
+
+
+def decode_set_file(content: bytes, name: str) -> str:
+    """Return the value that `helm --set-file` gives for a file. Raises NotRenderable.
+
+    Helm takes the bytes as they are, so a byte order mark stays in the value.
+    """
+    try:
+        return content.decode()
+    except UnicodeDecodeError:  # values reach helm as YAML, which can't carry these bytes
+        raise NotRenderable(f"{name} is set as a value, but isn't UTF-8 text") from None
 
 
 def is_single_key(key: str) -> bool:

@@ -33,4 +33,4 @@ def _assign_ids(new: Sequence[_Item], stored: Sequence[_Item]) -> tuple[_Item, .
 
 def copy_with_id(item: _Item, id: str) -> _Item:
     """Return the item with another id."""
-    return replace(item, id=id)
+    return replace(item, id=id)  # type: ignore[arg-type]  # every id type is a str

@@ -13,6 +13,7 @@ from foretell.system.git.command import run_git
 from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.output import tail
 from foretell.system.tree import WORKTREE
+from foretell.text.decoding import decode_for_search
 
 _LINK_MODE = b"120000"
 _SUBMODULE_MODE = b"160000"
@@ -285,7 +286,7 @@ async def _read_blobs(repository: Path, entries: list[_Entry]) -> list[str]:
         content_end = content_start + entry.size_bytes
         content = output[content_start:content_end]
         header_start = content_end + 1
-        blobs.append(os.fsdecode(content) if entry.is_link else content.decode(errors="replace"))
+        blobs.append(os.fsdecode(content) if entry.is_link else decode_for_search(content))
     return blobs
 
 

@@ -137,11 +137,9 @@ def _read_settings_file(path: str) -> Mapping[str, Any]:
     if not path:
         return {}
     try:
-        text = Path(path).read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError) as error:
-        raise InvalidRequest(
-            f"cannot read FORETELL_CONFIG={path}: {getattr(error, 'strerror', None) or error}"
-        ) from error
+        text = Path(path).read_bytes()
+    except OSError as error:
+        raise InvalidRequest(f"cannot read FORETELL_CONFIG={path}: {error.strerror}") from error
 
     documents = load_documents(text, source=path, limits=YamlLimits(documents=1), unique_keys=True)
     content = documents[0].value if documents else {}

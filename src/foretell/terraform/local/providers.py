@@ -23,6 +23,7 @@ from foretell.system.isolation.scratch import make_staging_dir
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.installation import LOCK_FILE
 from foretell.terraform.local.running_plans import WorkingDirectory
+from foretell.text.decoding import decode_for_search
 
 
 class ProviderCache:
@@ -83,7 +84,7 @@ class ProviderCache:
 
 def _read_text_or_empty(path: Path) -> str:
     try:
-        return path.read_text(encoding="utf-8", errors="replace")
+        return decode_for_search(path.read_bytes())
     except OSError:
         return ""
 

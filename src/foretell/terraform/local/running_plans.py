@@ -29,6 +29,7 @@ from foretell.system.isolation.scratch import OWNER_LOCK_FILE, make_staging_dir,
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.stack import DATA_DIR, Stack
 from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit
+from foretell.text.decoding import decode_for_search
 
 DIRECTORY_VARIABLE: Final = "FORETELL_PLAN_DIRECTORY"
 """Marks the processes of a plan. Its value is the plan directory."""
@@ -86,7 +87,7 @@ class WorkingDirectory(Frozen):
         """Yield the text of each configuration file of the root module."""
         for path in self.module.glob("*"):
             if path.name.endswith(CONFIGURATION_SUFFIXES) and path.is_file():
-                yield path.read_text(encoding="utf-8", errors="replace")
+                yield decode_for_search(path.read_bytes())
 
 
 @contextmanager

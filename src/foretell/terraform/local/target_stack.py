@@ -53,6 +53,7 @@ from foretell.terraform.stack import (
     Stack,
     digest_entry,
 )
+from foretell.text.decoding import decode_for_search
 from foretell.text.nested import find_strings, get_map
 
 _NAMES_VAR_FILE: Final = re.compile(r'tfvars(?:\.json)?\\?"|\bfileset\(')
@@ -377,5 +378,5 @@ def _list_unused_var_files(stack: Stack) -> list[str]:
         return []
 
     code_files = (path for path in stack.files if path.endswith((*CONFIGURATION_SUFFIXES, ".hcl")))
-    texts = ((stack.tree / path).read_text("utf-8", "replace") for path in code_files)
+    texts = (decode_for_search((stack.tree / path).read_bytes()) for path in code_files)
     return [] if any(map(_NAMES_VAR_FILE.search, texts)) else unused

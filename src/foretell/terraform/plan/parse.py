@@ -11,7 +11,7 @@ of the object that they read for this purpose. The path of the whole document is
 import json
 import re
 from collections.abc import Iterator
-from typing import Any, AnyStr, Final
+from typing import Any, Final
 
 from foretell.errors import InvalidRequest
 from foretell.terraform.plan.plan import (
@@ -21,6 +21,7 @@ from foretell.terraform.plan.plan import (
     FailedCheck,
     ParsedPlan,
 )
+from foretell.text.decoding import decode_file, decode_for_search
 from foretell.text.exact_json import dumps, loads
 from foretell.text.nested import describe_type, get_map
 
@@ -58,13 +59,15 @@ def parse(text: str | bytes | dict[str, Any]) -> ParsedPlan:
     """
     if isinstance(text, dict):
         text = dumps(text)
-    if isinstance(text, bytes) and text.startswith(BINARY_PLAN):
-        raise InvalidRequest(f"this is a binary plan file: {_USAGE_HINT}")
+    if isinstance(text, bytes):
+        if text.startswith(BINARY_PLAN):
+            raise InvalidRequest(f"this is a binary plan file: {_USAGE_HINT}")
+        text = _decode_plan(text)
 
     try:
         document = loads(_extract_json(text), source="the plan")
     except InvalidRequest as error:
-        if len(_PLAN_START.findall(_decode_latin1(text))) > 1:
+        if len(_PLAN_START.findall(text)) > 1:
             raise InvalidRequest(f"the input has several plans: {_SEVERAL_PLANS_HINT}") from None
         raise InvalidRequest(f"{error}; {_USAGE_HINT}") from None
 
@@ -73,32 +76,22 @@ def parse(text: str | bytes | dict[str, Any]) -> ParsedPlan:
     return parse_document(document)
 
 
-def _extract_json(text: str | bytes) -> str | bytes:
+def _decode_plan(content: bytes) -> str:
+    """Return the text. Only the JSON must be valid: logs around it can have any bytes."""
+    text = decode_for_search(content)
+    return decode_file(content, "the plan") if "\ufffd" in _extract_json(text) else text
+
+
+def _extract_json(text: str) -> str:
     """Return the JSON without surrounding output, such as warnings and logs of CI wrappers."""
-    match = _PLAN_START.search(_decode_latin1(text[:_MAX_PREAMBLE_LENGTH]))
+    match = _PLAN_START.search(text, 0, _MAX_PREAMBLE_LENGTH)
     if match is None:
         return text
 
     start = match.start(1)
-    # GitHub Actions commands, such as `::debug::`, may follow the JSON.
-    if isinstance(text, str):
-        return _slice_json(text, start, "\n::", "}")
-    return _slice_json(text, start, b"\n::", b"}")
-
-
-def _slice_json(text: AnyStr, start: int, trailer: AnyStr, closing_brace: AnyStr) -> AnyStr:
-    """Return the text from `start` through the last closing brace before `trailer`.
-
-    If `trailer` doesn't occur, search to the end. If there is no brace, return the whole text.
-    """
-    end = text.find(trailer, start)
-    last_brace = text.rfind(closing_brace, start, len(text) if end < 0 else end)
+    trailer = text.find("\n::", start)  # GitHub Actions commands, such as `::debug::`
+    last_brace = text.rfind("}", start, len(text) if trailer < 0 else trailer)
     return text[start : last_brace + 1] or text  # slice only once: each slice copies the plan
-
-
-def _decode_latin1(text: str | bytes) -> str:
-    """Decode as Latin-1, so that character offsets equal byte offsets."""
-    return text if isinstance(text, str) else text.decode("latin-1")
 
 
 def parse_document(document: dict[str, Any], *, redacted: bool = False) -> ParsedPlan:

@@ -366,7 +366,8 @@ def _rewrite_configs(stack: Stack, tree: Path, terragrunt: TerraformCli) -> None
     suffixes = (".hcl", ".hcl.json")
     names = (name for name in stack.files if name.endswith(suffixes) or name in stack.unit.configs)
     files = {safe_join(tree, name) for name in names if not name.endswith(LOCK_FILE)}
-    texts = {file: file.read_text("utf-8", "replace") for file in files if file.is_file()}
+    # Terragrunt reads the result, so a byte order mark and the line endings must stay.
+    texts = {file: file.read_bytes().decode(errors="replace") for file in files if file.is_file()}
     texts_with_dependencies = [text for text in texts.values() if "dependency" in text]
 
     # The wrapper and `check_module` expect Terragrunt's cache in its default place.

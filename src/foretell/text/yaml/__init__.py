@@ -14,8 +14,13 @@ Start reading at `reading.py`, which leads to `parser.py` and `builder.py`, or a
 from foretell.text.yaml.documents import ParsedDocument, ParseError, PositionedScalar, YamlLimits
 from foretell.text.yaml.entry_lines import find_entry_lines
 from foretell.text.yaml.parser import parse_yaml
-from foretell.text.yaml.plain import check_key_case, load_plain_documents, load_plain_values
-from foretell.text.yaml.reading import LoadedDocument, decode_text, load_documents
+from foretell.text.yaml.plain import (
+    check_key_case,
+    decode_plain_yaml,
+    load_plain_documents,
+    load_plain_values,
+)
+from foretell.text.yaml.reading import LoadedDocument, load_documents
 from foretell.text.yaml.writing import dump, locate_fields
 
 __all__ = [
@@ -25,7 +30,7 @@ __all__ = [
     "PositionedScalar",
     "YamlLimits",
     "check_key_case",
-    "decode_text",
+    "decode_plain_yaml",
     "dump",
     "find_entry_lines",
     "load_documents",

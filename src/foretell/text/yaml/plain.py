@@ -7,14 +7,14 @@ other objects than Foretell, a pull request could deploy something that no polic
 Read manifests and values with these functions. See ADR 6.
 """
 
-import codecs
 import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
 from foretell.errors import AmbiguousYaml
+from foretell.text.decoding import decode_file, is_utf16
 from foretell.text.yaml.documents import ParsedDocument
-from foretell.text.yaml.reading import LoadedDocument, decode_text, load_documents
+from foretell.text.yaml.reading import LoadedDocument, load_documents
 
 _AMBIGUOUS_LINE_START = re.compile(r"\n(?:%|---(?![ \t]*+(?:\n|\Z)|[ \t]++#))")
 """Matches a directive, or a separator that is followed by more than a comment."""
@@ -30,9 +30,7 @@ def load_plain_documents(
     Raises AmbiguousYaml if a tool may read something else, and InvalidRequest if it's invalid.
     """
     if isinstance(text, bytes):
-        if text.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)):
-            raise AmbiguousYaml.at(f"{source}, line 1", "text that isn't UTF-8")
-        text = decode_text(text, source)
+        text = decode_plain_yaml(text, source)
     _check_lines(text, source)
 
     documents = load_documents(text, source=source, cache=cache)
@@ -48,11 +46,29 @@ def load_plain_documents(
     return documents
 
 
+def decode_plain_yaml(content: bytes, source: str) -> str:
+    """Like `decode_file`, but raise AmbiguousYaml for UTF-16 with more than one document.
+
+    Kustomize looks for separators in the bytes, so it silently reads only the first document of
+    such a file, while kubectl and Argo CD read them all.
+    """
+    text = decode_file(content, source)
+    if is_utf16(content):
+        documents = load_documents(text, source=source)
+        if b"\n---" in content or any(document.number > 1 for document in documents):
+            raise AmbiguousYaml.at(source, "several documents in UTF-16")
+    return text
+
+
 def load_plain_values(text: str | bytes, *, source: str) -> list[LoadedDocument]:
     """Like `load_plain_documents`, but also reject content after an empty first document.
 
-    Some tools read only the first document of a values file, and would find no values.
+    Some tools read only the first document of a values file, and would find no values. UTF-16 is
+    rejected too: Helm 3 reads it, but Helm 4 and helmfile usually don't.
     """
+    if isinstance(text, bytes) and is_utf16(text):
+        raise AmbiguousYaml.at(source, "UTF-16")
+
     documents = load_plain_documents(text, source=source)
     if documents and documents[0].number > 1:
         raise AmbiguousYaml.at(f"{source}, line {documents[0].line}", "an empty first document")

@@ -10,7 +10,6 @@ several in a row. In both formats, the last value of a repeated key wins.
 Error messages never include a value from the input, because the input may be a Secret.
 """
 
-import codecs
 import re
 from collections.abc import Iterator
 from itertools import pairwise
@@ -18,6 +17,7 @@ from typing import Any
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
+from foretell.text.decoding import decode_file
 from foretell.text.yaml.documents import (
     AmbiguousConstruct,
     DuplicateKey,
@@ -29,13 +29,6 @@ from foretell.text.yaml.documents import (
 from foretell.text.yaml.json_stream import parse_json_stream
 from foretell.text.yaml.parser import parse_yaml
 
-_BYTE_ORDER_MARKS = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark is a prefix of this one
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
 _SEPARATOR = re.compile(r"\n---(?=[ \t\n]|\Z)")
 _LINE_BREAKS = r"\n\N{NEXT LINE}\N{LINE SEPARATOR}\N{PARAGRAPH SEPARATOR}"
 # Possessive quantifiers, because otherwise the match takes 300 bytes of memory for each line.
@@ -125,21 +118,9 @@ def load_documents(
     return documents
 
 
-def decode_text(content: bytes, source: str) -> str:
-    """Decode UTF-8, or the encoding of a byte order mark. Raises InvalidRequest."""
-    encoding = next((name for mark, name in _BYTE_ORDER_MARKS if content.startswith(mark)), "utf-8")
-    try:
-        return content.decode(encoding)
-    except UnicodeDecodeError as error:
-        raise InvalidRequest(
-            f"{source} is not {encoding.removesuffix('-sig').upper()} text"
-            f" (byte {error.start}); save it as UTF-8"
-        ) from None
-
-
 def _normalize_text(text: str | bytes, source: str, limits: YamlLimits) -> str:
     if isinstance(text, bytes):
-        text = decode_text(text, source)
+        text = decode_file(text, source)
     if len(text) > limits.characters:
         raise InvalidRequest(
             f"{source} has {len(text):,} characters; the limit is {limits.characters:,}"

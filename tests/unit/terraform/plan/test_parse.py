@@ -174,3 +174,15 @@ def test_shows_or_refuses_a_plan_with_any_value_anywhere(original, index, value)
     parent[key] = value
     with suppress(InvalidRequest):
         make_plan_result(parse(json.dumps(document)))
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-8-sig", "cp1252"])
+def test_reads_a_plan_as_windows_saves_it(encoding: str) -> None:
+    document = '{"format_version": "1.2", "terraform_version": "1.9.0", "planned_values": {}}'
+    text = f"Warning: café is deprecated\r\n\r\n{document}\r\n"
+    assert parse(text.encode(encoding)) == parse(document)
+
+
+def test_refuses_invalid_bytes_in_the_json() -> None:
+    with pytest.raises(InvalidRequest, match="the plan, line 1: this isn't valid UTF-8"):
+        parse(b'{"format_version": "1.2", "variables": {"a": {"value": "caf\xe9"}}}')

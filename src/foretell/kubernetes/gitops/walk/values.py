@@ -12,7 +12,7 @@ from typing import Any
 
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen
-from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.file_search import read_input, read_input_text
 from foretell.kubernetes.gitops.pairs import ObjectSource
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import set_text
@@ -70,7 +70,7 @@ def read_set_files(reads: Reads, set_files: Iterable[tuple[str, str]]) -> dict[s
     for key, name in set_files:
         with suppress(ForetellError):
             if path := reads.add(name):
-                set_text(values, key, read_input(reads.root, path).decode(errors="replace"))
+                set_text(values, key, read_input_text(reads.root, path))
     return values
 
 
@@ -116,13 +116,13 @@ def read_possible_secrets(
     # Don't repeat a file that a generated Secret contains in full. Its documents would count as
     # Helm values, whose plain settings stay readable even if a Secret contains them.
     for path in documents_by_path.keys() & reads.paths:
-        if read_input(root, path).decode(errors="replace") in generated_texts:
+        if read_input_text(root, path) in generated_texts:
             documents_by_path[path] = list(filter(is_secret_manifest, documents_by_path[path]))
     return documents_by_path
 
 
 def _may_have_secret(content: bytes, names: SecretNames) -> bool:
-    return bool(_URL_USER.search(content)) or names.may_occur_in(content.decode(errors="replace"))
+    return bool(_URL_USER.search(content)) or names.may_occur_in(content.decode())
 
 
 def _list_secret_generators(document: Mapping[str, Any]) -> Iterable[Mapping[str, Any]]:
@@ -138,7 +138,7 @@ def _generate_secret(reads: Reads, directory: str, generator: Mapping[str, Any])
 
     def read(file_name: str) -> str:
         path = reads.add(posixpath.join(directory, file_name))
-        return read_input(reads.root, path).decode(errors="replace") if path else ""
+        return read_input_text(reads.root, path) if path else ""
 
     data = {}
     for file_name in find_strings([generator.get("envs"), generator.get("env")]):

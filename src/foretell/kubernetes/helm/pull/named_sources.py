@@ -10,6 +10,7 @@ from pathlib import Path
 
 from foretell.model.file_formats import is_renderer_code
 from foretell.system.tree import join_without_links, list_entries
+from foretell.text.decoding import decode_for_search
 
 _MANIFEST_SUFFIXES = (".yaml", ".yml", ".json", ".gotmpl")
 _SOURCE_URL = re.compile(
@@ -33,7 +34,7 @@ def list_named_sources(root: Path, host: str) -> frozenset[str]:
         if path is None or not path.is_file() or _CI_FILE.search(name):
             continue
 
-        content = path.read_bytes()
+        content = decode_for_search(path.read_bytes()).encode()
         if host.encode() not in content:
             continue
         for match in _SOURCE_URL.finditer(content):

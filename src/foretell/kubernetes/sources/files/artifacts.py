@@ -19,7 +19,7 @@ from itertools import islice
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.file_search import read_input_text, read_original
 from foretell.kubernetes.sources.specs import Artifact
 from foretell.system.reads import Reads
 from foretell.text.paths import list_parents
@@ -108,7 +108,8 @@ class ArtifactFiles:
         if directory not in self._rules_by_directory:
             name = posixpath.join(directory, IGNORE_FILE)
             path = self._reads.add(name) if self.is_checked_out(name) else None
-            content = read_input(self._reads.root, path) if path else b""
+            # Flux reads the bytes, so a byte order mark is a part of the first pattern.
+            content = read_original(self._reads.root, path) if path else b""
             self._rules_by_directory[directory] = _parse_rules(content.decode(errors="replace"))
         return self._rules_by_directory[directory]
 
@@ -125,7 +126,7 @@ def is_ignored_by_git(reads: Reads, path: str) -> bool:
     """Return whether a `.gitignore` of the checkout excludes a file, or a directory above it."""
     for directory in list_parents(path):
         file = reads.add(posixpath.join(directory, ".gitignore"))
-        text = read_input(reads.root, file).decode(errors="replace") if file else ""
+        text = read_input_text(reads.root, file) if file else ""
         if rule := _find_last_match(_parse_rules(text), directory, path, is_directory=False):
             return rule.excludes
     return False

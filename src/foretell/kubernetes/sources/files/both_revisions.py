@@ -14,6 +14,7 @@ from pathlib import Path
 
 from foretell.model.sides import Sides
 from foretell.system.tree import is_inside_any
+from foretell.text.decoding import decode_for_search
 from foretell.text.globs import expand_pattern
 from foretell.text.paths import join, list_parents
 
@@ -55,6 +56,10 @@ class RevisionTree:
         with open(f"{self.root}/{path}", "rb", buffering=0) as file:
             return file.read(min(os.fstat(file.fileno()).st_size, _MAX_BYTES))
 
+    def read_text(self, path: str) -> str:
+        """Return the first 1 MB of a file to search it, or "" if this revision doesn't have it."""
+        return decode_for_search(self.read(path) or b"")
+
 
 class RepositoryFiles:
     """The union of the revisions. `files` has their files, and `paths` also their directories."""
@@ -94,7 +99,7 @@ class RepositoryFiles:
     def read(self, path: str) -> str:
         """Return each distinct version of a file, cut at 1 MB and joined as YAML documents."""
         versions = dict.fromkeys(revision.read(path) for revision in self.revisions)
-        return b"\n---\n".join(filter(None, versions)).decode(errors="replace")
+        return "\n---\n".join(decode_for_search(content) for content in versions if content)
 
     def has_changed(self, path: str) -> bool:
         """Return whether the file, or a file in the directory, differs between the revisions.

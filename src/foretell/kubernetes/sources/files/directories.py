@@ -24,6 +24,8 @@ from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.system.tree import is_empty_directory, join_without_links, safe_join
+from foretell.text.decoding import decode_for_search
+from foretell.text.yaml import decode_plain_yaml
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _MAX_FILES = 20_000
@@ -139,12 +141,9 @@ class RepositoryReader:
         return path.read_bytes()
 
     def read_document(self, path: Path) -> YamlDocument:
-        """Return a file with manifests."""
+        """Return a file with manifests. Raises InvalidRequest and AmbiguousYaml."""
         name = self.relative_path(path)
-        try:
-            return YamlDocument(self.read(path).decode("utf-8-sig"), name)
-        except UnicodeDecodeError:
-            raise AgentRejected(f"cannot read {name}: save it as UTF-8") from None
+        return YamlDocument(decode_plain_yaml(self.read(path), name), name)
 
     def consume_quota(self, size_bytes: int) -> None:
         """Count one more file. Raises AgentRejected if that exceeds a limit."""
@@ -168,7 +167,7 @@ class RepositoryReader:
         )
         problem = replace(problem, file=self.relative_path(path), scope=scope)
         # This must come last: it widens the scope if the file has Flux or Argo CD objects.
-        self.problems.append(add_hidden_deployers(problem, content.decode(errors="replace")))
+        self.problems.append(add_hidden_deployers(problem, decode_for_search(content)))
         self.record_possible_inputs(path)
 
     def record_build_problem(self, problem: RenderProblem, source: Path) -> None:

@@ -20,6 +20,7 @@ from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
 from foretell.kubernetes.sources.specs import Directory
 from foretell.model.file_formats import find_file_format
 from foretell.reasons import Reason
+from foretell.text.decoding import decode_file
 from foretell.text.nested import get_field, get_map
 from foretell.text.yaml import LoadedDocument, load_plain_documents
 
@@ -142,9 +143,7 @@ class _Scanner:
             documents = self._parse(path, content)
             if any(map(_is_object, documents)):
                 if not all(map(_has_identity, documents)):
-                    parse_objects(
-                        content.decode("utf-8-sig", "replace"), name
-                    )  # it names the error
+                    parse_objects(decode_file(content, name), name)  # it names the error
                 self.resources.append(path)
         except AmbiguousYaml as error:
             problem = RenderProblem.from_error(error)
