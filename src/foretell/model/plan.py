@@ -197,7 +197,7 @@ class UnreadFile:
     Attributes:
         is_input: Whether it's recognized as deployment input. Another plan may know better.
         blocks: Whether it fails the check, unless another deployment reads it.
-        is_data: Whether it's a YAML or environment file that reports name, although it isn't input.
+        is_data: Whether it's a data file that reports name, although it isn't input.
     """
 
     path: str

@@ -355,7 +355,7 @@ def test_a_name_that_yaml_reads_as_false_is_shown_with_a_warning(
 def test_text_that_is_not_utf_8_is_an_error(command: DiffCommand, write: Write) -> None:
     write("a/1.yaml", CONFIG % 1)
     Path("a/2.yaml").write_bytes(b"a: \xff\xfe\n")
-    assert "a/2.yaml is not UTF-8 text" in command.expect_error("a", "a")
+    assert "a/2.yaml, line 1: this isn't valid UTF-8" in command.expect_error("a", "a")
 
 
 def test_a_large_file_is_refused_before_it_is_read(command: DiffCommand, write: Write) -> None:

@@ -30,7 +30,17 @@ EDIT = {"dev/settings.yaml": write_settings(color="blue")}
 
 
 @pytest.mark.parametrize("files", [CLUSTERS, LISTED], ids=["guessed", "listed"])
-@pytest.mark.parametrize("path", ["switches/prod.yaml", "switches/prod.env"])
+@pytest.mark.parametrize(
+    "path",
+    [
+        "switches/prod.yaml",
+        "switches/prod.env",
+        "ship/switches/prod.json",
+        "proxy/nginx.conf",
+        "src/config/prod.yaml",
+        ".github/deploy/prod.yaml",
+    ],
+)
 async def test_an_unread_data_file_alone_is_named(
     shop: Shop, files: dict[str, str], path: str
 ) -> None:
@@ -47,7 +57,8 @@ async def test_an_unread_data_file_is_named_beside_a_change(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize(
-    "path", ["old/prod.yaml", "docs/menu.yaml", ".github/labels.yaml", "local/index.html"]
+    "path",
+    ["old/prod.yaml", "old/prod.json", "docs/menu.txt", ".github/labels.yaml", "local/app.js"],
 )
 async def test_other_unread_files_are_not_named(shop: Shop, path: str) -> None:
     files = CLUSTERS | write_inventory(PATHS, exclude=["old"]) | {"local/compose.yaml": "a: 1\n"}
@@ -55,6 +66,38 @@ async def test_other_unread_files_are_not_named(shop: Shop, path: str) -> None:
     run = await shop.plan(files, EDIT | {path: "a: 2\n"})
 
     assert "<sub>Nothing changes on prod · " in run.comment
+
+
+async def test_a_script_without_an_extension_is_not_a_data_file(shop: Shop) -> None:
+    run = await shop.plan(LISTED, EDIT | {"bin/lint": "#!/bin/sh\nyamllint .\n"})
+
+    assert "<sub>Nothing changes on prod · " in run.comment
+
+
+async def test_a_data_file_that_a_target_reads_is_not_named(shop: Shop) -> None:
+    generator = "configMapGenerator: [{name: proxy, files: [nginx.conf]}]\n"
+    files = LISTED | {"dev/kustomization.yaml": generator, "dev/nginx.conf": "a"}
+
+    run = await shop.plan(files, {"dev/nginx.conf": "b"})
+
+    assert "<sub>Nothing changes on prod · " in run.comment
+
+
+@pytest.mark.parametrize("names", [["web"], ["web", "api"]])
+async def test_excluded_input_alone_gets_a_comment(shop: Shop, names: list[str]) -> None:
+    inventory = {
+        "discovery": {"exclude": ["infra"]},
+        "jobAgents": [{"name": "files", "type": "manifests", "config": {"path": "prod"}}],
+        "environments": [{"name": "prod"}],
+        "resources": [{"identifier": "eu"}],
+        "deployments": [{"name": name} for name in names],
+    }
+    files = CLUSTERS | {"foretell.yaml": yaml.safe_dump(inventory), "infra/main.tf": "# a"}
+
+    run = await shop.plan(files, {"infra/main.tf": 'locals { key = "b" }'})
+
+    assert len(run.plans) == len(names)
+    assert "Excluded, and not planned: `infra/main.tf`" in run.comment
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ from foretell.engine.coverage.file_types import (
     InputType,
     classify_file,
     classify_opaque_file,
+    is_data_file,
     may_have_objects,
 )
 from foretell.engine.coverage.hidden_changes import (
@@ -98,6 +99,11 @@ class CoverageCalculator:
             )
         if not readers and self._is_configuration(path):
             return ChangedFile(path, Coverage.CONFIGURATION)
+
+        # Everything below a Compose file gets its type, even the application's code.
+        if not readers and input_type in (None, InputType.COMPOSE):
+            is_data = is_data_file(path, self._files)
+            input_type = (input_type or InputType.DATA) if is_data else None
 
         # Estimate further readers only for deployment input, and not for a chart's README.
         if input_type is not None:

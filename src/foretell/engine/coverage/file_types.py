@@ -18,6 +18,7 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import Protocol, TypeAlias
 
+from foretell.engine.coverage.data_files import is_data_path
 from foretell.model.file_formats import find_file_format
 from foretell.text.paths import list_parents
 
@@ -53,6 +54,7 @@ class InputType(StrEnum):
     YAML = "YAML"
     VALUES = "values"
     ENV = "environment file"
+    DATA = "data file"
     SUBMODULE = "submodule"
     GIT_ATTRIBUTES = "git attributes that rewrite files"
     HELMFILE = "helmfile"
@@ -74,6 +76,7 @@ INDIRECTLY_READ_TYPES = frozenset(
         InputType.YAML,
         InputType.VALUES,
         InputType.ENV,
+        InputType.DATA,
     }
 )
 """A render can reach these files through others, such as `../base` in a kustomization."""
@@ -83,6 +86,7 @@ _WITHOUT_OBJECTS = frozenset(
         InputType.YAML,
         InputType.VALUES,
         InputType.ENV,
+        InputType.DATA,
         InputType.CUE,
         InputType.TERRAGRUNT,
         InputType.TERRAFORM,
@@ -149,6 +153,14 @@ def classify_file(path: str, files: ComparedFiles) -> FileType | None:
     return nearby_tool or _classify_standalone_file(path, files)
 
 
+def is_data_file(path: str, files: ComparedFiles) -> bool:
+    """Return whether a file is data that a script could deploy, such as `proxy/nginx.conf`."""
+    if not is_data_path(path) or _is_never_input(path, files) or files.is_submodule(path):
+        return False
+    old_text, new_text = files.read(path)
+    return not (new_text or old_text).startswith("#!")
+
+
 def may_be_input(path: str) -> bool:
     """Return whether a file can be deployment input, judging only by its path.
 
@@ -160,6 +172,8 @@ def may_be_input(path: str) -> bool:
         return True
     if _TEST_OR_EDITOR_FILE.fullmatch(path) or _NO_INPUT_NAME.fullmatch(name):
         return False
+    if is_data_path(path):
+        return True
     if _DOCS_OR_CI_FILE.fullmatch(path):
         is_documentation = path.startswith(("doc/", "docs/"))
         return _is_values_name(name) or (is_documentation and name.endswith((".yaml", ".yml")))

@@ -18,7 +18,7 @@ from foretell.system.reads import Changes
 from foretell.text.globs import matches_any
 from foretell.text.paths import list_parents
 
-UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE)
+UNLIKELY_INPUTS = (InputType.YAML, InputType.ENV, InputType.COMPOSE, InputType.DATA)
 """Files that have no Kubernetes objects, aren't named like values, and belong to no known tool."""
 _TOP_LEVEL_KEY = re.compile(r"""(?m)^["']?([\w-]++)["']?:""")
 

@@ -27,7 +27,6 @@ _DEPLOYMENT_INPUT = re.compile(
     r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|env|helmignore)|/NOTES\.txt)\Z"
 )
 """File types that are only rendered. A script in a chart's directory may also run elsewhere."""
-_YAML_OR_ENV = re.compile(r"\.(?:ya?ml|env)(?:\.[^/]*+)?\Z")
 
 
 class Coverage(StrEnum):
@@ -92,12 +91,11 @@ class ChangedFile:
 
     @property
     def is_unread_data(self) -> bool:
-        """Whether it's a YAML or environment file that only a script could deploy.
+        """Whether it's a data file that only a script could deploy.
 
         It's neither covered nor known to be deployment input, so reports only name it.
         """
-        is_dismissed = self.is_unread and self.coverage is Coverage.NO_INPUT
-        return is_dismissed and bool(_YAML_OR_ENV.search(self.path))
+        return self.is_unread and self.coverage is Coverage.NO_INPUT
 
     @property
     def needs_review(self) -> bool:

@@ -167,8 +167,13 @@ class CommitReport:
 
     @property
     def unread_data_files(self) -> list[ChangedFile]:
-        """The changed YAML and environment files that no target reads, but a script may deploy."""
+        """The changed data files that no target reads, but a script may deploy."""
         return [file for file in self.files if file.is_unread_data]
+
+    @property
+    def names_unread_files(self) -> bool:
+        """Whether the footer names files that may be deployed, although no plan shows them."""
+        return bool(self.unread_data_files or self.excluded_files)
 
     @property
     def has_failing_entry(self) -> bool:
@@ -228,7 +233,7 @@ class CommitReport:
     def needs_comment(self) -> bool:
         """Whether there is a change, a possible change, a warning or a failure to report."""
         has_warnings = any(Consequence.WARNING in rollup.consequences for rollup in self.targets)
-        has_remark = self.unread_data_files or self.entry_problems or has_warnings
+        has_remark = self.names_unread_files or self.entry_problems or has_warnings
         if self.has_unplanned_changes or has_remark:
             return True
         return any(

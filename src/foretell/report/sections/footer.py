@@ -53,7 +53,7 @@ def _list_unchanged(report: CommitReport, destinations: Destinations) -> list[Ta
     """Return the targets of the declared destinations on which nothing can change."""
     is_partial = any(file.coverage is Coverage.OTHER_DEPLOYMENT for file in report.files)
     has_problems = report.entry_problems or report.failed_plans or report.ambiguities
-    has_gaps = report.has_unplanned_changes or report.excluded_files or report.unread_data_files
+    has_gaps = report.has_unplanned_changes or report.names_unread_files
     if is_partial or has_problems or has_gaps or any(map(_is_in_doubt, report.targets)):
         return []
 

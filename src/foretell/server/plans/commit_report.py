@@ -119,7 +119,7 @@ async def load_head_report(
 
     # A single deployment gets a comment even for "No changes".
     is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
-    has_unplanned_files = merged.has_unplanned_changes or bool(merged.unread_data_files)
+    has_unplanned_files = merged.has_unplanned_changes or merged.names_unread_files
     should_comment = is_single_result or has_noteworthy_plan or has_unplanned_files
     return HeadReport(
         merged,
