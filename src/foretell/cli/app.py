@@ -5,6 +5,7 @@ exit code or ForetellError with a message. `run` reports an unexpected exception
 """
 
 import gc
+import io
 import os
 import sys
 from collections.abc import Sequence
@@ -78,12 +79,20 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Run the program and exit with its code."""
     # Files that we and our child processes create may contain secrets or private source code.
     os.umask(0o077)
+    _write_utf8()
     # Run the garbage collector less often. Imports create many objects, but no garbage.
     gc.set_threshold(300_000, 20, 20)
     code = run(arguments)
     # Skip Python's garbage collection at exit, which takes about 0.1 s.
     gc.freeze()
     sys.exit(code)
+
+
+def _write_utf8() -> None:
+    """Write UTF-8 in any locale, as helm and kubectl do. Other encodings would lose characters."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper):
+            stream.reconfigure(encoding="utf-8", errors="backslashreplace")
 
 
 def run(arguments: Sequence[str] | None = None) -> int:
