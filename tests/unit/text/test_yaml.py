@@ -168,6 +168,7 @@ def test_stream_is_split_into_documents(text: str, values: list[Any]) -> None:
         ("{{", "if this is a template"),
         (": :", "invalid YAML"),
         ("a: \x07", "control characters"),
+        ("```yaml\na: 1\n```", "remove the Markdown code fence"),
         (b"a: \xff", "line 1: this isn't valid UTF-8"),
         ("a: 1\n...\nb: 2\n", "here, line 3"),
         ("[" * 300 + "]" * 300, "nested deeper than 200"),
@@ -302,3 +303,26 @@ def test_a_binary_number_can_have_its_sign_after_the_prefix() -> None:
     assert document.value == [-1, 2, "0b-1"]
     (copy,) = load_documents(dump(document.value), source="the dump")
     assert copy.value == document.value
+
+
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        ("a:\xa0secret\nb: 2\n", 1),
+        ("a: 1\nb:\xa0secret\nc: 3\n", 2),
+        ("a: 1\nb:\xa0secret\n", 2),
+        ("a:\n  b:\xa0secret\n\n  # note\n  c: 3\n", 2),
+        ("---\na: 1\n---\nl:\n  - a: 1\n  -\xa0secret\n  - b\n", 6),
+    ],
+)
+def test_a_no_break_space_is_named_with_its_own_line(text: str, line: int) -> None:
+    with pytest.raises(InvalidRequest) as error:
+        load_documents(text, source="f")
+    assert error.value.message == (
+        f"f, line {line}: invalid YAML: replace U+00A0 (no-break space) with a plain space"
+    )
+
+
+def test_a_no_break_space_in_a_value_is_not_blamed() -> None:
+    with pytest.raises(InvalidRequest, match="line 2: invalid YAML: unexpected character"):
+        load_documents("a: 5\xa0km\nb: @c\n", source="f")

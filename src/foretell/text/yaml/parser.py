@@ -5,7 +5,9 @@ follows YAML 1.1, and expands aliases without limits.
 """
 
 import re
+import unicodedata
 from collections.abc import Iterator
+from itertools import islice
 
 import yaml
 from yaml.cyaml import CParser  # type: ignore[attr-defined]
@@ -15,6 +17,8 @@ from foretell.text.yaml.documents import MalformedText, ParsedDocument, ParseErr
 
 _CONFLICT_MARKER = re.compile(r"(?:<{7}|={7}|>{7})(?: |$)")
 _TAB_INDENT = re.compile(r" *\t")
+_UNICODE_SPACE = re.compile(r"(?:^ *+|: *+|^ *+- *+)([^\S \t\n]|\u200b)")
+"""Captures a space that YAML takes for text, in the indentation or after a colon or a dash."""
 _NEEDS_QUOTES = re.compile(r": [%@`]|: [^'\"\[{#]*: ")
 """Matches lines such as `team: @ops` and `message: error: disk full`."""
 
@@ -54,7 +58,28 @@ def _explain_syntax_error(error: yaml.MarkedYAMLError, text: str) -> ParseError:
     if error.problem == "found unexpected end of stream" and error.context_mark:
         mark = error.context_mark  # where the unclosed quote starts, not where the file ends
     line = mark.line if mark else 0
-    return MalformedText(line, f"invalid YAML: {problem}{_suggest_fix(text, line)}")
+    return _explain_unicode_space(text, line) or MalformedText(
+        line, f"invalid YAML: {problem}{_suggest_fix(text, line)}"
+    )
+
+
+def _explain_unicode_space(text: str, error_line: int) -> ParseError | None:
+    """Return an error for a no-break space or the like, as text from a web page often has.
+
+    It makes its line a plain string, so libyaml fails only at the next line that has content.
+    """
+    lines = text.split("\n", error_line + 1)[: error_line + 1]
+    with_content = (
+        (number, line)
+        for number, line in reversed(list(enumerate(lines)))
+        if line.lstrip(" ")[:1] not in ("", "#")
+    )
+    for number, line in reversed(list(islice(with_content, 2))):
+        if match := _UNICODE_SPACE.search(line):
+            name = unicodedata.name(match[1], "control character").lower()
+            character = f"U+{ord(match[1]):04X} ({name})"
+            return MalformedText(number, f"invalid YAML: replace {character} with a plain space")
+    return None
 
 
 def _suggest_fix(text: str, line: int) -> str:
@@ -62,6 +87,8 @@ def _suggest_fix(text: str, line: int) -> str:
     lines = text.split("\n", line + 1)[max(line - 1, 0) : line + 1]
     if any(map(_CONFLICT_MARKER.match, lines)):
         return " (unresolved merge conflict)"
+    if any(nearby_line.startswith("```") for nearby_line in lines):
+        return " (remove the Markdown code fence)"
     if any(map(_TAB_INDENT.match, lines)):
         return " (indent with spaces, not with tabs)"
     if any("{{" in nearby_line for nearby_line in lines):
