@@ -30,7 +30,7 @@ _GENERIC_DIRECTORY = re.compile(
 )
 _TERRAFORM_PREFIX = re.compile(r"^((live|stacks|terraform|tf|(open)?tofu|iac|infra(structure)?)/)+")
 _SHARED = re.compile(r"_?(bases?|common|components|defaults?|global|shared)")
-_EXTENSION = re.compile(r"\.ya?ml$")
+_EXTENSION = re.compile(r"(?i)\.ya?ml$")
 _VALUES_FILE = re.compile(r"values[-._](.+)|(.+)[-._]values")
 _MAX_NAME_LENGTH = 80
 _MAX_SLUG_LENGTH = 48

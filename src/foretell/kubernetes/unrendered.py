@@ -28,6 +28,7 @@ from foretell.text.decoding import decode_file
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
 from foretell.text.nested import find_maps, map_strings
+from foretell.text.paths import is_yaml_or_json_name
 from foretell.text.yaml import dump, load_documents, locate_fields
 from foretell.text.yaml.reading import YamlSyntaxError
 
@@ -213,7 +214,7 @@ def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
     if keys := [key for set_file, key in inputs.set_files if set_file == path]:
         values = [map_strings(key, lambda _: text) for key in keys]
         return _File(values, is_shown=_can_mask_text(text, path, inputs))
-    if not path.endswith((".yaml", ".yml", ".json")):
+    if not is_yaml_or_json_name(path):
         return _File(text, is_shown=_can_mask_text(text, path, inputs))
     maps, invalid_line = _parse_yaml(text)
     if maps:

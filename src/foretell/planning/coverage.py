@@ -39,7 +39,7 @@ from foretell.model.status.plan_report import PlanReport
 from foretell.planning.change import PlannedChange
 from foretell.planning.reports import list_targets, list_uses, remove_targets
 from foretell.text.globs import matches_any
-from foretell.text.paths import join
+from foretell.text.paths import is_yaml_name, join
 from foretell.text.wording import join_names
 
 _FILE_FROM_VARIABLE = re.compile(r'[eE]nv "[^\n]{0,80}?\.ya?ml')
@@ -333,4 +333,4 @@ def _is_plain_yaml(file: ChangedFile) -> bool:
         return file.input_type == InputType.YAML
     # Everything below a Compose file gets its type, although that may only be for local use.
     name = posixpath.basename(file.path)
-    return name.endswith((".yaml", ".yml")) and "compose" not in name
+    return is_yaml_name(name) and "compose" not in name

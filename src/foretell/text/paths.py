@@ -17,6 +17,19 @@ def join(*parts: str) -> str:
     return "" if path == "." else path
 
 
+def is_yaml_name(path: str) -> bool:
+    """Return whether a file is named like YAML, in any case: `helm -f` reads `live.YAML` too.
+
+    Don't use it for the manifests of a directory. kubectl, Flux and Argo CD need lower case there.
+    """
+    return path.lower().endswith((".yaml", ".yml"))
+
+
+def is_yaml_or_json_name(path: str) -> bool:
+    """Like `is_yaml_name`, but JSON counts too."""
+    return is_yaml_name(path) or path.lower().endswith(".json")
+
+
 def find_reachable(start: str, list_next: Callable[[str], Iterable[str]]) -> set[str]:
     """Return `start`, and all paths that `list_next` leads to from there."""
     visited = {start}

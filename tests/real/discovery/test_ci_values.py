@@ -413,3 +413,16 @@ async def test_a_substituted_variable_may_be_overridden(shop: Shop, ci: dict[str
     result = await plan(shop, files | ci, {"misc/south.yaml": "a: 2"})
 
     assert "misc/south.yaml" in result.uncovered_paths
+
+
+@pytest.mark.parametrize("path", ["deploy/live.YAML", "deploy/live.Yml", "deploy/live.JSON"])
+async def test_a_values_file_has_an_extension_in_any_case(shop: Shop, path: str) -> None:
+    files = {
+        WORKFLOW: f"steps:\n  - run: helm upgrade --install web ./chart -f {path}\n",
+        TEMPLATE: CONFIG_MAP + "  stage: {{ .Values.stage }}\n",
+        path: '{"stage": "blue"}',
+    }
+    run = await plan(shop, files, {path: '{"stage": "green"}'})
+    assert [change["name"] for change in run.changes] == ["web"]
+    assert run.changed_files[path]["coverage"] == "planned"
+    assert "+  stage: green" in run.comment

@@ -25,14 +25,13 @@ from foretell.kubernetes.releases.ci_commands import list_helm_commands
 from foretell.kubernetes.releases.command_parser import HelmCommand
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from foretell.kubernetes.sources.set_values import set_values
-from foretell.text.paths import join, list_parents
+from foretell.text.paths import is_yaml_or_json_name, join, list_parents
 from foretell.text.yaml import load_documents
 
 _LITERAL_NAME = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,51}[a-z0-9])?")
 """A release name or namespace without a variable. Helm allows 53 characters for a release."""
 _LITERAL_KEY = re.compile(r"\w++(?>\.\w++)*+")  # such as `ingress.enabled`
 _KEY = re.compile(r"""(?<![\w-])([\w-]++)["']?:""")  # in YAML or JSON
-_VALUES_SUFFIXES = (".yaml", ".yml", ".json")
 
 
 class _ValuesOption(Frozen):
@@ -115,13 +114,13 @@ def _guess_environment(values_files: Sequence[str], namespace: str | None) -> st
 
 def _resolve_values_option(pattern: str, chart: str, files: RepositoryFiles) -> _ValuesOption:
     pattern = pattern.removeprefix("*/")  # a leading variable, as in `$CHART_DIR/prod.yaml`
-    if not pattern.endswith(_VALUES_SUFFIXES):
+    if not is_yaml_or_json_name(pattern):
         return _ValuesOption()
 
     # The command's working directory is unknown, so use the first one with a match.
     for directory in ("", chart, *list_parents(chart)):
         full_pattern = join(directory, pattern)
-        paths = [path for path in files.find(full_pattern) if path.endswith(_VALUES_SUFFIXES)]
+        paths = list(filter(is_yaml_or_json_name, files.find(full_pattern)))
         paths = [path for path in paths if not _is_preprocessed(path, files)]
         if "*" in pattern:
             paths = [path for path in paths if _may_have_values(path, chart, files)]

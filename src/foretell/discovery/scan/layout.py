@@ -34,7 +34,7 @@ from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles, Re
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.model.inputs.inventory import CLUSTER_LABEL
 from foretell.terraform.graph.configuration import marks_root_module
-from foretell.text.paths import join, list_parents
+from foretell.text.paths import is_yaml_name, join, list_parents
 
 _YAML = (".yaml", ".yml")
 _SKIPPED_PATH = re.compile(
@@ -107,7 +107,7 @@ class RepositoryLayout:
         self.cluster_secrets: set[str] = set()
         packages = {*self.charts, *self.kustomizations}
         for path in paths:
-            if path.endswith((*_YAML, ".yaml.gotmpl", ".yml.gotmpl")):
+            if is_yaml_name(path.removesuffix(".gotmpl")):
                 self._add_yaml_file(path, packages)
 
         self._mentioned_directories: dict[str, set[str]] = {}  # a cache, by file
@@ -147,7 +147,7 @@ class RepositoryLayout:
         if CLUSTER_LABEL in text and "cluster" in find_values(re.escape(CLUSTER_LABEL), text):
             self.cluster_secrets.add(path)
 
-        if path.endswith(_YAML) and path not in self.helmfiles.paths:
+        if is_yaml_name(path) and path not in self.helmfiles.paths:
             api_version = _API_VERSION.search(text)
             if not api_version:
                 self.data_files.append(path)
@@ -262,7 +262,7 @@ def _find_programs(
 
 
 def _is_manifest(path: str, text: str, api_group: str) -> bool:
-    if _NOT_KUBERNETES.match(api_group):
+    if _NOT_KUBERNETES.match(api_group) or not path.endswith(_YAML):
         return False
     is_template = _TEMPLATE_LINE.search(text) or ("templates/" in path and "{{" in text)
     return bool(_METADATA.search(text)) and not is_template

@@ -17,6 +17,7 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.inputs.revision import is_pinned
 from foretell.text.nested import find_maps, get_field, get_maps
+from foretell.text.paths import is_yaml_name
 from foretell.text.yaml import dump, load_documents
 
 # A `#` at the start of a line or after whitespace.
@@ -188,7 +189,7 @@ def _find_values_and_components(simplified: str, directories: list[str]) -> Iter
     for value in _LIST_ITEM.findall(simplified):
         if value.startswith("$"):  # `$values/envs/prod.yaml`, in a multi-source Application
             yield value.partition("/")[2]
-        elif value.startswith("../") or value.endswith((".yaml", ".yml")):
+        elif value.startswith("../") or is_yaml_name(value):
             # It may be relative to the repository root, or to the deployed directory.
             yield value.lstrip("/")
             yield from (f"{directory}/{value}" for directory in directories)

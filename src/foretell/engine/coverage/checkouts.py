@@ -13,6 +13,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.model.file_formats import is_renderer_code
 from foretell.system.tree import list_entries, safe_join
 from foretell.text.decoding import decode_chunks_for_search, decode_file, decode_for_search
+from foretell.text.paths import is_yaml_name
 
 _MAX_BYTES = 4 * 1024**2
 """Limits the time and memory for large data files. A Kubernetes object is smaller than this."""
@@ -102,7 +103,7 @@ def _list_yaml_paths(text: str) -> Iterator[str]:
     """
     for word in _PATH_WORD.findall(text):
         path = word.lstrip("./*").replace("**/", "*")
-        if "/" in path and path.endswith((".yaml", ".yml")):
+        if "/" in path and is_yaml_name(path):
             yield path
 
 

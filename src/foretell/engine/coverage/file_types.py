@@ -20,7 +20,7 @@ from typing import Protocol, TypeAlias
 
 from foretell.engine.coverage.data_files import is_data_path
 from foretell.model.file_formats import find_file_format
-from foretell.text.paths import list_parents
+from foretell.text.paths import is_yaml_or_json_name, list_parents
 
 
 class ComparedFiles(Protocol):
@@ -357,7 +357,7 @@ def _classify_standalone_file(path: str, files: ComparedFiles) -> InputType | No
     if any(map(_API_VERSION.search, files.read(path))):
         return None if _is_for_developer_tool(path, files) else InputType.MANIFEST
 
-    extensions = name.split(".")[1:]  # `prod.yaml.j2` is YAML too
+    extensions = name.lower().split(".")[1:]  # `prod.yaml.j2` is YAML too
     is_yaml = "yaml" in extensions or "yml" in extensions
     is_application_source = "src" in path.split("/")  # `src/main/resources/application.yml`
     if is_yaml and not is_application_source:
@@ -372,7 +372,7 @@ def _classify_standalone_file(path: str, files: ComparedFiles) -> InputType | No
 
 
 def _is_values_name(name: str) -> bool:
-    return name.endswith((".yaml", ".yml", ".json")) and bool(_VALUES_WORD.search(name))
+    return is_yaml_or_json_name(name) and bool(_VALUES_WORD.search(name))
 
 
 def _is_plain_manifest(path: str, files: ComparedFiles) -> bool:

@@ -22,7 +22,7 @@ from foretell.kubernetes.helm.value_uses import HELPER_START, MANIFEST_TEMPLATE
 from foretell.kubernetes.inputs import encode
 from foretell.model.sides import Sides
 from foretell.system.tree import safe_join
-from foretell.text.paths import join, list_parents
+from foretell.text.paths import is_yaml_name, join, list_parents
 from foretell.text.yaml import load_documents
 
 
@@ -140,7 +140,7 @@ def _normalize(path: str, text: bytes) -> bytes:
         # Helm doesn't print the output of `_a.yaml`, so renaming it to `a.yaml` is an edit.
         is_helper = posixpath.basename(path).startswith("_")
         return b"_" + code if is_helper and code else code
-    if path.endswith((".yaml", ".yml")):
+    if is_yaml_name(path):
         with suppress(ForetellError):
             documents = (document.value for document in load_documents(text, source=path))
             return "".join(encode(value) for value in documents if value is not None).encode()

@@ -254,7 +254,7 @@ def _resolve_bare_names(command: HelmCommand, files: RepositoryFiles) -> Iterato
     """Yield the files that `-f $STAGE.yaml` may name, in the directory where the command runs."""
     start = "" if _WORKFLOW.fullmatch(command.file) else posixpath.dirname(command.file)
     for pattern in map(join, command.options.get("--values", ())):
-        if pattern not in ("*.yaml", "*.yml"):
+        if pattern.lower() not in ("*.yaml", "*.yml"):
             continue
         for path in _match_paths(join(start, command.directory, pattern), files.files):
             # The top directory also has the files of other tools, such as `pnpm-lock.yaml`.

@@ -50,7 +50,7 @@ _VALUES_VARIABLE = re.compile(r"""(?:-f|--values)[ =]["']?\$[({ ]{0,4}+(?>\w++\.
 """Captures `file` in `-f $file` and in `-f ${{ matrix.file }}`."""
 _ASSIGNED_OPTIONS = re.compile(r"""(?i)(?:args|flags|opts|options|values) ?[+?:]?[:=](.*+)""")
 """Captures the value of `HELM_ARGS="-f prod.yaml"`."""
-_VALUES_PATH = re.compile(r"(?<![\w./*-])[\w./*-]{1,200}\.(?:ya?ml|json)\b")
+_VALUES_PATH = re.compile(r"(?<![\w./*-])[\w./*-]{1,200}\.(?i:ya?ml|json)\b")
 UNKNOWN_TEXT = "*"
 """Stands for unknown text, so that a word with a variable is a glob of its possible values."""
 _SHORT_OPTIONS = {"-f": "--values", "-n": "--namespace"}

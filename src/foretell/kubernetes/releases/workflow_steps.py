@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping
 
 from foretell.errors import ForetellError
 from foretell.text.nested import find_scalars, find_strings, get_field, get_map, get_maps
+from foretell.text.paths import is_yaml_or_json_name
 from foretell.text.yaml import load_documents
 
 _MAX_GROWTH = 10
@@ -125,5 +126,5 @@ def _convert_values(text: str) -> Iterator[str]:
             yield "*"
         else:
             for word in _WORD.findall(item):
-                if word.endswith((".yaml", ".yml", ".json", "*")):
+                if is_yaml_or_json_name(word) or word.endswith("*"):
                     yield f"-f {word}"

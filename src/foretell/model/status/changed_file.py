@@ -24,7 +24,7 @@ _HIDDEN = re.compile(r"(?:^|/)\.(?!helmignore\Z)")
 """Hidden files and directories configure CI systems and other tools."""
 _DOCUMENTATION = re.compile(r"(?:\.(?:md|rst|adoc|png|jpe?g|gif|drawio)|(?:^|/)LICENSE)\Z")
 _DEPLOYMENT_INPUT = re.compile(
-    r"(?:\.(?:ya?ml|json|lock|tgz|tpl|gotmpl|env|helmignore)|/NOTES\.txt)\Z"
+    r"(?:\.(?i:ya?ml|json|lock|tgz|tpl|gotmpl|env|helmignore)|/NOTES\.txt)\Z"
 )
 """File types that are only rendered. A script in a chart's directory may also run elsewhere."""
 

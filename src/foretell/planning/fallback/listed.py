@@ -31,6 +31,7 @@ from foretell.planning.reports import list_uses
 from foretell.reasons import Consequence, Reason
 from foretell.system.tree import join_without_links
 from foretell.text.globs import matches_any
+from foretell.text.paths import is_yaml_name
 
 _VALUES_TYPES = (InputType.VALUES, InputType.YAML)
 _LIST_ADVICE = "list each path in `discovery.apps` if it's deployed on its own, or else exclude it"
@@ -159,7 +160,7 @@ def _find_files_with_unplanned_values(uses: Sequence[SourceUse], head: Path) -> 
 def _has_unrendered_values_file(use: SourceUse, rendered: Set[str], head: Path) -> bool:
     for path_template in use.paths:
         pattern = simplify(path_template)  # `values-{{name}}.yaml` becomes `values-*.yaml`
-        if not pattern.endswith((".yaml", ".yml")):
+        if not is_yaml_name(pattern):
             continue
 
         file = join_without_links(head, pattern)  # None behind a link, or outside the checkout

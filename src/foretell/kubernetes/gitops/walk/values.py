@@ -21,9 +21,9 @@ from foretell.secrets.names import SecretNames
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.reads import Reads
 from foretell.text.nested import find_strings, get_maps
+from foretell.text.paths import is_yaml_or_json_name
 from foretell.text.yaml import load_documents
 
-_YAML_ENDINGS = (".yaml", ".yml", ".json", "Kustomization")
 _MAX_FULLY_PARSED_BYTES = 100_000
 """A larger file, such as a bundle of CRDs, is slow to parse. Only its Secrets are read."""
 _DOCUMENT_START = re.compile(rb"\n(?=---\s)")
@@ -76,7 +76,11 @@ def read_set_files(reads: Reads, set_files: Iterable[tuple[str, str]]) -> dict[s
 
 def is_fully_parsed(path: str, content: bytes) -> bool:
     """Return whether `read_possible_secrets` reads all documents of a file."""
-    return path.endswith(_YAML_ENDINGS) and len(content) <= _MAX_FULLY_PARSED_BYTES
+    return _may_be_yaml(path) and len(content) <= _MAX_FULLY_PARSED_BYTES
+
+
+def _may_be_yaml(path: str) -> bool:
+    return is_yaml_or_json_name(path) or path.endswith("Kustomization")
 
 
 def read_possible_secrets(
@@ -92,7 +96,7 @@ def read_possible_secrets(
     generated_texts = set[str]()
     always_parsed = set(files.always_parsed)
     for path in files.paths:
-        if not path.endswith(_YAML_ENDINGS):
+        if not _may_be_yaml(path):
             continue
         content = read_input(root, path)
         if only_secret_objects or not is_fully_parsed(path, content):
