@@ -13,6 +13,7 @@ from tests.support.everyday.lists import list_changes, write_inventory, write_ma
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, App, write_flux
 from tests.support.everyday.table import CANARY, EDITS, summarize
+from tests.support.git import Files
 
 
 def save_as_utf16(text: str) -> bytes:
@@ -119,7 +120,8 @@ async def test_a_helmfile_with_a_byte_order_mark_keeps_its_environments(shop: Sh
 
     chart = {path: text for path, text in ROUTES["helm"]({"web": App()}).items() if "-" not in path}
     inventory = write_inventory({"helmfile.yaml.gotmpl": ["prod"]})
-    run = await shop.plan({**chart, **inventory, **write("v1")}, write("v2"))
+    files: Files = {**chart, **inventory, **write("v1")}
+    run = await shop.plan(files, write("v2"))
     assert list_changes(run) == {"prod: modify Deployment/web"}
 
 
@@ -139,7 +141,8 @@ async def test_an_edit_of_bytes_that_are_not_text_is_not_hidden(shop: Shop) -> N
 @pytest.mark.parametrize("form", FORMS)
 async def test_a_secret_of_an_unchanged_file_is_masked_in_its_copy(shop: Shop, form: str) -> None:
     secret = write_manifest("v1", "Secret", "db", stringData={"dsn": CANARY})
-    files = {**write_flux({"web": App(), "db": App()}), "apps/db/secret.yaml": FORMS[form](secret)}
+    apps = write_flux({"web": App(), "db": App()})
+    files: Files = {**apps, "apps/db/secret.yaml": FORMS[form](secret)}
     edit = write_flux({"web": App({"greeting": CANARY})})["apps/web/release.yaml"]
     run = await shop.plan(files, {"apps/web/release.yaml": edit})
     assert "prod: modify ConfigMap/web" in list_changes(run)
