@@ -5,6 +5,7 @@ shapes := [
 	`-----BEGIN [A-Z ]*PRIVATE KEY-----`,
 	`\bAKIA[0-9A-Z]{16}\b`,
 	`\bgh[pousr]_[A-Za-z0-9]{36}`,
+	`\bghs_[A-Za-z0-9._-]{36}`,
 	`[a-z+]+://[^/\s:@]+:[^/\s:@]+@`,
 ]
 

@@ -16,6 +16,11 @@ test_a_password_in_a_url_is_denied if {
 	count(rule.deny) == 1 with input as make_input({"url": "postgres://shop:hunter2@db/shop"})
 }
 
+test_a_github_installation_token_is_denied if {
+	token := concat("_", ["ghs", "123456", "eyJhbGciOiJub25lIn0.eyJleGFtcGxlIjp0cnVlfQ.a-b"])
+	count(rule.deny) == 1 with input as make_input({"run": token})
+}
+
 test_a_copy_of_a_secret_is_denied if {
 	secret := {"kind": "Secret", "data": {"a": base64.encode("blue-horse-9"), "b": base64.encode("info")}}
 	objects := array.concat(make_input({"run": "start blue-horse-9", "level": "info"}).manifest.proposed, [secret])

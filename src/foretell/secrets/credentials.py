@@ -25,6 +25,8 @@ _EXTRA_FORMATS: Final = {
     ),
     # `ghp_` and 20 or more characters, but not `ghp_example`.
     "GitHub, Grafana": r"\b(?:github_pat_\w{20,}|gh[pousr]_\w{20,}|glsa_\w{32,})",
+    # `ghs_APPID_JWT` with its dots and hyphens, but not `highs_and_lows`.
+    "GitHub installation": r"(?:\bghs_|ghs_\d+_)[\w.-]{35,}[\w-]",
     # `hvs.` and 20 or more characters, but not `hvs.example.com`.
     "Vault, HCP Terraform, Stripe, Docker": (
         r"\b(?:hv[bs]\.[\w-]{20,}"

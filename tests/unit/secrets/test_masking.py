@@ -478,6 +478,8 @@ def test_identifiers_of_a_cloud_are_not_masked_elsewhere(text: str) -> None:
         ("see https://host/path and mail me@host", "see https://host/path and mail me@host"),
         ("-----BEGIN RSA PRIVATE KEY-----\nAB\n-----END RSA PRIVATE KEY----- x", "*** x"),
         ("token ghp_0123456789abcdefghijABCDEFGHIJ012345 x", "token *** x"),
+        (f"got ghs_123456_eyJ{'a1' * 9}.eyJ{'b-2_' * 99}.{'-c3' * 28}- x", "got *** x"),
+        (f"me%3Aghs_123456_eyJ{'a-' * 9}.{'b2' * 99}.{'c3' * 43}%40host", "me%3A***%40host"),
         ("x npm_" + "a1" * 18, "x ***"),
         ("key=AIza" + "a1_-5" * 7, "key=***"),
         ("https://hooks.slack.com/services/T0/B0/xyz", "https://hooks.slack.com/services/***"),

@@ -198,6 +198,10 @@ EXTRA_TOKENS = {
         [pem("RSA PRIVATE KEY"), pem("PRIVATE KEY").partition("-----END")[0]], [pem("PUBLIC KEY")]
     ),
     "GitHub, Grafana": shortest("github_pat_" + chars(20), "ghp_" + chars(20), "glsa_" + chars(32)),
+    "GitHub installation": search(
+        [f"«ghs_12_{chars(20)}.{chars(20)}.a-b_c».", f"%3A«ghs_12_{chars(36)}»"],
+        ["highs_and_lows-" + chars(36), "ghs_example"],
+    ),
     "Vault, HCP Terraform, Stripe, Docker": shortest(
         "hvs." + chars(20),
         chars(8) + ".atlasv1." + chars(20),
