@@ -11,7 +11,7 @@ Finding secrets           `walker` in a document, `scanner` inside a string
   by position             `rotation`, for the old value of a known secret
 Finding their copies      `collector` fills a `secret_set`, `documents` parses, `search` searches
 Keeping values readable   `readable`, `common_values`, `identifiers`, `references`, `privileges`,
-                          `randomness`
+                          `public_fields`, `randomness`
 Marking changed secrets   `change_notes`
 
 Every regular expression needs examples in tests/unit/secrets/test_pattern_examples.py. It must also

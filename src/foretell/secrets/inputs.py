@@ -23,6 +23,7 @@ from foretell.errors import InvalidRequest
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames, is_non_secret_key, normalize_name
+from foretell.secrets.public_fields import remove_public_fields
 from foretell.secrets.randomness import find_tokens, resembles_name
 from foretell.secrets.readable import is_ordinary_setting, may_be_object_name
 from foretell.secrets.search import find_substrings
@@ -216,7 +217,7 @@ def _list_settings(
             yield from _list_settings(element, key, kind, depth, is_for_secret=is_for_secret)
     elif isinstance(value, dict):
         kind = str(get_field(value, "target", "kind") or value.get("kind") or kind)
-        for field, child in value.items():
+        for field, child in remove_public_fields(value).items():
             # Treat `{name: SALT, value: abc}` like `SALT: abc`.
             child_key = value.get("name", field) if field == "value" else field
             is_secret = is_for_secret or _writes_to_secret(value, field, kind)

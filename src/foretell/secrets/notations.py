@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from foretell.secrets.names import SecretNames
+from foretell.secrets.names import SecretNames, is_password_name
 from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.search import PatternSet, Span
 
@@ -177,6 +177,12 @@ _SECRET_LOOKUP = re.compile(
     rf"\s--secret(?:-id)?[= \t]+(?P<name>{_SHELL_WORD})"
 )
 
+_LOG_LEVEL: Final = r"(?i:trace|debug|info|notice|warn(?:ing)?|error|critical|fatal|off)"
+# The text after `jwt=` in a list of loggers: `debug` or `warn,cache=info`, but not `debug,abc`.
+_LOG_LEVELS: Final = re.compile(
+    rf"{_LOG_LEVEL}(?>[,; ]++(?:[\w.:/*-]{{1,99}}[:=] ?)?{_LOG_LEVEL}\b)*+"
+)
+
 
 def find_secrets_in_script(text: str, names: SecretNames) -> Iterator[Span]:
     """Yield the (start, end) offsets of secrets, which may overlap. Skip references.
@@ -205,7 +211,7 @@ def _match_patterns(text: str, names: SecretNames) -> Iterator[Span]:
 
     for pattern in _NAME_AND_VALUE.values():
         for match in pattern.finditer(text):
-            if names.is_secret(match["name"]):
+            if _is_secret_setting(match["name"], match["value"], names):
                 yield match.span("value")
 
     lowered = text.lower()
@@ -220,6 +226,15 @@ def _find_assignments(text: str, names: SecretNames) -> Iterator[Span]:
     for assignment in _ASSIGNED_NAME.finditer(text):
         if assignment.start() < previous_secret_end or not names.is_secret(assignment["name"]):
             continue
-        if value := _ASSIGNED_VALUE.match(text, assignment.end()):
+        value = _ASSIGNED_VALUE.match(text, assignment.end())
+        if value and _is_secret_setting(assignment["name"], value[0], names):
             previous_secret_end = value.end()
             yield value.span()
+
+
+def _is_secret_setting(name: str, value: str, names: SecretNames) -> bool:
+    """Return whether the name is secret, and isn't just that of a logger, as in `jwt=debug`."""
+    if not names.is_secret(name):
+        return False
+    may_be_logger = names.get_override(name) is None and not is_password_name(name)
+    return not (may_be_logger and _LOG_LEVELS.fullmatch(value.strip("\"' ")))

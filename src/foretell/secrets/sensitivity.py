@@ -7,10 +7,10 @@ Flags are nested like the value, in the format of `before_sensitive` in a Terraf
     {"auth": True}          flags for each field
     [None, True]            flags for each list item
     {"*": {"pin": True}}    the same flags for every field or item
-    SpecialFlag.PUBLIC      one of four special cases, in place of True
+    SpecialFlag.PUBLIC      one of five special cases, in place of True
 
 Flags come from Terraform plans, provider schemas (`read_schema_flags`), configured paths
-(`parse_path_rule`) and Kubernetes Secrets (`secret_manifests.py`).
+(`parse_path_rule`) and Kubernetes objects (`secret_manifests.py`, `public_fields.py`).
 """
 
 from collections.abc import Iterable, Mapping
@@ -31,6 +31,8 @@ class SpecialFlag(Enum):
     """The address of a Terraform resource. Its type and names stay readable."""
     PUBLIC = auto()
     """A value that is never secret, such as the type of a resource."""
+    ORDINARY = auto()
+    """A scalar that no name makes secret. Copies of secrets and known formats are still masked."""
     CACHEABLE = auto()
     """A tree that many resources share, such as `after_unknown`. It's masked only once."""
 

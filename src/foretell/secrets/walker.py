@@ -16,6 +16,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from typing import Any, Final
 
+from foretell.secrets.public_fields import make_public_field_flags
 from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.secret_manifests import make_manifest_flags
@@ -108,6 +109,10 @@ class Walker(ABC):
         if value is None or flags is SpecialFlag.PUBLIC:
             return value
 
+        if flags is SpecialFlag.ORDINARY:
+            flags = None
+            is_under_secret_name = is_under_secret_name and type(value) in (dict, list)
+
         if type(value) is dict:
             if flags is SpecialFlag.CACHEABLE:
                 return self._walk_cached(value)
@@ -146,6 +151,8 @@ class Walker(ABC):
             # A Kubernetes Secret: the flags cover its data, and its metadata stays readable.
             flags = merge_flags(flags, manifest_flags)
             is_under_secret_name = False
+        elif "kind" in fields and not isinstance(flags, SpecialFlag):
+            flags = merge_flags(flags, make_public_field_flags(fields, self.names))
 
         field_flags = get_field_flags(flags, fields)
         if is_under_secret_name:

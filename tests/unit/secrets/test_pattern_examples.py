@@ -448,6 +448,9 @@ EXAMPLES = {
     "notations._ASSIGNED_VALUE": match(
         ["«a,b» c", "«a»,ssl=True", "«'a b'» c", "«$(cat file)»"], [";next=1"]
     ),
+    "notations._LOG_LEVELS": fullmatch(
+        ["debug", "WARNING,a::b=info, c:off", "warn,info"], ["debug,abc", "debug1", "info,a=b"]
+    ),
     "notations._SECRET_LOOKUP": search(
         [
             "gcloud secrets versions access 1 --secret «db»",
