@@ -7,27 +7,37 @@ module selects:
 - Values in a Secret manifest, or in a patch for one.
 - Changed values whose key has a known secret elsewhere. For example, if the base revision rendered
   the old `salt` into a Secret, the new `salt` is secret too.
-- Changed values that look random, except for digests, tags and the like.
+- Changed values that may be credentials, by the test that `tracing.py` applies to a successful
+  render. Versions, digests, and names in fields such as `namespace` stay readable.
 
 A successful render hides the evidence too if it transforms a value, for example with `htpasswd`.
-`find_transformed_secrets` handles that case.
+`find_transformed_secrets` and `find_changed_credentials` handle that case.
 """
 
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import filterfalse
 from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames, is_non_secret_key, normalize_name
+from foretell.secrets.object_names import ObjectNames
 from foretell.secrets.public_fields import remove_public_fields
-from foretell.secrets.randomness import find_tokens, resembles_name
-from foretell.secrets.readable import is_ordinary_setting, may_be_object_name
+from foretell.secrets.randomness import find_tokens
+from foretell.secrets.readable import is_name, is_ordinary_setting, may_be_object_name
 from foretell.secrets.search import find_substrings
-from foretell.secrets.tracing import SUSPICIOUS_KEY, may_be_credential
+from foretell.secrets.secret_manifests import is_secret_manifest
+from foretell.secrets.tracing import (
+    CONNECTION_KEY,
+    SUSPICIOUS_KEY,
+    find_in_entries,
+    list_possible_credentials,
+    may_be_credential,
+)
 from foretell.text.nested import find_maps, find_strings, get_field
 from foretell.text.yaml import load_documents
 
@@ -36,7 +46,7 @@ _MAX_EMBEDDING_DEPTH = 3  # levels of YAML inside a string, such as an inline pa
 _ASSIGNMENT = re.compile(r"""[ \t-]*+["']?(?P<key>[\w./-]++)["']?(?:: ++| ?= ?)(?P<value>.++)""")
 # Normalized keys whose values may look random but are public: `_image_tag_`, but not `_sasha_`.
 _NON_SECRET_KEY = re.compile(
-    r"(?:image|repository|version|revision|commit|digest|sha256|name)_\Z"
+    r"(?:image|chart|repository|version|revision|commit|digest|sha256|name)_\Z"
     r"|_(?:git|image|commit)?(?:tag|ref|sha)_\Z|checksum"
 )
 # Hex with a prefix that identifies it as public, but not bare hex, which may be a token.
@@ -47,11 +57,8 @@ _PUBLIC_ID = re.compile(
     """,
     re.VERBOSE,
 )
-# A word that is long enough for `find_tokens`: `q8Zt-1VnR-4kLw`, but not a sentence or a URL.
-_ONE_WORD = re.compile(r"[\w+/=!@#$%^&*?~-]{11,}+")
-# `-` or `!`, but not the `+`, `/` and `=` of base64.
-_SYMBOL = re.compile(r"[!@#$%^&*?~-]")
-_MIN_GROUPED_LENGTH = 16
+# `1.2`, `1.2.x` or the end of `web-v1.2.3-rc1`, but not a part of `3.14Pie`.
+_VERSION = re.compile(r"(?<![\w.])v?\d++(?:\.[\dx]++)++(?:[+-][a-z\d.+-]++)?(?![^\s,/@\"'])")
 _MIN_SENTENCE_WORDS = 3
 
 
@@ -108,11 +115,15 @@ def find_input_secrets(
         if setting.value not in unconfirmed or setting in removed or _looks_like_credential(setting)
     }
 
+    # As after a successful render, `app: oauth2-proxy` doesn't hide the object of that name.
+    names = ObjectNames()
+    names.update(setting.value for setting in (*object_names, *_list_object_names(related)))
+
     for setting in changed:
         if setting.key in secret_keys or setting in copies:
             secrets.add(setting.value)
         elif "\n" not in setting.value and not _is_public_by_key(setting):
-            secrets.update(_find_random_parts(setting.value))
+            secrets.update(filterfalse(names.has_readable_part, _list_credentials(setting)))
     return secrets
 
 
@@ -150,6 +161,30 @@ def find_transformed_secrets(old_values: Any, new_values: Any) -> set[str]:
     return secrets
 
 
+def find_changed_credentials(old_values: Any, new_values: Any) -> set[str]:
+    """Return the changed values that may be credentials, except for versions, users and hosts.
+
+    This includes passphrases, but also many ordinary values. So mask only those that the render
+    lacks: see `find_rendered_values`.
+    """
+    credentials = set()
+    for setting in set(_list_settings(old_values)) ^ set(_list_settings(new_values)):
+        is_connection_name = CONNECTION_KEY.search(setting.key) and is_name(setting.value)
+        if is_connection_name or _is_public_by_key(setting) or _VERSION.fullmatch(setting.value):
+            continue
+        if may_be_credential(setting.value) and not _parse_embedded(setting.value):
+            credentials.add(setting.value)
+    return credentials
+
+
+def find_rendered_values(values: Collection[str], objects: Sequence[Any]) -> set[str]:
+    """Return the values that occur anywhere in the objects, even in a key or inside a Secret."""
+    keys = (key for fields in find_maps(list(objects)) for key in fields)
+    rendered = find_substrings(values, "\0".join([*keys, *find_strings(objects)]))
+    secrets = list(filter(is_secret_manifest, objects))
+    return rendered | find_in_entries(values, find_strings(secrets))
+
+
 def find_shown_values(
     values: Collection[str], objects: Sequence[Any], names: SecretNames
 ) -> set[str]:
@@ -174,8 +209,7 @@ def _looks_like_credential(setting: _Setting) -> bool:
     if SUSPICIOUS_KEY.search(setting.key):
         return may_be_credential(value)
 
-    expects_name = any(map(is_non_secret_key, (setting.key, setting.key.removesuffix("s"))))
-    if expects_name and may_be_object_name(value):
+    if _expects_name(setting) and may_be_object_name(value):
         return False
 
     words = value.split()
@@ -188,19 +222,29 @@ def _is_public_by_key(setting: _Setting) -> bool:
     return _NON_SECRET_KEY.search(normalize_name(setting.key)) is not None
 
 
-def _find_random_parts(value: str) -> list[str]:
-    """Return the tokens in a value, or the whole value if it's one word that contains a token."""
-    without_ids = _PUBLIC_ID.sub("", value)
-    tokens = find_tokens(without_ids)
-    has_public_id = without_ids != value
-    if has_public_id or not _ONE_WORD.fullmatch(value):
-        return tokens
+def _list_credentials(setting: _Setting) -> set[str]:
+    """Return the possible credentials among a value and its words."""
+    # A line break splits the value, so that only the words around a version are candidates.
+    text = _VERSION.sub("\n", _PUBLIC_ID.sub("\n", setting.value))
+    tokens = set(find_tokens(text))
+    if "{{" in text:
+        return tokens  # the words of a template are code, such as `sha256sum`
 
-    # Join the groups of `q8Zt-1VnR-4kLw-9XbC`: each is too short to look random.
-    may_be_grouped = len(value) >= _MIN_GROUPED_LENGTH and any(map(str.isdigit, value))
-    if may_be_grouped and not resembles_name(value):
-        tokens += find_tokens(_SYMBOL.sub("", value))
-    return [value] if tokens else []
+    credentials = list_possible_credentials(text)
+    if _expects_name(setting):
+        credentials = [word for word in credentials if not _is_path_of_names(word)]
+    return tokens.union(credentials)
+
+
+def _expects_name(setting: _Setting) -> bool:
+    """Return whether the key is one such as `namespace` or `hosts`."""
+    return any(map(is_non_secret_key, (setting.key, setting.key.removesuffix("s"))))
+
+
+def _is_path_of_names(text: str) -> bool:
+    """Return True for `oauth2-proxy` and `./apps/k8s-gateway`, but not for a passphrase."""
+    parts = filter(may_be_credential, text.split("/"))
+    return " " not in text and all(map(may_be_object_name, parts))
 
 
 def _list_settings(

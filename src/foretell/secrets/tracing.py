@@ -6,12 +6,14 @@ A template can embed a value in any format, so parsing the Secret doesn't always
     Secret        config: {{ printf "v1|%s|eu" .Values.salt | b64enc }}
 
 The inputs are known, though. Each input that could be a credential is searched for in the decoded
-text of the Secrets, and is masked everywhere if it occurs there.
+text of the Secrets, and is masked everywhere if it occurs there. So is any input whose digest
+occurs there, as from `sha256sum`.
 
 Some charts keep their whole config file in a Secret, which would hide most edits to their values.
 So `is_public_setting` exempts ordinary settings from git, such as `receiver: team-billing`.
 """
 
+import hashlib
 import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, Final
@@ -37,7 +39,9 @@ _SEPARATORS: Final = re.compile(r"[\s_-]+")
 _URL_HOST: Final = re.compile(r"(?<=://)[a-z\d.-]++(?=(?::\d++)?(?:/|\s|$))")
 # Keys whose values a reviewer must see even if they're part of a secret URL: `dbHost` or
 # `user_name`, but not `hostKey`.
-_CONNECTION_KEY: Final = re.compile(r"(?i)(?:host|user|login|database|db|bucket)_?(?:name)?\Z")
+CONNECTION_KEY: Final = re.compile(r"(?i)(?:host|user|login|database|db|bucket)_?(?:name)?\Z")
+# The output of Helm's `sha1sum`, `sha256sum` or `sha512sum`, but not a short commit ID.
+_DIGEST: Final = re.compile(r"[0-9a-f]{40,}+")
 # Keys that suggest a secret only if their value ends up in a Secret: `bindpw`, but not `receiver`.
 SUSPICIOUS_KEY: Final = re.compile(r"(?i)(?:pw|pass|pin|salt|seed|pepper|phrase|community)\Z")
 
@@ -80,7 +84,7 @@ class RenderInputs:
                 return False
 
         is_short_password = value.isalnum() and not value.islower() and is_random(value)
-        return not is_short_password and not _list_possible_credentials(value)
+        return not is_short_password and not list_possible_credentials(value)
 
     def find_credentials(self, secret_entries: Iterable[str]) -> Iterator[str]:
         """Yield the possible credentials among the inputs that occur in an entry of a Secret."""
@@ -101,9 +105,22 @@ class RenderInputs:
             if forms & present:
                 yield candidate
 
+        if digests := "\0".join(_DIGEST.findall("\0".join(layers))):
+            yield from self._find_hashed_values(digests)
+
+    def _find_hashed_values(self, text: str) -> list[str]:
+        """Return the inputs whose digest occurs in a text."""
+        values_by_digest = {
+            hashlib.new(algorithm, value.encode(errors="replace")).hexdigest(): value
+            for value in self._keys_by_value
+            for algorithm in ("sha1", "sha256", "sha512")
+            if not self._is_connection_name(value)
+        }
+        return [values_by_digest[digest] for digest in find_substrings(values_by_digest, text)]
+
     def _is_connection_name(self, value: str) -> bool:
         """Return whether an input is a plain name that is only used under keys such as `dbHost`."""
-        return all(map(_CONNECTION_KEY.search, self._keys_by_value[value])) and is_name(value)
+        return all(map(CONNECTION_KEY.search, self._keys_by_value[value])) and is_name(value)
 
     def _list_candidates(self) -> set[str]:
         """Return the inputs, and parts of inputs, that could be credentials."""
@@ -114,7 +131,7 @@ class RenderInputs:
         candidates: set[str] = set()
         for text in (*values, *unusual_keys):
             for layer in _decode_layers(text):
-                candidates.update(_list_possible_credentials(layer))
+                candidates.update(list_possible_credentials(layer))
         return candidates
 
 
@@ -140,7 +157,7 @@ def may_be_credential(text: str) -> bool:
     return is_random(camel_case)
 
 
-def _list_possible_credentials(value: str) -> list[str]:
+def list_possible_credentials(value: str) -> list[str]:
     """Return the possible credentials among a value and its words.
 
     The words matter because `tpl` and `splitList` copy only parts of a value. A URL or a multiline

@@ -1,4 +1,4 @@
-"""After a failed render, an unchanged value is in no output, and not in a server's database."""
+"""After a failed render, a possible secret is in no output, and not in a server's database."""
 
 from itertools import product
 from typing import Any
@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from tests.support.canary import assert_absent
+from tests.support.everyday.outputs import print_all_formats
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import ROUTES, App
 from tests.support.everyday.server import plan_in_both
@@ -58,3 +59,45 @@ async def test_the_values_of_a_deleted_release_are_withheld(shop: Shop, database
 
     assert "HelmRelease" in [change["kind"] for change in run.changes], run.comment
     assert_absent(CANARY, run.text)
+
+
+@pytest.mark.parametrize("route", ROUTES)
+async def test_a_new_password_is_masked_if_the_chart_fails(shop: Shop, route: str) -> None:
+    def write(values: dict[str, Any]) -> dict[str, str]:
+        return ROUTES[route]({"web": App(values, files={"templates/lock.yaml": TEMPLATE})})
+
+    old = {"mode": "idle", "gate": "Canary2024!", "engine": "15.1-alpine3"}
+    new = {"mode": "broken", "gate": "blue-canary-42", "engine": "16.2-alpine3"}
+    new |= {"door": "my 2 red canaries sing", "team": "team-billing"}
+    run = await shop.plan(write(old), write(new), "--no-validate")
+    output = run.text + await print_all_formats(shop, exit_code=run.code)
+
+    assert_absent("canar", output)
+    for text in ("(sensitive value, changed)", "16.2-alpine3", "team-billing"):
+        assert text in output
+
+
+@pytest.mark.parametrize("route", ["flux", "argo-cd", "helmfile"])
+async def test_a_new_password_is_masked_if_the_chart_is_unavailable(
+    shop: Shop, database: str, route: str
+) -> None:
+    def write(gate: str) -> dict[str, str]:
+        files = ROUTES[route]({"web": App({"gate": gate})})
+        for path, text in files.items():
+            if route == "flux":  # a source that no object defines
+                files[path] = text.replace('"GitRepository"', '"HelmRepository"', "apps/" in path)
+            elif route == "argo-cd" and path.endswith("web.yaml"):
+                helm = f'"valuesObject": {{"gate": "{gate}"}}, "valueFiles"'
+                files[path] = text.replace('"valueFiles"', helm)
+        dependency = "dependencies: [{name: db, version: 1.0.0, repository: '@missing'}]\n"
+        return files | {"charts/web/Chart.yaml": files["charts/web/Chart.yaml"] + dependency}
+
+    branches = shop.propose(write("Canary2024!"), write("blue-canary-42"))
+    if route == "helmfile":  # a server doesn't run a repository's helmfile
+        run = await shop.plan_pull_request(branches)
+    else:
+        run = await plan_in_both(shop, database, branches)
+    output = run.text + await print_all_formats(shop, exit_code=run.code)
+
+    assert_absent("canary", output)
+    assert "(sensitive value, changed)" in output

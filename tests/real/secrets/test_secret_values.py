@@ -1,6 +1,5 @@
 """Masking follows a Helm value into a Secret, whatever the template does with it."""
 
-import asyncio
 import hashlib
 import uuid
 from collections.abc import Callable, Mapping
@@ -8,11 +7,8 @@ from itertools import product
 
 import pytest
 
-from foretell.cli.app import run
-from foretell.cli.shared.options import Output
-from foretell.cli.shared.output import write_report
-from foretell.model.status.commit_report import CommitReport
 from tests.support.canary import assert_absent
+from tests.support.everyday.outputs import print_all_formats
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import ROUTES, App
 from tests.support.everyday.server import plan_in_both
@@ -60,23 +56,6 @@ MATRIX_SECRET = make_secret(
         for name, shape in product(EXPRESSIONS, CANARY_SHAPES)
     }
 )
-
-
-async def print_all_formats(shop: Shop) -> str:
-    """Plan once on a laptop, and return the log and the report in every format."""
-    written: list[Output] = []
-
-    def write_all_formats(report: CommitReport, _: Output) -> None:
-        for output in Output:
-            write_report(report, output)
-            written.append(output)
-
-    arguments = ["plan", "--base=main", "--head=HEAD", "--no-validate"]
-    with shop.monkeypatch.context() as patch:
-        patch.setattr("foretell.cli.shared.output.write_report", write_all_formats)
-        assert await asyncio.to_thread(run, arguments) == 0
-    assert written == list(Output)
-    return "".join(shop.capsys.readouterr())
 
 
 @pytest.mark.parametrize("deployer", ROUTES)
@@ -231,3 +210,48 @@ async def test_the_name_of_a_secret_is_readable(shop: Shop, deployer: str) -> No
     assert "secretName: shop-tls-2024" in run.comment
     assert "secretName: shop-tls-2025" in run.comment
     assert_absent("plum-202", run.text)
+
+
+@pytest.mark.parametrize("deployer", ROUTES)
+async def test_a_passphrase_that_is_hashed_into_a_secret_is_masked(
+    shop: Shop, deployer: str
+) -> None:
+    def write(number: int) -> dict[str, str]:
+        values = {
+            "gate": f"my {number} red canaries sing",
+            "door": f"blue-canary-{number}",
+            "greeting": f"we have {number} shops",
+            "mode": "relaxed" * number,
+            "dbHost": f"db-main-0{number}",
+        }
+        expressions = {
+            "gate": 'htpasswd "admin" .Values.gate',
+            "door": 'print "salt" .Values.door | sha256sum',
+            "url": 'printf "postgres://%s/shop" .Values.dbHost',
+        }
+        return ROUTES[deployer]({"web": App(values, files=make_secret(expressions))})
+
+    pull_request = await shop.plan(write(1), write(2), "--no-validate")
+    output = pull_request.text + await print_all_formats(shop)
+
+    assert_absent("canar", output)
+    assert "we have 2 shops" in pull_request.comment
+    if deployer in ("helm", "flux"):  # the others have no diff of the values
+        for line in ("gate: (sensitive value, changed)", "mode: relaxed", "dbHost: db-main-02"):
+            assert line in output
+
+
+@pytest.mark.parametrize("deployer", ["helm", "flux"])
+async def test_plain_words_are_masked_if_a_secret_has_their_digest(
+    shop: Shop, deployer: str
+) -> None:
+    def write(gate: str) -> dict[str, str]:
+        secret = make_secret({"a": "sha256sum .Values.gate", "b": "sha1sum .Values.door"})
+        values = {"gate": gate, "door": "silent canary nest"}
+        return ROUTES[deployer]({"web": App(values, files=secret)})
+
+    shop.propose(write("correct canary battery"), write("another canary staple"))
+    output = await print_all_formats(shop)
+
+    assert_absent("canary", output)
+    assert "gate: (sensitive value, changed)" in output

@@ -1,11 +1,18 @@
 """Which inputs are masked if a render fails or transforms them."""
 
 import json
+from base64 import b64encode
 from typing import Any
 
 import pytest
 
-from foretell.secrets.inputs import find_input_secrets, find_shown_values, find_transformed_secrets
+from foretell.secrets.inputs import (
+    find_changed_credentials,
+    find_input_secrets,
+    find_rendered_values,
+    find_shown_values,
+    find_transformed_secrets,
+)
 from foretell.secrets.names import DEFAULT_NAMES
 
 PLAIN_PASSWORD = "plum harbor"
@@ -40,7 +47,7 @@ def test_a_json_patch_is_secret_if_it_may_write_to_a_secret(
 def test_a_key_made_of_short_groups_is_secret() -> None:
     license_key = "q8Zt-1VnR-4kLw-9XbC"
 
-    assert find_added_secrets({"a": license_key, "b": "team-billing-europe-2"}) == {license_key}
+    assert find_added_secrets({"a": license_key, "b": "team-billing-europe"}) == {license_key}
 
 
 @pytest.mark.parametrize(
@@ -105,3 +112,47 @@ def test_a_replaced_secret_is_masked_next_to_an_object(key: str, old: str) -> No
     manifest = {"kind": "Secret", "metadata": {"name": "shop-login"}}
     inputs = [({}, manifest), ({key: old}, {key: "kiwi-7391-lantern"})]
     assert "kiwi-7391-lantern" in find_input_secrets(inputs, related={}, known={old})
+
+
+PASSWORDS = ["Winter2024!", "blue-horse-42", "my 2 red cats", "xKqzPwvB", "3.14Pie4me"]
+
+
+@pytest.mark.parametrize("canary", PASSWORDS)
+def test_a_possible_credential_is_secret_without_a_render(canary: str) -> None:
+    assert find_added_secrets({"gate": canary}) == {canary}
+    assert find_added_secrets({"env": [{"name": "GATE", "value": canary}]}) == {canary}
+    assert find_added_secrets({"config": f"size: 2\ngate: {canary}\n"}) == {canary}
+    assert find_changed_credentials({"door": "plum7-harbor"}, {"gate": canary}) == {
+        "plum7-harbor",
+        canary,
+    }
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        {"engine": "16.2-alpine3"},
+        {"range": ">=1.2.0 <2.0.0"},
+        {"release": "shop-1.2.3-rc1"},
+        {"tag": "main-3f9a1c7"},
+        {"team": "team-billing"},
+        {"chart": "oauth2-proxy", "targetNamespace": "k8s-system", "path": "./apps/k8s-gateway"},
+        {"url": "oci://ghcr.io/acme/k8s-gateway", "upstream": "db2.example.com"},
+        {"resources": ["github.com/acme/base//k8s-gateway?ref=v1.2.3"]},
+        {"kind": "Service", "metadata": {"name": "oauth2-proxy"}, "app": "oauth2-proxy"},
+        {"hash": "{{ .Values.oauth2 | sha256sum }}"},
+    ],
+    ids=str,
+)
+def test_versions_and_names_are_readable_without_a_render(values: Any) -> None:
+    assert not find_added_secrets(values)
+
+
+def test_a_value_is_rendered_even_as_a_key_or_inside_a_secret() -> None:
+    objects = [
+        {"kind": "ConfigMap", "data": {"pool-a-01": "to db-main-02"}},
+        {"kind": "Secret", "data": {"url": b64encode(b"redis://cache-03/1").decode()}},
+    ]
+    rendered = {"pool-a-01", "db-main-02", "cache-03"}
+
+    assert find_rendered_values({*rendered, "blue-horse-42"}, objects) == rendered

@@ -410,8 +410,7 @@ EXAMPLES = {
     "inputs._PUBLIC_ID": search(
         ["web@«sha256:3f9a»", "?ref=" + chars(40), "ami-0a1b2c3d4e5f60718"], [chars(40)]
     ),
-    "inputs._ONE_WORD": fullmatch(["q8Zt-1VnR-4kLw"], ["two long words", "db.example.com"]),
-    "inputs._SYMBOL": search(["a«-»b", "a«!»"], ["a+b/c="]),
+    "inputs._VERSION": search(["«1.2»", "web-«v1.2.3-rc1»", ">=«1.2.x»"], ["3.14Pie", "a1.2"]),
     "masking.MASKED_VALUE_PATTERN": fullmatch(
         [
             "(sensitive value)",
@@ -518,10 +517,11 @@ EXAMPLES = {
     ),
     "secret_fields._CLAUSE": search(["secretRef is Optional"], ["client secret"]),
     "tracing._DELIMITERS": search(["v1«|»abc,eu"], ["plum7-harbor"]),
+    "tracing._DIGEST": search(["sha:«" + "3f" * 20 + "»"], ["3f9a1c7"]),
     "tracing._LETTERS": search(["«Xk»!pQ"], ["123"]),
     "tracing._SEPARATORS": search(["a«-»b", "a«_»b", "a«\n  »b"], ["a.b"]),
     "tracing._URL_HOST": search(["http://«db-1»:80/api"], ["http://me:pw@db"]),
-    "tracing._CONNECTION_KEY": search(["dbHost", "user_name"], ["hostKey"]),
+    "tracing.CONNECTION_KEY": search(["dbHost", "user_name"], ["hostKey"]),
     "tracing.SUSPICIOUS_KEY": search(["bindpw", "hashSalt"], ["receiver"]),
 }
 

@@ -73,7 +73,12 @@ from foretell.model.results.result import Done, KindResult, Unsupported
 from foretell.model.sides import Sides
 from foretell.prose import ObjectKey
 from foretell.reasons import Reason
-from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
+from foretell.secrets.inputs import (
+    find_changed_credentials,
+    find_rendered_values,
+    find_shown_values,
+    find_transformed_secrets,
+)
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -323,6 +328,8 @@ async def _configure_application_diff(
         names = get_name_patterns(target.context.compare)
         secrets = await run(find_transformed_secrets, live_options, desired_options)
         secrets -= await run(find_shown_values, sorted(secrets), objects, names)
+        changed = await run(find_changed_credentials, live_options, desired_options)
+        secrets |= changed - await run(find_rendered_values, sorted(changed), objects)
         diff_config = replace(diff_config, placeholders=diff_config.placeholders | secrets)
 
     # A value from `argocd app set` may have been kept out of git because it's secret.

@@ -17,7 +17,12 @@ from foretell.kubernetes.gitops.readers import is_deployer
 from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.model.inputs.inventory import CompareSettings
-from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
+from foretell.secrets.inputs import (
+    find_changed_credentials,
+    find_rendered_values,
+    find_shown_values,
+    find_transformed_secrets,
+)
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -88,6 +93,7 @@ async def guess_transformed_secrets(
 ) -> frozenset[str]:
     """Return the Helm values that a chart may have hashed into a Secret, and no object shows."""
     secrets = set[str]()
+    changed = set[str]()
     for pair in pairs.affected:
         old_values = list(pair.base.values) if pair.base else []
         new_values = list(pair.head.values) if pair.head else []
@@ -97,11 +103,16 @@ async def guess_transformed_secrets(
         # Compare the raw text: the diff ignores a salted hash, because it differs on each render.
         if _list_secret_texts(pair.base) != _list_secret_texts(pair.head):
             secrets |= await isolation.run(find_transformed_secrets, old_values, new_values)
+            # A failed render lacks every value. `FailedSources` decides which of them to mask.
+            if all(render.objects or not render.lacks_objects for render in pair):
+                changed |= await isolation.run(find_changed_credentials, old_values, new_values)
 
+    objects = _list_objects_without_inputs(pairs) if secrets or changed else []
     if secrets:
-        objects = _list_objects_without_inputs(pairs)
         secrets -= await isolation.run(find_shown_values, sorted(secrets), objects, names)
-    return frozenset(secrets)
+    if changed:
+        changed -= await isolation.run(find_rendered_values, sorted(changed), objects)
+    return frozenset(secrets | changed)
 
 
 def list_input_values(
