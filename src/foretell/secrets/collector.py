@@ -34,11 +34,11 @@ from foretell.secrets.scanner import scan_string
 from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.secret_set import SecretSet, is_url_or_multiline
 from foretell.secrets.sensitivity import SpecialFlag
-from foretell.secrets.tracing import RenderInputs, find_in_entries
+from foretell.secrets.tracing import RenderInputs, find_in_entries, may_be_credential
 from foretell.secrets.walker import Walker, list_descendants
 from foretell.text.encoded_text import decode_text, find_base64_blocks
 from foretell.text.exact_json import parse_json_container
-from foretell.text.nested import find_strings
+from foretell.text.nested import find_strings, get_map
 
 _USER_KEYS: Final = ("user", "username", "user_name", "login")
 # Limits the recursion on text such as `http://a/?next=http://a/?next=…`.
@@ -66,6 +66,7 @@ class SecretCollection:
         manifests: The rendered objects.
         guesses: Values such as `secret: shop-tls`. They're secret unless `manifests` use them as
             names, and no sensitive value contains them.
+        secret_keys: The `guesses` that are keys of a Secret.
         untraced_values: Sensitive values that haven't been searched for `inputs` yet.
         seen_strings, seen_secrets: Texts that are already collected, and needn't be parsed again.
     """
@@ -78,6 +79,7 @@ class SecretCollection:
         self.inputs = RenderInputs()
         self.manifests: list[Any] = []
         self.guesses = SecretSet(self.object_names)
+        self.secret_keys: set[str] = set()
         self.sensitive_values: set[str] = set()
         self.untraced_values: set[str] = set()
         self.seen_strings: set[str] = set()
@@ -136,6 +138,17 @@ class Collector(Walker):
         elif find_random_words(key):
             self._secrets.add(key)  # YAML reads `stringData: {TOKEN}` as a key without a value
         return value
+
+    def visit_secret_manifest(self, manifest: dict[str, Any]) -> None:
+        """Collect a secret that is alone on a line of an `envs` file, and so has become a key."""
+        for field in ("data", "stringData"):
+            for key, value in get_map(manifest, field).items():
+                # `_collect_misread_line` takes the secret out of a key such as `password: abc`.
+                if value not in (None, *_EMPTY_VALUES) or key.isupper() or ": " in key:
+                    continue
+                if may_be_credential(key):
+                    self._collection.guesses.add(key)
+                    self._collection.secret_keys.add(key)
 
     def visit_field_of_secret(self, value: Any, key: str) -> Any:
         """Collect a field of a parsed secret, unless it's just a user, an account or a host."""

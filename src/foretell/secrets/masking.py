@@ -192,6 +192,7 @@ class _Masker(Walker):
         super().__init__(collection.field_finder)
         self.locator = _SecretLocator(collection, patterns)
         self._object_names = collection.object_names
+        self._secret_keys = collection.secret_keys
         self._string_cache: dict[str, str] = {}
         self._keys_cache: dict[tuple[str, ...], tuple[str, ...]] = {}
 
@@ -267,7 +268,8 @@ class _Masker(Walker):
 
         A key that is entirely secret becomes `***`, because `(sensitive value)` stands for a value.
         """
-        masked = key if is_api_field_key(key) else self._mask_string(key)
+        is_field_name = is_api_field_key(key) and key not in self._secret_keys
+        masked = key if is_field_name else self._mask_string(key)
         return MASK if masked == MASKED_VALUE else masked
 
     def _mask_string(self, text: str) -> str:

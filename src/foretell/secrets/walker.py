@@ -70,6 +70,10 @@ class Walker(ABC):
         """Return whether a scalar inside a secret is visited like an ordinary value."""
         return False
 
+    def visit_secret_manifest(self, manifest: dict[str, Any]) -> None:
+        """Inspect a Kubernetes Secret, before its fields are visited."""
+        return
+
     def visit_address(self, address: str) -> Any:
         """Visit the address of a Terraform resource."""
         return self.visit_string(address, key="")
@@ -149,6 +153,7 @@ class Walker(ABC):
     ) -> dict[str, Any]:
         if "kind" in fields and (manifest_flags := make_manifest_flags(fields)):
             # A Kubernetes Secret: the flags cover its data, and its metadata stays readable.
+            self.visit_secret_manifest(fields)
             flags = merge_flags(flags, manifest_flags)
             is_under_secret_name = False
         elif "kind" in fields and not isinstance(flags, SpecialFlag):
