@@ -204,8 +204,9 @@ def _collect_secrets(base: _RenderedRevision, head: _RenderedRevision, secrets: 
     for value in distinct:
         secrets.collect(value)
 
-    # Overridden values are secret too: those of an earlier definition, and those under `data`
-    # that normalization has replaced with the same key of `stringData`.
+    # Overridden values are secret too: those of a repeated key or an earlier definition, and those
+    # under `data` that normalization has replaced with the same key of `stringData`.
+    secrets.collect([*base.as_written.repeated_entries, *head.as_written.repeated_entries])
     for _, value in base.overridden + head.overridden:
         secrets.collect(value)
     for manifest in base.as_written.manifests + head.as_written.manifests:

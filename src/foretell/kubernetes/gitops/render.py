@@ -143,6 +143,13 @@ async def add_output(
     if second_render == objects:
         second_render = objects  # see `Render.has_second_render`
 
+    # Copies of a discarded value must be masked too.
+    replaced_secrets = [
+        manifest.value
+        for manifest in render.objects
+        if manifest.kind == "Secret" and manifest.key in new_keys
+    ]
+
     return replace(
         render,
         objects=objects,
@@ -154,7 +161,7 @@ async def add_output(
             *output.problems,
         ),
         notes=(*render.notes, *output.notes),
-        values=(*render.values, *output.values),
+        values=(*render.values, *output.values, *first.repeated_entries, *replaced_secrets),
         charts=(*render.charts, *output.charts),
         remotes=render.remotes | output.remotes,
         generators=(*render.generators, *output.generators),

@@ -21,6 +21,10 @@ from foretell.frozen import replace
 from foretell.kubernetes.diff import collect_secrets
 from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
 from foretell.kubernetes.kustomize.build import ROOT_DIRECTORY, KustomizeBuild
+from foretell.kubernetes.kustomize.discarded_secrets import (
+    list_discarded_secrets,
+    may_define_secret,
+)
 from foretell.kubernetes.kustomize.stub_schema import (
     VERIFIED_VERSIONS,
     add_stub_schema,
@@ -31,6 +35,7 @@ from foretell.kubernetes.sources.files.malformed_documents import split_off_malf
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
+from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.isolation.process import Limits, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.output import tail
@@ -118,7 +123,15 @@ async def run_kustomize(
 
     # Parsing doesn't need the files' content, so don't send it to the sandbox.
     without_content = replace(build, files=dict.fromkeys(build.files, b""))
-    return await tools.isolation.run(_read_output, completed.stdout, without_content)
+    output = await tools.isolation.run(_read_output, completed.stdout, without_content)
+
+    if not any(map(may_define_secret, build.files.values())):
+        return output
+    rendered = [
+        document.value for document in output.documents if is_secret_manifest(document.value)
+    ]
+    discarded = await tools.isolation.run(list_discarded_secrets, build.files, rendered)
+    return replace(output, values=(*output.values, *discarded))
 
 
 async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:

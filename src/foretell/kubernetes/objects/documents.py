@@ -11,8 +11,9 @@ from typing import Any
 import yaml
 
 from foretell.errors import AmbiguousYaml, InvalidRequest
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.objects.identity import KubeObject
+from foretell.kubernetes.objects.secret_values import list_repeated_entries
 from foretell.text.decoding import decode_file
 from foretell.text.nested import FieldPath, describe_type, get_at, get_map, replace_at
 from foretell.text.yaml import (
@@ -46,10 +47,15 @@ class LocatedObject(Frozen):
 
 
 class ParsedObjects(Frozen):
-    """The objects of one input, in their order. Each has an `apiVersion` and a `kind`."""
+    """The objects of one input, in their order. Each has an `apiVersion` and a `kind`.
+
+    Attributes:
+        repeated_entries: The entries of the Secrets that repeat a key, for masking.
+    """
 
     objects: list[LocatedObject]
     warnings: list[str]
+    repeated_entries: NoRepr[list[KubeObject]]
 
 
 class ObjectParser:
@@ -71,6 +77,7 @@ class ObjectParser:
         warnings: list[str] = []
         quoting_warnings: list[str] = []
         duplicate_warnings: list[str] = []
+        repeated_entries: list[KubeObject] = []
         for stream, source in streams:
             text = decode_file(stream, source) if isinstance(stream, bytes) else stream
             if progress := _PULL_PROGRESS.match(text):
@@ -80,6 +87,7 @@ class ObjectParser:
             for document in load_plain_documents(text, source=source, cache=self._cache):
                 location = locations.get(document.text, f"{source} (line {document.line})")
                 duplicate_warnings += _describe_duplicate_keys(document, source)
+                repeated_entries += list_repeated_entries(document)
                 value, name_warnings = _restore_boolean_names(document, location)
                 quoting_warnings += name_warnings
 
@@ -93,7 +101,7 @@ class ObjectParser:
 
         warnings += _summarize_warnings(duplicate_warnings)
         warnings += _summarize_warnings(quoting_warnings)
-        return ParsedObjects(objects, warnings)
+        return ParsedObjects(objects, warnings, repeated_entries)
 
 
 def _describe_duplicate_keys(document: LoadedDocument, source: str) -> list[str]:

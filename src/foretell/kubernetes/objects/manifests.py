@@ -64,12 +64,13 @@ class ParsedRender(Frozen):
     """The objects of one render, in order, except that hooks and `generateName` objects are last.
 
     If an object is defined several times, `manifests` has the last definition and `overridden` has
-    the earlier ones.
+    the earlier ones. `repeated_entries` is described in `ParsedObjects`.
     """
 
     manifests: tuple[Manifest, ...]
     warnings: tuple[Diagnostic, ...] = ()
     overridden: tuple[Manifest, ...] = ()
+    repeated_entries: NoRepr[tuple[KubeObject, ...]] = ()
 
     @property
     def identities(self) -> frozenset[Identity]:
@@ -142,6 +143,7 @@ def _identify_objects(
         manifests=(*unique.values(), *hooks_and_generated),
         warnings=tuple(warnings),
         overridden=tuple(overridden),
+        repeated_entries=tuple(render.repeated_entries),
     )
 
 

@@ -2,17 +2,20 @@
 
 import base64
 import binascii
+import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
+
+import yaml
 
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.objects.identity import KubeObject
 from foretell.secrets.masking import Secrets
 from foretell.secrets.secret_manifests import is_secret_manifest
-from foretell.text.nested import get_map
-from foretell.text.yaml import ParsedDocument, load_documents
+from foretell.text.nested import find_maps, find_strings, get_map, get_maps
+from foretell.text.yaml import LoadedDocument, ParsedDocument, load_documents
 
 _SERVER_MASK = re.compile(r"\+{3,}")
 
@@ -26,6 +29,84 @@ def collect_secrets(text: str, secrets: Secrets, known: Mapping[str, Any] | None
     with suppress(InvalidRequest):
         for document in load_documents(text, source="the render", cache=cache):
             secrets.collect(document.value)
+            if overwritten := list_repeated_entries(document):
+                secrets.collect(overwritten)
+
+
+def make_nameless_secret(entries: Mapping[str, Any], field: str = "stringData") -> KubeObject:
+    """Return a Secret that is never deployed, and only marks its values as secret."""
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": {}, field: dict(entries)}
+
+
+def find_repeated_entries(text: str) -> list[KubeObject]:
+    """Apply `list_repeated_entries` to a YAML stream. Invalid YAML has none."""
+    if "Secret" not in text:
+        return []
+    with suppress(InvalidRequest):
+        documents = load_documents(text, source="")
+        return [secret for document in documents for secret in list_repeated_entries(document)]
+    return []
+
+
+def list_repeated_entries(document: LoadedDocument) -> list[KubeObject]:
+    """If a Secret repeats a key, return a nameless Secret for each entry as it's written.
+
+    Parsing keeps only the last value of a key, but copies of the others must be masked too.
+    """
+    if not (document.duplicate_keys and any(map(is_secret_manifest, find_maps(document.value)))):
+        return []
+    try:
+        root = yaml.compose(document.text, Loader=yaml.CBaseLoader)
+    except yaml.YAMLError:  # several JSON documents
+        return []
+
+    items = (item for _, node in _list_pairs(root, "items") for item in node.value)
+    secrets = []
+    for manifest in (root, *items):
+        if any(kind.value == "Secret" for _, kind in _list_pairs(manifest, "kind")):
+            for field, entries in _list_pairs(manifest, "data", "stringData"):
+                secrets += (
+                    make_nameless_secret({key: value.value}, field)
+                    for key, value in _list_pairs(entries)
+                    if isinstance(value, yaml.ScalarNode)
+                )
+    return secrets
+
+
+def _list_pairs(node: object, *keys: str) -> Iterator[tuple[str, yaml.Node]]:
+    """Yield the entries of a YAML mapping, including repeated ones. `keys` selects some of them."""
+    for key, value in node.value if isinstance(node, yaml.MappingNode) else ():
+        if not keys or key.value in keys:
+            yield key.value, value
+
+
+def list_secret_generators(document: Mapping[str, Any]) -> Iterable[Mapping[str, Any]]:
+    """Return the generators of a kustomization, or of the config of a built-in plug-in."""
+    is_plugin_config = document.get("kind") == "SecretGenerator"
+    return [document] if is_plugin_config else get_maps(document, "secretGenerator")
+
+
+def generate_secret(generator: Mapping[str, Any], read: Callable[[str], str]) -> KubeObject:
+    """Return a nameless Secret with the values of one `secretGenerator` entry.
+
+    Mirrors `Load` in api/kv/kv.go (Kustomize 5.8.1), but neither trims nor validates the keys.
+    """
+    data = {}
+    for file_name in find_strings([generator.get("envs"), generator.get("env")]):
+        for line in read(file_name).splitlines():
+            if not line.lstrip().startswith("#"):
+                key, _, value = line.partition("=")
+                data[key] = value
+
+    for literal in find_strings(generator.get("literals")):
+        key, _, value = literal.partition("=")
+        is_quoted = value.startswith(('"', "'")) and value[0] == value[-1]
+        data[key] = value[1:-1] if is_quoted else value
+
+    for entry in find_strings(generator.get("files")):  # `FILE` or `KEY=FILE`
+        key, _, file_name = entry.rpartition("=")
+        data[key or posixpath.basename(file_name)] = read(file_name)
+    return make_nameless_secret(data)
 
 
 def normalize_secret(secret: KubeObject) -> KubeObject:

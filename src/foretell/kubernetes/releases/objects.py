@@ -13,6 +13,7 @@ from foretell.kubernetes.helm.object_templates import (
     identify_manifest,
 )
 from foretell.kubernetes.objects.identity import CRD, read_hook_phases
+from foretell.kubernetes.objects.secret_values import find_repeated_entries
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.malformed_documents import split_off_malformed_documents
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, parse_objects
@@ -33,14 +34,17 @@ def read_release_output(text: str, release: Release, chart: Chart) -> RenderResu
     whose YAML is ambiguous is left out, and reported in the result's `problems`.
     """
     source = f"the output of chart {chart.name}"
+    repeated_entries = tuple(find_repeated_entries(text))
     try:
-        return RenderResult(_read_documents(text, source, release, chart))
+        documents = _read_documents(text, source, release, chart)
+        return RenderResult(documents, values=repeated_entries)
     except AmbiguousYaml:
         # Editing one of these can deploy an unchanged ambiguous object, so its problem tracks them.
         options = release.name, release.skips_hooks, release.skips_tests, release.includes_crds
         plain = split_off_malformed_documents(text, source, options)
         documents = _read_documents(plain.text, source, release, chart)
-        return RenderResult(documents, problems=plain.problems, values=plain.values)
+        values = (*plain.values, *repeated_entries)
+        return RenderResult(documents, problems=plain.problems, values=values)
 
 
 def _read_documents(

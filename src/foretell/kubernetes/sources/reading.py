@@ -15,11 +15,13 @@ from foretell.kubernetes.objects.identity import (
     CLUSTER_SCOPED,
     GroupKind,
     Identity,
+    KubeObject,
     is_namespaced,
     read_crd_scopes,
     read_hook_phases,
 )
 from foretell.kubernetes.objects.manifests import Manifest, ParsedRender, RawRender, parse_renders
+from foretell.kubernetes.objects.secret_values import find_repeated_entries
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument, parse_objects
 from foretell.kubernetes.sources.problems import FluxCheck, RenderProblem
 from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders
@@ -41,11 +43,13 @@ class SourceObjects:
     Attributes:
         refusals: The errors with which Flux would refuse to apply them.
         variable_sources: For each variable used, the titles of the objects that hide its value.
+        repeated_entries: The entries of the Secrets that repeat a key, for masking.
     """
 
     objects: list[RenderedObject] = field(default_factory=list)
     refusals: list[RenderProblem] = field(default_factory=list)
     variable_sources: Mapping[str, str] = field(default_factory=dict)
+    repeated_entries: list[KubeObject] = field(default_factory=list, repr=False)
 
 
 class _Substituted(Frozen):
@@ -59,6 +63,10 @@ class _Substituted(Frozen):
 def read_objects(documents: Sequence[YamlDocument], deploy_spec: DeploySpec) -> SourceObjects:
     """Parse the objects, and apply the spec's variables, default namespace and common metadata."""
     result = SourceObjects()
+    for document in documents:
+        if document.value is None:  # otherwise, its text is canonical
+            result.repeated_entries += find_repeated_entries(document.text)
+
     if deploy_spec.variables:
         substitution = Substitution(deploy_spec.variables, deploy_spec.placeholders)
         entries = [_substitute(document, substitution) for document in _split_documents(documents)]

@@ -14,13 +14,17 @@ from foretell.errors import ForetellError
 from foretell.frozen import Frozen
 from foretell.kubernetes.file_search import read_input, read_input_text
 from foretell.kubernetes.gitops.pairs import ObjectSource
+from foretell.kubernetes.objects.secret_values import (
+    find_repeated_entries,
+    generate_secret,
+    list_secret_generators,
+)
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.set_values import set_text
 from foretell.kubernetes.sources.specs import ArgoSource, Release, ResourceSet
 from foretell.secrets.names import SecretNames
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.reads import Reads
-from foretell.text.nested import find_strings, get_maps
 from foretell.text.paths import is_yaml_or_json_name
 from foretell.text.yaml import load_documents
 
@@ -111,9 +115,10 @@ def read_possible_secrets(
             secrets = [
                 _generate_secret(reads, posixpath.dirname(path), generator)
                 for document in documents
-                for generator in _list_secret_generators(document)
+                for generator in list_secret_generators(document)
             ]
-            documents_by_path[path] = [*documents, *secrets]
+            repeated_entries = find_repeated_entries(content.decode())
+            documents_by_path[path] = [*documents, *secrets, *repeated_entries]
             for secret in secrets:
                 generated_texts.update(secret["stringData"].values())
 
@@ -129,34 +134,9 @@ def _may_have_secret(content: bytes, names: SecretNames) -> bool:
     return bool(_URL_USER.search(content)) or names.may_occur_in(content.decode())
 
 
-def _list_secret_generators(document: Mapping[str, Any]) -> Iterable[Mapping[str, Any]]:
-    is_plugin_config = document.get("kind") == "SecretGenerator"
-    return [document] if is_plugin_config else get_maps(document, "secretGenerator")
-
-
 def _generate_secret(reads: Reads, directory: str, generator: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a nameless Secret with the values of one `secretGenerator` entry.
-
-    Mirrors `Load` in api/kv/kv.go (Kustomize 5.8.1), but neither trims nor validates the keys.
-    """
-
     def read(file_name: str) -> str:
         path = reads.add(posixpath.join(directory, file_name))
         return read_input_text(reads.root, path) if path else ""
 
-    data = {}
-    for file_name in find_strings([generator.get("envs"), generator.get("env")]):
-        for line in read(file_name).splitlines():
-            if not line.lstrip().startswith("#"):
-                key, _, value = line.partition("=")
-                data[key] = value
-
-    for literal in find_strings(generator.get("literals")):
-        key, _, value = literal.partition("=")
-        is_quoted = value.startswith(('"', "'")) and value[0] == value[-1]
-        data[key] = value[1:-1] if is_quoted else value
-
-    for entry in find_strings(generator.get("files")):  # `FILE` or `KEY=FILE`
-        key, _, file_name = entry.rpartition("=")
-        data[key or posixpath.basename(file_name)] = read(file_name)
-    return {"apiVersion": "v1", "kind": "Secret", "metadata": {}, "stringData": data}
+    return generate_secret(generator, read)
