@@ -22,6 +22,7 @@ from itertools import filterfalse
 from typing import Any, NamedTuple
 
 from foretell.errors import InvalidRequest
+from foretell.secrets.common_values import is_common_value
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames, is_non_secret_key, normalize_name
@@ -230,10 +231,16 @@ def _list_credentials(setting: _Setting) -> set[str]:
     if "{{" in text:
         return tokens  # the words of a template are code, such as `sha256sum`
 
-    credentials = list_possible_credentials(text)
+    credentials = list(filterfalse(_is_prose, list_possible_credentials(text)))
     if _expects_name(setting):
         credentials = [word for word in credentials if not _is_path_of_names(word)]
     return tokens.union(credentials)
+
+
+def _is_prose(text: str) -> bool:
+    """Return whether a text is only plain words. Short ones look random together: `go to it`."""
+    words = text.split()
+    return not any(map(str.isdigit, text)) and all(map(is_common_value, words))
 
 
 def _expects_name(setting: _Setting) -> bool:

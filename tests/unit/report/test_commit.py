@@ -251,11 +251,7 @@ def test_a_syntax_error_is_named_instead_of_a_diff_of_the_whole_file(tmp_path: P
     [
         ("# the login is root / canary", "c: {{ a }}: b", ["-", "+c: {{ a }}: b"]),
         ("c: a: b", "c: a", ["-c: a: b", "+c: a"]),
-        (
-            "c: it's one#time # root's canary",
-            "c: {{ a }}: b",
-            ["-c: it's one#time ", "+c: {{ a }}: b"],
-        ),
+        ("c: it's a#b # root's canary", "c: {{ a }}: b", ["-c: it's a#b ", "+c: {{ a }}: b"]),
         ("c: 'a #1'", "c: 'a #2'\n{{ a }} b", ["-c: 'a #1'", "+c: 'a #2'", "+{{ a }} b"]),
         (
             "c: {value: canary, name: PASSWORD}",

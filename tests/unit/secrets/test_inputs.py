@@ -135,7 +135,7 @@ def test_a_possible_credential_is_secret_without_a_render(canary: str) -> None:
         {"range": ">=1.2.0 <2.0.0"},
         {"release": "shop-1.2.3-rc1"},
         {"tag": "main-3f9a1c7"},
-        {"team": "team-billing"},
+        {"team": "team-billing", "note": "go to my app"},
         {"chart": "oauth2-proxy", "targetNamespace": "k8s-system", "path": "./apps/k8s-gateway"},
         {"url": "oci://ghcr.io/acme/k8s-gateway", "upstream": "db2.example.com"},
         {"resources": ["github.com/acme/base//k8s-gateway?ref=v1.2.3"]},
