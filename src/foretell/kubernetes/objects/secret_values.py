@@ -61,7 +61,7 @@ def list_repeated_entries(document: LoadedDocument) -> list[KubeObject]:
         return []
 
     items = (item for _, node in _list_pairs(root, "items") for item in node.value)
-    secrets = []
+    secrets: list[KubeObject] = []
     for manifest in (root, *items):
         if any(kind.value == "Secret" for _, kind in _list_pairs(manifest, "kind")):
             for field, entries in _list_pairs(manifest, "data", "stringData"):
