@@ -239,6 +239,19 @@ async def test_a_value_that_became_a_secret_is_masked(
     assert "canary" not in str(plan)
 
 
+async def test_a_value_that_a_new_secret_replaced_is_masked(
+    shop: HostedRepository, tmp_path: Path
+) -> None:
+    await apply_color(shop, "old-canary")
+    await record(shop)
+    await apply_color(shop, write_secret(tmp_path / "color", "new-canary"))
+
+    plan = await plan_main(shop)
+
+    assert list_actions(plan) == {"theme": "modify"}
+    assert "canary" not in str(plan)
+
+
 async def test_nothing_is_recorded_unless_all_targets_can_be(shop: HostedRepository) -> None:
     await shop.apply(
         {"variables": [{"key": "color"}]},

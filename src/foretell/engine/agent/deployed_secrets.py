@@ -13,7 +13,7 @@ In the second row, the secret was rotated. Its old value is unknown, so it's fou
 
 import re
 from base64 import b64encode
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from foretell.inventory.secrets import MaskedSecret
@@ -48,6 +48,31 @@ def mask_current_secrets(
         return _mask_known_secrets(text, proposed_text, placeholders)
 
     return _map_string_pairs(deployed, proposed, mask)
+
+
+def list_replaced_secrets(
+    deployed: object, proposed: object, placeholders: Collection[str]
+) -> set[str]:
+    """Return the plain texts of a deployed config in whose place the proposed one has a secret.
+
+    >>> list_replaced_secrets({"url": "db://me:old@db"}, {"url": "db://me:XXXX@db"}, ["XXXX"])
+    {'old'}
+    """
+    replaced = set()
+
+    def collect(text: str, proposed_text: str) -> str:
+        proposed_lines = proposed_text.split("\n")
+        old_lines = set(text.split("\n")).difference(proposed_lines)
+        used = [placeholder for placeholder in placeholders if placeholder in proposed_text]
+        for proposed_line in proposed_lines if used else ():
+            parts = re.split("|".join(map(re.escape, used)), proposed_line)
+            for line in old_lines if len(parts) > 1 else ():
+                if line.startswith(parts[0]):
+                    replaced.add(line.removeprefix(parts[0]).removesuffix(parts[-1]))
+        return text
+
+    _map_string_pairs(deployed, proposed, collect)
+    return {text for text in replaced if text and not any(map(text.__contains__, placeholders))}
 
 
 def _map_string_pairs(deployed: object, proposed: object, mask: Callable[[str, str], str]) -> Any:

@@ -16,7 +16,7 @@ from typing import Generic, TypeVar
 from pydantic import BaseModel
 
 from foretell.engine.agent.config import ConfigReader
-from foretell.engine.agent.deployed_secrets import mask_current_secrets
+from foretell.engine.agent.deployed_secrets import list_replaced_secrets, mask_current_secrets
 from foretell.engine.agent.errors import limit_attempts, mask_errors, reject_unreachable_hosts
 from foretell.engine.agent.interface import Agent, AgentTools
 from foretell.engine.agent.repository import fetch_revisions
@@ -27,7 +27,7 @@ from foretell.engine.targets.snapshots import (
 )
 from foretell.errors import AgentRejected, AmbiguousYaml, RevisionNotFound
 from foretell.frozen import replace
-from foretell.inventory.secrets import ResolvedValue
+from foretell.inventory.secrets import MaskedSecret, ResolvedValue
 from foretell.inventory.validation import FieldError
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import (
@@ -277,10 +277,16 @@ def _borrow_from_today(
 ) -> ResolvedValue:
     # A value that the inventory had in plain text may have been moved into a secret since.
     config = mask_current_secrets(recorded.value, today.value, today.placeholders)
+
+    # If it was also rotated, the renderer gets the old value, which is masked like a placeholder.
+    placeholders = {**recorded.placeholders, **today.placeholders}
+    for text in list_replaced_secrets(config, today.value, placeholders):
+        placeholders[text] = MaskedSecret(text, other_placeholder=text)
+
     return ResolvedValue(
         borrow_settings(config, today.value, keys),
         recorded.secrets | today.secrets,
-        {**recorded.placeholders, **today.placeholders},
+        placeholders,
     )
 
 
