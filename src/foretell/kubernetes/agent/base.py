@@ -44,6 +44,7 @@ from foretell.model.plan import JsonObject
 from foretell.model.results.result import Done, KindResult, Outcome, require_proof_of_no_changes
 from foretell.model.status.state import TEMPORARY_REASONS
 from foretell.reasons import Reason
+from foretell.secrets.common_values import is_common_value
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.clock import PhaseTimer
 from foretell.system.memory_cache import PlanCache, await_both_sides
@@ -281,7 +282,8 @@ def _borrow_from_today(
     # If it was also rotated, the renderer gets the old value, which is masked like a placeholder.
     placeholders = {**recorded.placeholders, **today.placeholders}
     for text in list_replaced_secrets(config, today.value, placeholders):
-        placeholders[text] = MaskedSecret(text, other_placeholder=text)
+        if not is_common_value(text, is_password=True):
+            placeholders[text] = MaskedSecret(text, other_placeholder=text)
 
     return ResolvedValue(
         borrow_settings(config, today.value, keys),
