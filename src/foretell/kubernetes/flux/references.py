@@ -35,7 +35,7 @@ _FIELDS_WITHOUT_REFERENCES = ("values", "patches", "postRenderers", "healthCheck
 _PATH_IN_TEMPLATE = re.compile(
     r"""
     \b(?:path|chart)
-    (?: :[ ]["']?+         # in YAML
+    (?: :[ ]++["']?+       # in YAML
       | \\?":[ ]?\\?"(?!/) # in JSON, perhaps escaped, but not an absolute path, as of an Ingress
     )
     (?P<path>[\w./-]*+)    # `./apps/` in `path: ./apps/<< inputs.name >>`
@@ -152,7 +152,7 @@ def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> l
     repository has the path ".", so only that one gets its source's URL, looked up in `objects`.
     """
     if deployer.kind == "ResourceSet":
-        return list_template_paths(deployer)
+        return list_template_paths(deployer.text)
 
     spec = get_map(deployer.value, "spec", "chart", "spec") or get_map(deployer.value, "spec")
     source = get_map(spec, "sourceRef")
@@ -172,11 +172,11 @@ def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> l
     return paths
 
 
-def list_template_paths(template: RenderedObject) -> list[GitPath]:
+def list_template_paths(text: str) -> list[GitPath]:
     """Return the paths in an object's text. `path: ./apps/<< inputs.name >>` becomes `apps/*`."""
     return [
         GitPath(normalize_path(f"{path}*" if variable else path))
-        for path, variable in _PATH_IN_TEMPLATE.findall(template.text)
+        for path, variable in _PATH_IN_TEMPLATE.findall(text)
         if path
     ]
 

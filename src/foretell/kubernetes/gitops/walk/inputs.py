@@ -8,8 +8,6 @@ below the paths that the deployer names.
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from foretell.errors import ForetellError
@@ -20,10 +18,11 @@ from foretell.kubernetes.flux import references as flux
 from foretell.kubernetes.gitops.name_references import is_original_name
 from foretell.kubernetes.gitops.pairs import ObjectSource, Render
 from foretell.kubernetes.gitops.readers import is_deployer, wraps_deployer
+from foretell.kubernetes.gitops.walk.unparsable_deployers import search_paths
 from foretell.kubernetes.inputs import Inputs, encode
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject
-from foretell.kubernetes.sources.problems import RenderProblem, UnreadableDeployers
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem, UnreadableDeployers
 from foretell.kubernetes.sources.specs import GitPath, Variables
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
@@ -31,6 +30,7 @@ from foretell.text.nested import get_field
 from foretell.text.yaml import dump, load_documents
 
 _GIT_SOURCE = re.compile(rb"""repoURL|kind"?: *+["']?GitRepository""")
+_DEPLOYER_SUFFIXES = (".yaml", ".yml", ".json")
 
 
 async def find_source_inputs(
@@ -104,7 +104,9 @@ async def _estimate_from_paths(
 
 def _list_wrapped_paths(wrapper: RenderedObject) -> list[GitPath]:
     # Every repository has the path ".", so it's no evidence of a link to this one.
-    in_text = (location for location in flux.list_template_paths(wrapper) if location.path != ".")
+    in_text = (
+        location for location in flux.list_template_paths(wrapper.text) if location.path != "."
+    )
     return [*in_text, *argo.estimate_paths(wrapper)]
 
 
@@ -151,26 +153,46 @@ async def find_indirect_changes(
 
     deployers = [*filter(is_deployer, render.objects), *(source.deployer for source in others)]
     followed = list(filter(None, deployers))
-    deployed, _ = await inspector.record(_record_deployed_files, sorted(inputs.paths), followed)
-    return (deployed.paths - inputs.paths) & inspector.finder.changes.files
+    # A chart's templates never parse. If it has objects, they show the deployers of its templates.
+    working = inputs.paths - {problem.file for problem in render.problems} if render.objects else ()
+    deployed, _ = await inspector.record(
+        _record_deployed_files, sorted(inputs.paths), followed, sorted(working)
+    )
+    paths = deployed.paths - inputs.paths
+
+    # A skipped file may deploy the source's own inputs too, which its narrow scope would ignore.
+    skipped = {problem.file for problem in render.problems if problem.scope is ProblemScope.FILE}
+    if skipped:
+        deployed, _ = await inspector.record(_record_deployed_files, sorted(skipped), followed, [])
+        paths |= deployed.paths - skipped
+    return paths & inspector.finder.changes.files
 
 
 def _record_deployed_files(
-    reads: Reads, files: Sequence[str], followed: Sequence[RenderedObject]
+    reads: Reads, files: Sequence[str], followed: Sequence[RenderedObject], working: Sequence[str]
 ) -> None:
-    """Record the files, and all that their deployers may deploy, except for the `followed` ones."""
+    """Record the files, and all that their deployers may deploy, except for the `followed` ones.
+
+    Args:
+        working: The files that hide no deployer by being invalid YAML.
+    """
     for file in files:
         reads.add(file)
 
     searched = set[str]()
     while pending := reads.paths - searched:
         searched |= pending
-        for deployer in _read_deployers(reads.root, pending):
-            if any(_is_rendered_as(deployer, rendered) for rendered in followed):
+        for file in pending:
+            content = read_input(reads.root, file) if file.endswith(_DEPLOYER_SUFFIXES) else b""
+            if not _GIT_SOURCE.search(content):
                 continue
-            for location in _list_named_paths(deployer):
-                if posixpath.normpath(location.path) != ".":
-                    reads.add_possible_inputs(location.path)
+            try:
+                paths = list(_list_unfollowed_paths(content, file, followed))
+            except ForetellError:
+                paths = [] if file in working else search_paths(content.decode(errors="replace"))
+            for path in paths:
+                if posixpath.normpath(path) != ".":
+                    reads.add_possible_inputs(path)
 
 
 def _is_rendered_as(in_file: RenderedObject, rendered: RenderedObject) -> bool:
@@ -185,14 +207,15 @@ def _is_rendered_as(in_file: RenderedObject, rendered: RenderedObject) -> bool:
     return in_file.namespace == rendered.namespace or has_same_spec
 
 
-def _read_deployers(root: Path, files: Iterable[str]) -> Iterator[RenderedObject]:
-    for file in files:
-        content = read_input(root, file) if file.endswith((".yaml", ".yml")) else b""
-        if _GIT_SOURCE.search(content):
-            with suppress(ForetellError):  # such as a template
-                values = (document.value for document in load_documents(content, source=file))
-                objects = (_make_object(value) for value in values if isinstance(value, dict))
-                yield from filter(is_deployer, objects)
+def _list_unfollowed_paths(
+    content: bytes, file: str, followed: Sequence[RenderedObject]
+) -> Iterator[str]:
+    """Yield the paths that the deployers in a file name. Raises ForetellError if it's not YAML."""
+    values = (document.value for document in load_documents(content, source=file))
+    objects = (_make_object(value) for value in values if isinstance(value, dict))
+    for deployer in filter(is_deployer, objects):
+        if not any(_is_rendered_as(deployer, rendered) for rendered in followed):
+            yield from (location.path for location in _list_named_paths(deployer))
 
 
 def _list_named_paths(deployer: RenderedObject) -> list[GitPath]:
