@@ -401,8 +401,7 @@ async def _add_findings(
 
     whole = replace(pairs, pairs=[*pairs.pairs, *peers.pairs])
     renders = [*(peer.head for peer in peers.pairs if peer.head), *pairs.head]
-    # Only affected sources count, so that `--all`, which renders the others too, finds the same.
-    lacks_objects = any(pair.head and pair.head.lacks_objects for pair in whole.affected)
+    lacks_objects = any(render.lacks_objects for render in renders)
     fully_rendered = {render.source.deployed_by for render in renders if not render.lacks_objects}
     argo_objects = {
         obj.key: obj.value
