@@ -5,13 +5,12 @@ findings/checks/helm_values.py use them to detect problems that no rendered obje
 misspelled value.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
 from foretell.frozen import Frozen, NoRepr
-from foretell.model.digest import digest
 
 ClusterRead = Literal["lookup", "APIs", "version"]
 """A template's use of `lookup`, `.Capabilities.APIVersions` or `.Capabilities.KubeVersion`."""
@@ -68,7 +67,7 @@ class ChartVersion:
         value_queries: The same for the release's values, which `tpl` can evaluate.
         asked_apis: The APIs whose presence it checks, or None if it may check any.
         tells_install_from_upgrade: It reads `IsInstall`, `IsUpgrade` or `Revision` of `.Release`.
-        is_random: Two renders of the same input differ.
+        is_random: Two renders of the same input differ in more than `.Release.Revision`.
         overridden_values: For each key that CI sets, a digest of its value in git. Never show it.
         missing_keys: Those of the keys for which the inventory has no placeholder either.
         missing_switches: Those of the keys that may decide what else is rendered.
@@ -117,29 +116,6 @@ class ChartVersion:
     def reads_more_than(self, other: "ChartVersion") -> bool:
         """Return whether this version needs a kind of cluster data that `other` doesn't."""
         return not set(self.cluster_reads).issubset(other.cluster_reads)
-
-
-def digest_stable_lines(
-    first: Iterable[tuple[str, str]], second: Iterable[tuple[str, str]]
-) -> dict[str, str]:
-    r"""Hash the texts of each key, without the lines that differ between two renders of one input.
-
-    >>> one = digest_stable_lines([("web", "a: 1\nkey: x")], [("web", "a: 1\nkey: y")])
-    >>> one == digest_stable_lines([("web", "a: 1\nkey: v")], [("web", "a: 1\nkey: w")])
-    True
-    """
-    texts = defaultdict[str, tuple[list[str], list[str]]](lambda: ([], []))
-    for index, render in enumerate((first, second)):
-        for key, text in render:
-            texts[key][index].append(text)
-
-    digests = {}
-    for key, (stable, repeated) in texts.items():
-        if stable != repeated:
-            lines, other_lines = (Counter("".join(one).split("\n")) for one in (stable, repeated))
-            stable = list((lines & other_lines).elements())
-        digests[key] = digest("output", *sorted(stable))
-    return digests
 
 
 def has_new_queries(base: Iterable[ChartVersion], head: Iterable[ChartVersion]) -> bool:

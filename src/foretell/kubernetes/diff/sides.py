@@ -15,6 +15,7 @@ from foretell.kubernetes.diff.live import select_applied_objects, warn_about_unt
 from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.randomness.hidden_changes import find_hidden_change
 from foretell.kubernetes.diff.randomness.random_names import stabilize_identities
+from foretell.kubernetes.diff.randomness.release_revisions import mark_revision_in_values
 from foretell.kubernetes.diff.randomness.unstable_fields import UnstableValues, find_unstable_values
 from foretell.kubernetes.diff.variants import Definition, select_new_definitions
 from foretell.kubernetes.objects.documents import ManifestInput
@@ -83,15 +84,17 @@ def read_sides(
 
     # Collect secrets from the real values, before placeholders replace them.
     _collect_secrets(base, head, secrets)
-    unstable = find_unstable_values(base.renders, head.renders)
-    old = unstable.merge_renders(base.renders, other_revision=head.renders, secrets=secrets)
-    new = unstable.merge_renders(head.renders, other_revision=base.renders, secrets=secrets)
+    marked_base = _mark_revision(base, secrets)
+    marked_head = _mark_revision(head, secrets)
+    unstable = find_unstable_values(marked_base.renders, marked_head.renders)
+    old = unstable.merge_renders(marked_base.renders, marked_head.renders, secrets)
+    new = unstable.merge_renders(marked_head.renders, marked_base.renders, secrets)
 
     if options.live:
         warnings += map(Diagnostic.note, warn_about_untracked_fields(live=old, desired=new))
         old = select_applied_objects(live=old, desired=new)
 
-    uncertain = _find_uncertain_objects(base, head, unstable, old=old, new=new)
+    uncertain = _find_uncertain_objects(marked_base, marked_head, unstable, old=old, new=new)
 
     raw_variants = _make_raw_renders(options.base_variants, options.head_variants, options)
     base_variants, head_variants = parse_renders(raw_variants)
@@ -100,7 +103,10 @@ def read_sides(
 
     # A placeholder would hide values from policy rules, so add each render of a changed object.
     # The secrets of these renders are already collected.
-    for identity in sorted(unstable.intermittent_objects.union(unstable.random_paths)):
+    counted = (
+        key for key, value in head.renders[0].items() if marked_head.renders[0][key] != value
+    )
+    for identity in sorted(unstable.intermittent_objects.union(unstable.random_paths, counted)):
         if identity in uncertain or not is_equal(old.get(identity), new.get(identity)):
             variants += head.list_definitions(identity)
 
@@ -116,6 +122,18 @@ def read_sides(
         variants=tuple(variants),
         implicit_namespaces=_find_implicit_namespaces(head, head_variants, options),
     )
+
+
+def _mark_revision(revision: _RenderedRevision, secrets: Secrets) -> _RenderedRevision:
+    """Replace Helm's `.Release.Revision` in both renders, so that it doesn't count as random."""
+    if len(revision.renders) == 1:
+        return revision
+    first, second = map(dict, revision.renders)
+    for identity in first.keys() & second.keys():
+        first[identity], second[identity] = mark_revision_in_values(
+            first[identity], second[identity], has_secret=secrets.find_spans
+        )
+    return replace(revision, renders=[first, second])
 
 
 def _find_implicit_namespaces(

@@ -13,12 +13,9 @@ from typing import Any, Self
 import msgspec
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.deployers.chart_versions import (
-    ChartVersion,
-    ClusterRead,
-    digest_stable_lines,
-)
+from foretell.kubernetes.deployers.chart_versions import ChartVersion, ClusterRead
 from foretell.kubernetes.deployers.releases import ReleaseObjects
+from foretell.kubernetes.diff.randomness.stable_text import digest_stable_text
 from foretell.kubernetes.findings.cluster import UnrenderedPolicies
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.objects.identity import format_title
@@ -243,15 +240,19 @@ class SourcePair(Sides[Render]):
 
     @property
     def changes_objects(self) -> bool:
-        """Whether the renders differ in more than their random lines."""
+        """Whether the renders differ in more than their random text."""
 
         def digest_objects(render: Render | None) -> Mapping[str, str]:
             if render is None:
                 return {}
-            first = [(obj.title, obj.text) for obj in render.objects]
-            return digest_stable_lines(
-                first, [(obj.title, obj.text) for obj in render.second_render]
+            renders = render.objects, render.second_render
+            fixed = set.intersection(*({obj.title for obj in objects} for objects in renders))
+            # An object whose name varies has no title that both renders share.
+            first, second = (
+                [(obj.title if obj.title in fixed else obj.kind, obj.text) for obj in objects]
+                for objects in renders
             )
+            return digest_stable_text(first, second)
 
         return digest_objects(self.base) != digest_objects(self.head)
 
@@ -284,11 +285,13 @@ class Peers(Frozen):
         pairs: All of them, in which the target's diff looks for secrets to mask.
         related: Those that the checks get, without the objects that the target has too.
         secrets: Their secrets, which no finding may show.
+        conflicts: Their definitions in the head that differ from one that the target changes.
     """
 
     pairs: Sequence[SourcePair] = ()
     related: Sequence[SourcePair] = ()
     secrets: NoRepr[frozenset[str]] = frozenset()
+    conflicts: Sequence[RenderedObject] = ()
 
 
 @dataclass(frozen=True)

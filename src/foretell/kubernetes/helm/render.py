@@ -2,8 +2,8 @@
 
 A template such as `password: {{ randAlphaNum 16 }}` would show up as a change in every plan. So a
 chart that may be random is rendered again with the same inputs, and the diff treats the fields that
-differ between the two renders as random. The same goes for `.Release.Revision` in an upgrade, whose
-real number is only in the cluster: the two renders get different numbers.
+differ between the two renders as random. In an upgrade, the two renders also get different numbers
+for `.Release.Revision`, so that the diff can find that counter.
 """
 
 import asyncio
@@ -26,6 +26,7 @@ from foretell.kubernetes.deployers.source_comments import (
     correct_source_comments,
     split_crds_directory,
 )
+from foretell.kubernetes.diff.randomness.release_revisions import EARLY_REVISION, LATE_REVISION
 from foretell.kubernetes.helm.client import (
     MAKE_RELATIVE,
     HelmBinary,
@@ -50,9 +51,6 @@ _LOW_ENTROPY_EXTRA_RENDERS = 5
 """How many more times to render a chart whose random values are often equal by chance."""
 _DEFAULT_REVISION = 1
 """The `.Release.Revision` of `helm template`. Any other number needs a patched chart."""
-_EARLY_UPGRADE_REVISION = 2
-_LATE_UPGRADE_REVISION = 1001
-"""Differs from the early revision in parity and in length, as well as in value."""
 FIRST_UPGRADE_NOTE = (
     "the chart's templates distinguish installs from upgrades, so its first upgrade may deploy "
     "different objects"
@@ -113,8 +111,8 @@ class HelmRunner:
             return feature in info.features or feature.is_used_in(values_text)
 
         varies_revision = inputs.is_upgrade and uses(TemplateFeature.RELEASE_REVISION)
-        first_revision = _EARLY_UPGRADE_REVISION if varies_revision else _DEFAULT_REVISION
-        second_revision = _LATE_UPGRADE_REVISION if varies_revision else _DEFAULT_REVISION
+        first_revision = EARLY_REVISION if varies_revision else _DEFAULT_REVISION
+        second_revision = LATE_REVISION if varies_revision else _DEFAULT_REVISION
         run = _Run(binary, inputs, first_revision)
         try:
             text = await self._run_once(run, "--include-crds")

@@ -25,6 +25,8 @@ GENERATED_SUFFIX = "<generated>"
 """Replaces the suffix that the API server adds to `metadata.generateName`."""
 RANDOM = "<random>"
 """Replaces the random part of a name."""
+REVISION = "<revision>"
+"""Replaces Helm's `.Release.Revision`."""
 
 
 class Identity(NamedTuple):
@@ -72,7 +74,8 @@ def has_random_name(identity: Identity) -> bool:
 
 def has_generated_name(identity: Identity) -> bool:
     """Return whether each installation creates the object under a new name."""
-    return has_random_name(identity) or GENERATED_SUFFIX.removesuffix(">") in identity.name
+    markers = RANDOM, GENERATED_SUFFIX, REVISION
+    return any(marker.removesuffix(">") in identity.name for marker in markers)
 
 
 def summarize_titles(identities: Sequence[Identity]) -> Text:

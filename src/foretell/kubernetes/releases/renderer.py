@@ -13,7 +13,9 @@ from functools import partial
 
 from foretell.errors import AmbiguousYaml, NotRenderable
 from foretell.frozen import replace
-from foretell.kubernetes.deployers.chart_versions import ChartVersion, digest_stable_lines
+from foretell.kubernetes.deployers.chart_versions import ChartVersion
+from foretell.kubernetes.diff.randomness.release_revisions import mark_revision
+from foretell.kubernetes.diff.randomness.stable_text import digest_stable_text
 from foretell.kubernetes.helm.chart import Chart, ChartLoader
 from foretell.kubernetes.helm.chart_version import describe_chart
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig
@@ -41,7 +43,7 @@ from foretell.kubernetes.releases.placeholders import (
     list_stated_placeholders,
 )
 from foretell.kubernetes.sources.inspection import SourceInspector
-from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
+from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.renderer import Renderer
@@ -163,7 +165,7 @@ async def _describe(
         # Editing the list of `valuesFiles` gives the chart a new version: see `VersionMetadata` in
         # helmchart_controller.go (source-controller 1.10.3).
         version="+".join((description.version, *release.default_values)),
-        is_random=result.second_render is not None,
+        is_random=_is_random(result),
         overridden_values=_hash_values(inputs, keys),
         missing_keys=tuple(sorted(map(".".join, set(keys) - placeholders))),
         missing_switches=tuple(sorted(map(".".join, switches))),
@@ -186,12 +188,21 @@ async def _find_switches(
     )
 
 
+def _is_random(result: RenderResult) -> bool:
+    if result.second_render is None:
+        return False
+    first, second = mark_revision(
+        join_documents(result.documents), join_documents(result.second_render)
+    )
+    return first != second
+
+
 def _digest_templates(result: RenderResult) -> dict[str, str]:
     first, second = (
         [(join(document.file), document.text) for document in documents]
         for documents in (result.documents, result.second_render or result.documents)
     )
-    return digest_stable_lines(first, second)
+    return digest_stable_text(first, second)
 
 
 def _hash_values(inputs: HelmInputs, keys: Sequence[ValuePath]) -> dict[str, str]:

@@ -8,6 +8,8 @@ every plan. Rendering the same revision twice reveals which segments of the name
     pattern          test-([A-Za-z0-9]{5})
     identity         test-<random>
 
+A number that is Helm's `.Release.Revision` becomes `<revision>` instead.
+
 The patterns apply to both compared revisions, the base and the head, because one of them may have
 only one render. Only identities change here: the manifests keep their names.
 """
@@ -18,10 +20,12 @@ from collections.abc import Iterator, Mapping, Sequence, Set
 from functools import cached_property, partial
 
 from foretell.frozen import replace
+from foretell.kubernetes.diff.randomness.release_revisions import mark_revision
 from foretell.kubernetes.diff.similarity import ObjectContent, extract_content, match_by_content
 from foretell.kubernetes.objects.identity import (
     NAMESPACE,
     RANDOM,
+    REVISION,
     Identity,
     NameScope,
     has_generated_name,
@@ -30,6 +34,7 @@ from foretell.kubernetes.objects.manifests import Manifest, ParsedRender
 
 _SEPARATORS = re.compile(r"([^A-Za-z0-9]+)")
 _LONG_NUMBER = re.compile(r"[0-9]{6,}")
+_REVISION_WITH_OFFSET = re.compile(r"<revision[-+0-9]*>")
 _MAX_COLLISION_LENGTH = 3
 """Random text of up to this length may be the same in two renders by chance."""
 
@@ -105,14 +110,17 @@ def _find_common_identities(renders: Renders) -> frozenset[Identity]:
 def _replace_random_groups(match: re.Match[str]) -> str:
     """Return the matched name with `<random>` in place of each captured group.
 
-    Neighboring groups are merged: `job-(a1b)-(c2d)` becomes `job-<random>`.
+    Neighboring groups are merged: `job-(a1b)-(c2d)` becomes `job-<random>`. The named groups are
+    the release's revision.
     """
     name = ""
     end = 0
     for group in range(1, match.re.groups + 1):
         literal = match.string[end : match.start(group)]
         follows_placeholder = name.endswith(RANDOM) and _SEPARATORS.fullmatch(literal)
-        if not follows_placeholder:
+        if group in match.re.groupindex.values():
+            name += literal + REVISION
+        elif not follows_placeholder:
             name += literal + RANDOM
         end = match.end(group)
     return name + match.string[end:]
@@ -180,10 +188,15 @@ def _make_name_pattern(first: str, second: str) -> str | None:
         return None
     # The split keeps the separators: `a-b` gives `a`, `-` and `b`.
     pairs = zip(_SEPARATORS.split(first), _SEPARATORS.split(second), strict=True)
-    return "".join(_make_segment_pattern(in_first, in_second) for in_first, in_second in pairs)
+    return "".join(_make_segment_pattern(*pair, position) for position, pair in enumerate(pairs))
 
 
-def _make_segment_pattern(first: str, second: str) -> str:
+def _make_segment_pattern(first: str, second: str, position: int) -> str:
+    marked, _ = mark_revision(first, second)
+    around_counter = _REVISION_WITH_OFFSET.split(marked)
+    if len(around_counter) == 2:
+        return f"(?P<revision{position}>[0-9]+)".join(around_counter)
+
     # A date such as 20261201 is equal in two renders on the same day, but still varies.
     if first == second and not _LONG_NUMBER.fullmatch(first):
         return re.escape(first)
