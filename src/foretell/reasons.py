@@ -258,8 +258,8 @@ class Reason(StrEnum):
         "an object is defined twice",
         "Keep one definition",
     )
-    """Several files or applications define the same object, and the diff can show only one
-    definition.
+    """Several files, applications or listed paths of one cluster define the same object, and the
+    diff can show only one definition.
 
     `several applications change this object, and only one of these changes is shown`
 

@@ -21,6 +21,7 @@ from tests.support.everyday.lists import (
 from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import URL
 from tests.support.everyday.server import plan_in_both
+from tests.support.forges.git_server import serve_git
 from tests.support.git import Files
 from tests.support.kubernetes.policies import policy, web
 
@@ -182,6 +183,105 @@ async def test_an_object_that_two_paths_define_keeps_its_change(shop: Shop) -> N
     assert (run.code, list_changes(run)) == (3, {"prod: modify ConfigMap/settings"})
 
 
+BLUE = SETTINGS.replace("red", "blue")
+
+
+@pytest.mark.parametrize(
+    ("own", "peer", "old", "new"),
+    [
+        ("manifests", "manifests", None, BLUE),
+        ("helm", "kustomize", None, BLUE),
+        ("kustomize", "helmfile", BLUE, None),
+        ("helmfile", "helm", BLUE, None),
+        ("manifests", "helm", SETTINGS, BLUE),
+    ],
+    ids=["added", "added to a chart", "deleted", "deleted from a chart", "edited"],
+)
+async def test_an_object_that_another_path_defines_differently_is_unknown(
+    shop: Shop, own: str, peer: str, old: str | None, new: str | None
+) -> None:
+    def write_own(text: str | None) -> dict[str, str]:
+        return lay_out(own, "k8s/a", {"a.yaml": f"{OTHER}---\n{text or ''}"})
+
+    files = write_own(old) | lay_out(peer, "k8s/b", {"settings.yaml": SETTINGS})
+    run = await shop.plan(files | write_inventory(TOGETHER), write_own(new))
+
+    action = "modify" if new else "replace"  # the path can delete it before its peer is applied
+    assert (run.risk, list_changes(run)) == ("unknown", {f"prod: {action} ConfigMap/settings"})
+    assert "k8s/b" in run.get_diagnostic(Reason.SEVERAL_DEFINITIONS).detail
+    assert "k8s/b" in run.comment
+
+
+@pytest.mark.parametrize(("old", "new"), [(None, BLUE), (BLUE, None)], ids=["new", "removed"])
+async def test_a_whole_path_conflicts_with_another(
+    shop: Shop, old: str | None, new: str | None
+) -> None:
+    files = FILES | write_inventory({"k8s/*": ["prod"]}) | ({"k8s/c/a.yaml": old} if old else {})
+    run = await shop.plan(files, {"k8s/c/a.yaml": new})
+
+    assert (run.risk, list_changes(run)) == ("unknown", {"prod: modify ConfigMap/settings"})
+    assert "k8s/b" in run.get_diagnostic(Reason.SEVERAL_DEFINITIONS).detail
+
+
+async def test_two_paths_that_add_different_definitions_are_unknown(shop: Shop) -> None:
+    files = {"k8s/a/web.yaml": READER, "k8s/b/other.yaml": OTHER} | write_inventory(TOGETHER)
+    run = await shop.plan(files, {"k8s/a/a.yaml": BLUE, "k8s/b/a.yaml": SETTINGS})
+
+    assert (run.risk, list_changes(run)) == ("unknown", {"prod: add ConfigMap/settings"})
+
+
+@pytest.mark.parametrize(
+    ("paths", "files", "edits"),
+    [
+        (TOGETHER, {}, {"k8s/a/a.yaml": SETTINGS}),
+        (TOGETHER, {"k8s/a/a.yaml": SETTINGS}, {"k8s/a/a.yaml": None}),
+        (TOGETHER, {"k8s/a/a.yaml": SETTINGS}, {"k8s/a/a.yaml": BLUE, "k8s/b/settings.yaml": BLUE}),
+        (TOGETHER, {}, {"k8s/a/a.yaml": BLUE, **DELETION}),
+        (TOGETHER, {"k8s/a/a.yaml": BLUE}, {"k8s/a/web.yaml": write_deployment(replicas=3)}),
+        (TOGETHER | {"k8s/a": ["prod/east"]}, {}, {"k8s/a/a.yaml": BLUE}),
+    ],
+    ids=["equal copy", "removed copy", "equal edits", "move", "other object", "other cluster"],
+)
+async def test_definitions_without_a_new_conflict_are_known(
+    shop: Shop, paths: Any, files: Files, edits: Files
+) -> None:
+    run = await shop.plan({**FILES, **files, **write_inventory(paths)}, edits)
+
+    assert run.risk == "review"
+    assert Reason.SEVERAL_DEFINITIONS not in run.reasons
+
+
+async def test_the_conflicting_secret_of_another_path_is_masked(shop: Shop) -> None:
+    canaries = "q8Zt1VnR4kLwx", "w3Hs7PbK2mYdc"
+    own, peer = (write_manifest("v1", "Secret", "db", stringData={"a": one}) for one in canaries)
+    files = FILES | {"k8s/b/secret.yaml": peer} | write_inventory(TOGETHER)
+
+    run = await shop.plan(files, {"k8s/a/secret.yaml": own})
+
+    assert run.risk == "unknown"
+    assert not any(canary in run.text for canary in canaries)
+
+
+@pytest.mark.parametrize("has_remote_base", [False, True])
+async def test_an_unaffected_path_that_fails_to_download_may_have_an_object(
+    shop: Shop, has_remote_base: bool
+) -> None:
+    with serve_git(shop.directory) as url:
+        resources = (
+            ["a.yaml", f"{url}/acme/gone.git//base?ref=v1"] if has_remote_base else ["a.yaml"]
+        )
+        files = FILES | {
+            "k8s/c/kustomization.yaml": json.dumps(
+                {"namespace": "default", "resources": resources}
+            ),
+            "k8s/c/a.yaml": OTHER.replace("other", "third"),
+        }
+        run = await shop.plan(files | write_inventory({"k8s/*": ["prod"]}), DELETION)
+
+    (finding,) = run.findings
+    assert finding["severity"] == ("note" if has_remote_base else "breaks")
+
+
 async def test_a_deleted_namespace_takes_the_objects_of_other_paths(shop: Shop) -> None:
     files = {
         "k8s/a/claim.yaml": CLAIM,
@@ -227,7 +327,11 @@ async def test_the_error_of_one_path_does_not_fail_another(shop: Shop) -> None:
 async def test_an_unrelated_path_is_not_rendered(shop: Shop, monkeypatch) -> None:
     monkeypatch.setenv("FORETELL_KUSTOMIZE", "/bin/false")
     unrelated = write_manifest("v1", "ConfigMap", "jobs", "batch")
-    files = FILES | lay_out("kustomize", "k8s/c", {"jobs.yaml": unrelated})
+    files = {
+        path: text.replace("metadata: {", 'metadata: {"namespace": "shop", ')
+        for path, text in FILES.items()
+    }
+    files |= lay_out("kustomize", "k8s/c", {"jobs.yaml": unrelated})
     inventory = write_inventory({"k8s/*": ["prod"]}, freeze("other"))
 
     run = await shop.plan(files | inventory, DELETION)

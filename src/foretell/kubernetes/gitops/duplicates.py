@@ -6,6 +6,9 @@ shown. If no single definition covers the change, a diagnostic makes the result 
 
 The diff also lacks the removal of `web`'s copy, because `api` keeps the object. But the two may run
 in different clusters, or `web` may prune it. So a note reports each change that merging drops.
+
+Another listed path of the cluster can define the object too. Nothing decides which of the two paths
+is applied last, so a change is Unknown unless the definitions are equal.
 """
 
 import posixpath
@@ -14,8 +17,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from foretell.frozen import replace
-from foretell.kubernetes.gitops.incomparable import LeftOut
-from foretell.kubernetes.gitops.pairs import Render, SourcePairs, list_objects
+from foretell.kubernetes.gitops.incomparable import LeftOut, find_left_out_objects
+from foretell.kubernetes.gitops.pairs import (
+    PATH_KIND,
+    Render,
+    SourcePair,
+    SourcePairs,
+    list_objects,
+)
 from foretell.kubernetes.objects.identity import format_title
 from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
@@ -62,6 +71,40 @@ def diagnose_duplicate_objects(pairs: SourcePairs) -> Iterator[Diagnostic]:
         for key, definitions in revision.items():
             if diagnostic := _diagnose_definitions(definitions, other_revision.get(key, [])):
                 yield diagnostic
+
+    for definitions in _group_definitions(pairs.peers.conflicts).values():
+        paths = {
+            key.name
+            for obj in definitions
+            for key in obj.deployers
+            if key and key.kind == PATH_KIND
+        }
+        detail = compose(
+            "this object has a different definition in {}",
+            join_facts([compose("`{}`", path) for path in sorted(paths)]),
+        ).advise("Keep one definition, or list the paths for different clusters")
+        yield Diagnostic.of(Reason.SEVERAL_DEFINITIONS, detail, definitions[0].object_key)
+
+
+def find_conflicts(own: SourcePairs, peers: Iterable[SourcePair]) -> list[RenderedObject]:
+    """Return the peers' definitions in the head that differ from one that the target changes.
+
+    They're compared with the target's new definition, or with its old one if it has no new one.
+    """
+    base = _group_definitions(list_objects(own.base))
+    head = _group_definitions(list_objects(own.head))
+    conflicts = []
+    for obj in list_objects(peer.head for peer in peers if peer.head):
+        old = {definition.text for definition in base.get(obj.key, ())}
+        new = {definition.text for definition in head.get(obj.key, ())}
+        if old != new and obj.text not in (new or old) and not obj.is_hook:
+            conflicts.append(obj)
+    if not conflicts:
+        return []
+
+    left_out = find_left_out_objects(own)
+    incomparable = {obj.key for obj in left_out.base | left_out.head}
+    return [obj for obj in conflicts if obj.key not in incomparable]
 
 
 def _diagnose_definitions(

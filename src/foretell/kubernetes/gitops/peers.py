@@ -21,6 +21,8 @@ target's diff gets only the objects that its own change *carries along*:
 - An object that moves between the target and a peer. Both show it as modified, so that the rules of
   both evaluate it.
 - An object in a Namespace or of a CRD that the target deletes.
+- A peer's different definition of an object that the target adds or removes. The object exists in
+  both revisions, so it's compared with that one, and `duplicates.py` makes the result Unknown.
 """
 
 from collections.abc import Iterable, Iterator, Sequence, Set
@@ -34,6 +36,7 @@ from foretell.kubernetes.argocd.application_sets.clusters import may_use_cluster
 from foretell.kubernetes.deployers.deleted_scopes import find_scope
 from foretell.kubernetes.flux.references import list_references
 from foretell.kubernetes.gitops.cascade import follow_cascade
+from foretell.kubernetes.gitops.duplicates import find_conflicts
 from foretell.kubernetes.gitops.pairs import (
     PATH_KIND,
     ObjectSource,
@@ -225,7 +228,16 @@ class ClusterWalker:
         own_keys = _collect_keys(pairs.pairs)
         peer_pairs = [entry.pair for entry in cluster.listed]
         carried = _find_moved(own_keys, peer_pairs)
-        if not carried:  # a target that exchanges objects is compared, even if it's new or removed
+        own_path = self.dispatch.hints.own_path
+        others = [entry.pair for entry in cluster.listed if entry.path != own_path]
+        conflicts = [obj for obj in find_conflicts(pairs, others) if obj.key not in carried]
+        conflicting = {obj.key for obj in conflicts}
+        overwritten = (conflicting - own_keys.base) & _collect_keys(others).base
+        remaining = conflicting - own_keys.head
+        if overwritten or remaining:
+            pairs = _with_overwritten(pairs, others, overwritten)
+            pairs = _with_remaining(pairs, others, remaining)
+        elif not carried:  # a target that exchanges objects is compared, even if new or removed
             pairs = _omit_missing_side(pairs, own)
         carried |= await _find_in_deleted_scopes(
             _with_objects(pairs, peer_pairs, carried), peer_pairs, self.finder.isolation
@@ -233,8 +245,9 @@ class ClusterWalker:
         pairs = _with_objects(pairs, peer_pairs, carried)
 
         # If both define an object, the checks get the target's version.
-        related = await self._select_related(pairs, cluster, omitted=carried | own_keys.head)
-        return replace(pairs, peers=Peers(peer_pairs, related, cluster.secrets))
+        omitted = carried | conflicting | own_keys.head
+        related = await self._select_related(pairs, cluster, omitted=omitted)
+        return replace(pairs, peers=Peers(peer_pairs, related, cluster.secrets, conflicts))
 
     async def _select_related(
         self, pairs: SourcePairs, cluster: _WalkedCluster, *, omitted: Set[_ObjectKey]
@@ -331,6 +344,45 @@ def _with_objects(
         if any(render and render.objects for render in (base, head)):
             added.append(SourcePair(base, head))
     return replace(own, pairs=[*own.pairs, *added])
+
+
+def _with_overwritten(
+    own: SourcePairs, peer_pairs: Sequence[SourcePair], keys: Set[_ObjectKey]
+) -> SourcePairs:
+    """Add the peers' old definitions to the base of the sources that gain these objects.
+
+    They get the deployers of those sources. In a pair of their own, they would pass for moved
+    objects, which the peer may delete.
+    """
+    renders = [pair.base for pair in peer_pairs if pair.base]
+    owners = {obj.key: (obj, render) for render in renders for obj in render.objects}
+
+    def add_to_base(pair: SourcePair) -> SourcePair:
+        base = pair.base
+        for new in pair.head.objects if pair.head else ():
+            if base and new.key in keys:
+                old, owner = owners[new.key]
+                old = replace(old, deployers=new.deployers, file=new.file)
+                base = replace(
+                    base,
+                    objects=[*base.objects, old],
+                    second_render=[*base.second_render, old],
+                    values=(*base.values, *owner.values),
+                )
+        return replace(pair, base=base)
+
+    return replace(own, pairs=list(map(add_to_base, own.pairs)))
+
+
+def _with_remaining(
+    own: SourcePairs, peer_pairs: Sequence[SourcePair], keys: Set[_ObjectKey]
+) -> SourcePairs:
+    """Add the peers' definitions to the head. As in a move, the target may delete them first."""
+    heads = [
+        replace(pair, base=pair.base and Render(pair.base.source, values=pair.base.values))
+        for pair in peer_pairs
+    ]
+    return _with_objects(own, heads, keys)
 
 
 def _select_objects(pair: SourcePair, keys: Set[_ObjectKey]) -> SourcePair:
