@@ -290,6 +290,48 @@ def test_a_new_directory_for_an_applicationset_is_a_new_application(
     assert may_generate or "create applicationsets */FORETELL_" in targets["fleet-a"]["message"]
 
 
+def commit_manifest(clone: Path, old: dict[str, Any], new: dict[str, Any]) -> str:
+    """Commit an edit of a manifest that no Application deploys."""
+    for indent, manifest in enumerate((old, new)):
+        (clone / "bootstrap.yaml").write_text(json.dumps(manifest, indent=indent))
+        head = commit_file(clone, f"notes/{indent}.txt")
+    return head
+
+
+@pytest.mark.parametrize("kind", ["Application", "ApplicationSet"])
+@pytest.mark.parametrize("edit", ["spec", "format", "other object"])
+def test_an_edit_of_a_manifest_that_kubectl_applies_is_unknown(
+    address: str,
+    argocd: FakeArgoCD,
+    clone: Path,
+    capsys: pytest.CaptureFixture[str],
+    kind: str,
+    edit: str,
+) -> None:
+    content: dict[str, Any] = {"web": Chart(_render_size), "teams/a": Chart(_render_size)}
+    repository = argocd.repository(URL)
+    repository.commit("main", content)
+    asyncio.run(argocd.deploy(make_child("web")))
+    argocd.application_sets["fleet"] = APPLICATION_SET
+    for child in generate_applications(APPLICATION_SET, argocd.repo_server.repositories):
+        asyncio.run(argocd.deploy(child))
+
+    name = "web" if kind == "Application" else "fleet"
+    metadata = {"name": "example" if edit == "other object" else name}
+    old = {"apiVersion": "argoproj.io/v1alpha1", "kind": kind, "metadata": metadata, "spec": {}}
+    new = old if edit == "format" else old | {"spec": {"token": "canary-8e2f"}}
+    repository.release(commit_manifest(clone, old, new), content)
+
+    targets = run_plan(address, capsys)
+
+    unknown = ["web" if kind == "Application" else "fleet-a"] if edit == "spec" else []
+    assert {name: target["hasChanges"] for name, target in targets.items()} == dict.fromkeys(
+        unknown
+    )
+    assert all("bootstrap.yaml" in target["message"] for target in targets.values())
+    assert "canary" not in json.dumps(targets)
+
+
 def test_without_a_permission_for_applicationsets_nothing_is_reported_as_unchanged(
     address: str, argocd: FakeArgoCD, clone: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -20,6 +20,7 @@ from foretell.kubernetes.argocd.server.discovery import (
 )
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.planning.argocd.applications import ArgoServer, read_file_tree, select_by_source
+from foretell.planning.argocd.edited_definitions import find_edited_definitions
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import find_branch, list_changed_files, read_origin_url
 from foretell.system.tree import find_work_tree
@@ -88,11 +89,17 @@ async def read_argo_change(
         ForetellError: Argo CD can't be read, or has no Application in the repository.
     """
     commit_range = await _read_commit_range(commit, base, log)
+    edited = []
+    if commit_range.files:
+        clone = find_work_tree(Path.cwd())
+        edited = await find_edited_definitions(clone, base, commit.commit, commit_range.files)
     async with server.open_client() as argo:
         live_manifests = await argo.list_applications()
         live_apps = convert_applications(live_manifests, commit.repository)
         in_repository = select_by_source(server, commit.repository, live_apps.values())
-        discovery = await discover_applications(argo, live_manifests, commit, commit_range)
+        discovery = await discover_applications(
+            argo, live_manifests, commit, commit_range, edited=edited
+        )
 
     assumptions = _assume_live_definitions(discovery)
     _log_affected(discovery.affected, in_repository, log)

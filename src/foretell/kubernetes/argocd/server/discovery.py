@@ -67,20 +67,38 @@ class ArgoDiscovery(Frozen):
     unknown: Mapping[str, str]
 
 
+class EditedDefinition(NamedTuple):
+    """An Application or ApplicationSet that a commit edits in `file`. `namespace` may be ""."""
+
+    kind: str
+    namespace: str
+    name: str
+    file: str
+
+    def matches(self, kind: str, key: NamespacedName) -> bool:
+        """Return whether it may be the definition of an object on the server."""
+        namespace, name = key
+        return (self.kind, self.name) == (kind, name) and self.namespace in ("", namespace)
+
+
 async def discover_applications(
     client: ArgoCD,
     live_apps: Sequence[Application],
     commit: ProposedCommit,
     change: CommitRange,
+    *,
+    edited: Sequence[EditedDefinition] = (),
 ) -> ArgoDiscovery:
     """Return the Applications that a commit affects, following apps of apps and ApplicationSets.
 
     `live_apps` are all Applications of the server. If a live Application belongs to an
     ApplicationSet that the token may not read, the result has an error for that ApplicationSet.
+    So it has for each object in `edited` that is on the server, and that no parent defines.
+
     Raises Forbidden if the token may not read ApplicationSets, the server lists none, and no live
     Application belongs to one.
     """
-    return await _ApplicationFinder(client, live_apps, commit).run(change)
+    return await _ApplicationFinder(client, live_apps, commit).run(change, edited)
 
 
 def convert_applications(
@@ -120,8 +138,10 @@ class _ApplicationFinder:
         # The result of that expansion:
         self._children: dict[_Parent, ParentChildren] = {}
         self._errors: dict[_Parent, str] = {}
+        # The objects without a parent whose own manifest changes:
+        self._edits: dict[_Parent, str] = {}
 
-    async def run(self, change: CommitRange) -> ArgoDiscovery:
+    async def run(self, change: CommitRange, edited: Sequence[EditedDefinition]) -> ArgoDiscovery:
         live_sets = index_documents(await self._client.list_application_sets())
         for key in await self._find_hidden_sets(live_sets):
             self._errors[_Parent(APPLICATION_SET, key)] = _MISSING_PERMISSION
@@ -143,13 +163,30 @@ class _ApplicationFinder:
         for application in pending_apps:
             parent = _Parent(APPLICATION, application.key)
             self._errors[parent] = f"it is more than {MAX_DEPTH} levels deep"
+        for parent in self._list_without_parent(live_sets):
+            if file := next((one.file for one in edited if one.matches(*parent)), None):
+                self._edits[parent] = f"{file} changes its manifest, which no Application deploys"
         return self._make_result(change)
+
+    def _list_without_parent(self, live_sets: Documents) -> Iterator[_Parent]:
+        """Yield the live objects that something other than Argo CD applies, such as kubectl."""
+        children = set(self._expander.list_live_children())
+        for defined in self._children.values():
+            children.update((APPLICATION, key) for key in defined.applications.new)
+            children.update((APPLICATION_SET, key) for key in defined.application_sets.new)
+
+        live = [_Parent(APPLICATION_SET, key) for key in live_sets]
+        live += (_Parent(APPLICATION, key) for key in self._live_summaries)
+        return (parent for parent in live if parent not in children)
 
     def _make_result(self, change: CommitRange) -> ArgoDiscovery:
         unknown = {}
         for parent, error in sorted(self._errors.items()):
             _namespace, name = parent.key
             unknown[name] = f"cannot tell which Applications {name} would define: {error}"
+        for parent, error in self._edits.items():
+            _namespace, name = parent.key
+            unknown.setdefault(name, f"cannot tell how {name} would be defined: {error}")
 
         # The children of a failed parent may have changed, so they count as affected.
         applications = []
@@ -157,6 +194,8 @@ class _ApplicationFinder:
             if application.parent in unknown and not application.definition_change:
                 note = f"cannot tell how {application.parent} would define this Application"
                 application = replace(application, definition_change=note)
+            elif edit := self._edits.get(_Parent(APPLICATION, application.key)):
+                application = replace(application, definition_change=edit)
             applications.append(application)
         return ArgoDiscovery(find_affected_applications(applications, change), unknown)
 

@@ -9,7 +9,8 @@ the live Applications instead, which provide their names but not their manifests
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import product
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
@@ -95,6 +96,13 @@ class ParentExpander:
         if is_new_or_moved or live_app is None or not live_app.status.resources:
             return True  # there is no status that could rule it out
         return any(self._list_children_in_status(application.key, kind) for kind in _KINDS)
+
+    def list_live_children(self) -> Iterator[tuple[str, NamespacedName]]:
+        """Yield the kind and name of each object that a live parent defines."""
+        for keys in self.live_apps_by_set.values():
+            yield from ((APPLICATION, key) for key in keys)
+        for parent, kind in product(self._live_apps, _KINDS):
+            yield from ((kind, key) for key in self._list_children_in_status(parent, kind))
 
     async def expand_app(self, parent: ApplicationSummary) -> ParentChildren | ExpansionFailure:
         """Return the children of an app of apps."""
