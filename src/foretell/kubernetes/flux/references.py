@@ -156,7 +156,7 @@ def list_paths(deployer: RenderedObject, objects: Sequence[RenderedObject]) -> l
 
     spec = get_map(deployer.value, "spec", "chart", "spec") or get_map(deployer.value, "spec")
     source = get_map(spec, "sourceRef")
-    if source.get("kind") not in ("GitRepository", "ExternalArtifact"):
+    if source.get("kind") not in ("GitRepository", "ExternalArtifact", "Bucket"):
         return []
 
     directory = spec.get("chart") or spec.get("path") or "."

@@ -66,7 +66,8 @@ def may_deploy_files(charts: Iterable[str], source: TokenIndex) -> bool:
     """
     if source.mentions("repoURL") or source.mentions("ExternalArtifact"):
         return True
-    if source.mentions("OCIRepository") and source.has_match(_DIRECTORY_DEPLOYER_API):
+    has_artifact = source.mentions("OCIRepository") or source.mentions("Bucket")
+    if has_artifact and source.has_match(_DIRECTORY_DEPLOYER_API):
         return True  # CI may build the artifact from this repository
     if not (source.mentions("GitRepository") or source.mentions("HelmChart")):
         return False
