@@ -40,6 +40,7 @@ from foretell.discovery.names import (
 from foretell.discovery.path_targets import build_path_targets, make_target
 from foretell.discovery.scan.helmfiles import DEFAULT_ENVIRONMENT, Helmfiles, read_helmfile_names
 from foretell.discovery.scan.layout import RepositoryLayout
+from foretell.discovery.scan.packed_charts import has_packed_deployer
 from foretell.discovery.scan.references import may_render_deployer, passes_deployer_source
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
@@ -252,11 +253,11 @@ class AppList:
         values = {file for file in in_chart if posixpath.basename(file) == "values.yaml"}
         values.update(file for target in targets for file in target.input_files)
 
-        # The templates of a packed or downloaded dependency can't be searched, but its values can.
+        # The templates of a downloaded dependency can't be searched, but its values can.
         definition = self._layout.charts[targets[0].path]
         in_dependency = any(passes_deployer_source(files.read(file), definition) for file in values)
         in_own_files = any(may_render_deployer(files.read(file)) for file in {*templates, *values})
-        if in_dependency or in_own_files:
+        if in_dependency or in_own_files or has_packed_deployer(files, targets[0].path):
             return [replace(target, tool=Tool.APP_OF_APPS) for target in targets]
         return targets
 

@@ -19,6 +19,7 @@ from foretell.discovery.names import (
     read_names,
 )
 from foretell.discovery.scan.layout import RepositoryLayout
+from foretell.discovery.scan.packed_charts import has_packed_deployer
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.errors import InvalidRequest
 from foretell.frozen import replace
@@ -46,7 +47,9 @@ def _build_chart(layout: RepositoryLayout, chart: str) -> list[DiscoveredTarget]
     names = _name_chart(chart, chart_name)
     release_name = make_slug(chart_name or names.deployment)
     parts = find_reachable(chart, layout.list_parts)
-    tool = Tool.HELM if parts.isdisjoint(layout.gitops_objects) else Tool.APP_OF_APPS
+    has_deployer = not parts.isdisjoint(layout.gitops_objects)
+    is_app_of_apps = has_deployer or has_packed_deployer(layout.files, chart)
+    tool = Tool.APP_OF_APPS if is_app_of_apps else Tool.HELM
 
     revisions = layout.files.list_revisions(posixpath.join(chart, "Chart.yaml"))
     return [

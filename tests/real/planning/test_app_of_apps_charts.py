@@ -120,6 +120,21 @@ async def test_an_application_in_a_packed_dependency_is_followed(shop: Shop) -> 
     assert "prod: modify ConfigMap/web" in list_changes(run)
 
 
+@pytest.mark.parametrize("paths", [None, {"chart": ["prod"], "web": ["staging"]}])
+async def test_the_templates_of_a_packed_dependency_are_searched(shop: Shop, paths: Any) -> None:
+    archive = pack_chart(shop.directory, write_application(path="{{ .Values.path }}"))
+    dependencies = shop.directory / "shop/chart/charts"
+    dependencies.mkdir(parents=True)
+    archive.rename(dependencies / archive.name)
+    files = CHART | WEB | write_inventory(paths) | {"api/api.yaml": config_map("api")}
+    files["chart/values.yaml"] = "web: {path: web}"
+    files[TEMPLATE] = config_map("flags")
+
+    run = await shop.plan(files, {"chart/values.yaml": "web: {path: api}"}, "--no-validate")
+
+    assert ("add", "api") in {(change["action"], change["name"]) for change in run.changes}
+
+
 async def test_the_values_of_a_disabled_application_are_not_shown(shop: Shop) -> None:
     policy = make_policy('warn contains sprintf("it has %v", [input.values.proposed])')
     files = CHART | UNUSED | write_inventory({"chart": ["prod"]}, policy)
