@@ -189,7 +189,7 @@ def _record_deployed_files(
             try:
                 paths = list(_list_unfollowed_paths(content, file, followed))
             except ForetellError:
-                paths = [] if file in working else search_paths(content.decode(errors="replace"))
+                paths = [] if file in working else search_paths(content.decode())
             for path in paths:
                 if posixpath.normpath(path) != ".":
                     reads.add_possible_inputs(path)
