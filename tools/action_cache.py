@@ -107,7 +107,8 @@ def fill() -> dict[str, str]:
     remove(DOWNLOADS / "charts")  # a plan with logins may have run
     download_without_logins()
     # The directories in `charts` are unpacked copies, which can come from a private git repository.
-    charts = filter(Path.is_file, DOWNLOADS.glob("charts/*"))
+    # The names with a dot are their seals.
+    charts = filter(Path.is_file, DOWNLOADS.glob("charts/[!.]*"))
     paths = [ENVIRONMENT, DOWNLOADS / "programs", DOWNLOADS / "terraform/providers", *charts]
     names = "".join(f"{path.relative_to(TEMP)}\n" for path in paths if path.exists())
     command = ["tar", "--create", "--file", ARCHIVE, "--directory", TEMP, "--files-from=-"]

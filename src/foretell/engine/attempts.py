@@ -28,6 +28,7 @@ from foretell.model.plan import InvocationId, PlanReason, PlanStatus
 from foretell.model.results.result import Done, Outcome, Pending, Unsupported, find_kind_problem
 from foretell.model.rule_input import RESERVED_INPUT_KEYS
 from foretell.model.status.state import TEMPORARY_REASONS
+from foretell.system.cache_entries import check_entries_once
 from foretell.system.clock import Clock
 from foretell.system.quiet import get_log
 from foretell.system.tool_log import explain_tools, report_activity
@@ -73,7 +74,11 @@ async def run_attempt(agents: Agents, clock: Clock, invocation: Invocation) -> A
     timeout = asyncio.timeout(_compute_time_left(invocation, clock).total_seconds())
     try:
         async with timeout:
-            with explain_tools(f"target {identifier}"), report_activity(identifier):
+            with (
+                explain_tools(f"target {identifier}"),
+                report_activity(identifier),
+                check_entries_once(invocation.plan_id),
+            ):
                 outcome = await agent.plan_masked(context, invocation.state)
             return await _make_response(outcome, agent, clock, invocation)
     except AgentUnavailable as error:

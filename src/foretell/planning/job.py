@@ -39,6 +39,7 @@ from foretell.planning.local import (
 )
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
+from foretell.system.cache_entries import check_entries_once
 from foretell.system.clock import SystemClock
 from foretell.system.git import Checkouts
 from foretell.system.ids import new_id
@@ -102,11 +103,13 @@ async def plan_job(
     sandbox: Isolation,
 ) -> CommitReport:
     """Plan the job's pull request. Its files are untrusted, and are parsed in `sandbox`."""
-    job_change = await _read_job_change(job, options, settings, sandbox, log=observer.log)
-    request = job_change.request
-    report = await plan_commit(
-        job_change.change, request, options, settings, trust=InPipeline(sandbox), observer=observer
-    )
+    trust = InPipeline(sandbox)
+    with check_entries_once():
+        job_change = await _read_job_change(job, options, settings, sandbox, log=observer.log)
+        request = job_change.request
+        report = await plan_commit(
+            job_change.change, request, options, settings, trust=trust, observer=observer
+        )
     return await _complete_report(name_version(report, request.tag), job_change, settings)
 
 

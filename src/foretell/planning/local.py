@@ -37,6 +37,7 @@ from foretell.planning.configs import add_base_targets
 from foretell.planning.destroy import match_destroy_requests
 from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
 from foretell.planning.options import LocalPlanOptions, PlanObserver
+from foretell.system.cache_entries import check_entries_once
 from foretell.system.git import Checkouts
 from foretell.system.git.changes import (
     find_branch,
@@ -57,11 +58,12 @@ async def plan_locally(
 
     Raises ForetellError if the inventory or a revision can't be read.
     """
-    change = await read_local_change(options, settings, observer.log, start=start)
-    request = PlanRequest(options.tag or change.tag, plans_all=options.plans_all)
-    report = await plan_commit(
-        change, request, options, settings, trust=TrustedFiles(), observer=observer
-    )
+    with check_entries_once():
+        change = await read_local_change(options, settings, observer.log, start=start)
+        request = PlanRequest(options.tag or change.tag, plans_all=options.plans_all)
+        report = await plan_commit(
+            change, request, options, settings, trust=TrustedFiles(), observer=observer
+        )
     return name_version(report, options.tag or change.head.revision or WORKTREE)
 
 

@@ -13,14 +13,14 @@ import msgspec
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
-from foretell.system import tree
+from foretell.system import cache_entries
 from foretell.system.agent_settings import AgentSettings
 
 MIN_EVICTION_AGE: Final = timedelta(hours=1)
 """An entry is deleted to make room only after it has been unused for this long."""
 _MIRROR_GLOB: Final = "checkouts/mirrors/*.git"
 _ENTRY_GLOBS: Final = (_MIRROR_GLOB, "checkouts/trees/*/[!.]*", "charts/[!.]*")
-"""Names that start with a dot are unfinished entries."""
+"""Names that start with a dot are seals and unfinished entries."""
 _SIZES_FILE: Final = "sizes.json"
 _MIN_FILE_BYTES: Final = 4096
 """Each file or directory counts as at least this size, because even an empty one uses an inode."""
@@ -79,10 +79,7 @@ def _delete_if_unused(path: Path) -> bool:
     with suppress(FileNotFoundError):
         if time.time() - path.stat().st_mtime < MIN_EVICTION_AGE.total_seconds():
             return False
-        if path.is_dir():
-            tree.remove_read_only(path)
-        else:
-            path.unlink()
+        cache_entries.remove(path)
     return True
 
 

@@ -21,6 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from foretell.errors import AgentRejected, InvalidRequest
+from foretell.system.cache_errors import explain_write_errors
 from foretell.system.isolation.scratch import make_staging_dir
 
 WORKTREE = "WORKTREE"
@@ -134,15 +135,16 @@ def safe_join_tree(root: Path, relative: str) -> Path:
 
 
 def make_private_directory(directory: Path) -> None:
-    """Create the directory, or restrict an existing one, so that only this user can enter it.
+    """Create the cache directory, or restrict an existing one, so that only this user can enter.
 
-    A directory of another user, or a shared one such as /tmp, isn't changed.
+    A directory of another user, or a shared one such as /tmp, isn't changed. Raises MachineFailure.
     """
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    status = directory.stat()
-    is_shared = bool(status.st_mode & stat.S_ISVTX)  # the sticky bit
-    if status.st_uid == os.geteuid() and not is_shared:
-        directory.chmod(0o700)
+    with explain_write_errors(directory):
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        status = directory.stat()
+        is_shared = bool(status.st_mode & stat.S_ISVTX)  # the sticky bit
+        if status.st_uid == os.geteuid() and not is_shared:
+            directory.chmod(0o700)
 
 
 def publish_read_only(staging_dir: Path, directory: Path) -> Path:

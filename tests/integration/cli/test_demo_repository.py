@@ -9,6 +9,7 @@ from foretell.cli.demo.server import write_server_inventory
 from foretell.cli.demo.tools import find_demo_helm
 from foretell.errors import InvalidRequest
 from foretell.inventory.load import load_inventory
+from foretell.system import cache_entries
 from foretell.system.settings import Settings
 from foretell.system.toolchain import read_pins
 from tests.support.git import run_git
@@ -66,6 +67,7 @@ async def test_the_demo_does_not_use_an_old_helm(
         path.parent.mkdir(parents=True)
         path.write_text(f"#!/bin/sh\necho {version}\n")
         path.chmod(0o755)
+    cache_entries.reseal(fetched)
     monkeypatch.setenv("PATH", f"{old.parent}:/usr/bin:/bin")
     assert await find_demo_helm(Settings(cache_dir=tmp_path)) == fetched
 

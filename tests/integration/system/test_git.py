@@ -147,7 +147,7 @@ async def test_parallel_checkouts_of_one_commit_share_the_work(
         for _ in range(4)
     ]
     assert len({str(directory) for directory in await asyncio.gather(*calls)}) == 1
-    assert len(list((tmp_path / "cache/trees").glob("*/*"))) == 1
+    assert len(list((tmp_path / "cache/trees").glob("*/[!.]*"))) == 1
 
 
 async def test_a_snapshot_has_uncommitted_files_but_no_ignored_ones(

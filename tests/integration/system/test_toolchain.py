@@ -5,6 +5,8 @@ import base64
 import hashlib
 import io
 import platform
+import shutil
+import subprocess
 import sys
 import tarfile
 import zipfile
@@ -19,6 +21,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from foretell.errors import ToolUnusable, Unavailable
+from foretell.system import cache_entries
 from foretell.system.conda import Channel
 from foretell.system.settings import Settings
 from foretell.system.toolchain import (
@@ -37,6 +40,7 @@ from foretell.system.toolchain import (
     Toolchain,
     read_pins,
 )
+from tests.support.cache_damage import DAMAGES, damage_files
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -44,6 +48,7 @@ else:
     from backports import zstd
 
 CANARY = "c4n4ry-t0ken"
+TAR = shutil.which("tar") or "tar"
 FILE = "kustomize-1.2.3-0.tar.bz2"
 
 
@@ -98,7 +103,8 @@ class Mirror:
         return Toolchain(settings, on_server=on_server, pins_file=pins_file)
 
     def list_cached_files(self) -> list[Path]:
-        return [path for path in (self.directory / "cache").rglob("*") if path.is_file()]
+        files = filter(Path.is_file, (self.directory / "cache").rglob("*"))
+        return [path for path in files if not cache_entries.is_seal(path)]
 
 
 @pytest.fixture
@@ -151,6 +157,40 @@ async def test_a_missing_tool_is_downloaded_once(
     before, after = capsys.readouterr().err.splitlines()
     assert before.rstrip("0123456789") == "Downloading kustomize 1.2.3 from 127.0.0.1:"
     assert after == f"Downloaded 0.0 MB to {path}"
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+async def test_a_damaged_tool_is_downloaded_again(mirror: Mirror, damage: str) -> None:
+    toolchain = mirror.make_tools(on_server=True)
+    path = await toolchain.find(KUSTOMIZE)
+    damage_files(path.parent, damage)
+
+    with pytest.raises(ToolUnusable, match="FORETELL_DOWNLOAD_TOOLS is false"):
+        await mirror.make_tools(download_tools=False).find(KUSTOMIZE)
+    assert (await toolchain.find(KUSTOMIZE)).read_bytes() == b"pinned"
+    assert await mirror.make_tools(download_tools=False).find(KUSTOMIZE) == path
+
+
+async def test_a_tool_that_tar_restores_behind_a_link_is_not_downloaded(
+    mirror: Mirror, tmp_path: Path
+) -> None:
+    await mirror.make_tools().find(KUSTOMIZE)
+    programs = tmp_path / "cache" / "programs"
+    archive = shutil.make_archive(str(tmp_path / "saved"), "tar", programs)
+    shutil.rmtree(programs)
+    (tmp_path / "restored").mkdir()
+    subprocess.run([TAR, "-xf", archive, "-C", tmp_path / "restored"], check=True)
+    programs.symlink_to(tmp_path / "restored")
+
+    path = await mirror.make_tools(download_tools=False).find(KUSTOMIZE)
+    assert path.read_bytes() == b"pinned"
+
+
+async def test_an_unusable_cache_is_named_with_its_setting(mirror: Mirror, tmp_path: Path) -> None:
+    (tmp_path / "cache").touch()
+    with pytest.raises(ToolUnusable, match=f"{tmp_path}/cache.*FORETELL_CACHE_DIR") as raised:
+        await mirror.make_tools().find(KUSTOMIZE)
+    assert CANARY not in raised.value.message
 
 
 async def test_workers_can_download_at_the_same_time_and_log_it(mirror: Mirror) -> None:
@@ -295,5 +335,6 @@ async def test_a_pinned_variant_comes_before_the_default(
     path = tmp_path / "programs" / f"kube-apiserver-{version}" / "kube-apiserver"
     path.parent.mkdir(parents=True)
     path.touch()
+    cache_entries.reseal(path)
     toolchain = Toolchain(Settings(cache_dir=tmp_path, download_tools=False))
     assert await toolchain.find_pinned(KUBE_APISERVER, variant) == path

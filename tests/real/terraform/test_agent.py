@@ -351,7 +351,7 @@ async def test_the_checkout_is_not_changed(harness: TerraformHarness) -> None:
     commit = harness.commit()
     await harness.plan_commit(commit, harness.config)
     trees = harness.directory / "cache" / "checkouts" / "trees"
-    files = sorted(path.name for path in trees.rglob("*") if path.is_file())
+    files = sorted(path.name for path in trees.rglob("[!.]*") if path.is_file())
     assert files == ["main.tf"]
     assert harness.list_leftovers() == []
 

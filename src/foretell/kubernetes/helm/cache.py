@@ -2,32 +2,43 @@
 
 Several processes share the cache, so each entry is written to a staging directory and then renamed
 into place. Each use updates the entry's modification time, which `_prune_charts` checks.
+A directory is used only if it matches its seal: see `system/cache_entries.py`.
 
-A downloaded archive is named after its content, as `SHA256.tgz`. A *pointer* is a file that is
-named after a cache key, and contains the name of an archive. Using a pointer doesn't renew it, so a
-version is downloaded again after `_CACHE_TTL`, in case it was overwritten on the server.
+A downloaded archive is named after its content, as `SHA256.tgz`, so its name is its seal. A
+*pointer* is a file that is named after a cache key, and contains the name of an archive. Using a
+pointer doesn't renew it, so a version is downloaded again after `_CACHE_TTL`, in case it was
+overwritten on the server.
 """
 
 import hashlib
 import os
 import time
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart
 from foretell.kubernetes.helm.files.archives import ChartReader
+from foretell.system import cache_entries
+from foretell.system.cache_errors import explain_write_errors
 from foretell.system.isolation.scratch import make_staging_dir
-from foretell.system.tree import remove_read_only, safe_join
+from foretell.system.tree import safe_join
 
 _CACHE_TTL = timedelta(days=7)
 
 
+@contextmanager
+def stage_in(cache: Path) -> Iterator[Path]:
+    """Yield a staging directory. Raises MachineFailure if the cache is full or read-only."""
+    with explain_write_errors(cache), make_staging_dir(cache) as staging_dir:
+        yield staging_dir
+
+
 def store_chart(files: Mapping[str, bytes], cache: Path) -> tuple[Path, ChartInfo]:
     """Return a chart in `cache` that has these files. Raises AgentRejected if it's invalid."""
-    with make_staging_dir(cache) as staging_dir:
+    with stage_in(cache) as staging_dir:
         copy = staging_dir / "chart"
         _write_files(files.items(), copy)
         return add_to_cache(copy, cache)
@@ -37,9 +48,8 @@ def add_to_cache(copy: Path, cache: Path) -> tuple[Path, ChartInfo]:
     """Move a staged chart into the cache, under its content digest, and prune the cache."""
     info = read_chart(copy)
     cached = cache / info.content_digest
-    if not cached.is_dir():
-        _move_into_cache(copy, cached)
-    os.utime(cached)
+    if not cache_entries.find(cached):
+        cache_entries.publish(copy, cached)
     _prune_charts(cache)
     return cached, info
 
@@ -59,7 +69,7 @@ def find_archive(cache: Path, key: str) -> Path | None:
 def store_archive(cache: Path, key: str, content: bytes) -> Path:
     """Write an archive and then its pointer, each atomically. Return the archive's path."""
     archive_name = _name_archive(content)
-    with make_staging_dir(cache) as staging_dir:
+    with stage_in(cache) as staging_dir:
         for name, data in ((archive_name, content), (key, archive_name.encode())):
             (staging_dir / name).write_bytes(data)
             os.replace(staging_dir / name, cache / name)
@@ -70,13 +80,13 @@ def store_archive(cache: Path, key: str, content: bytes) -> Path:
 def unpack_artifact(archive: Path) -> Path:
     """Unpack a cached OCI artifact next to it, and return the directory. Like Flux, skip links."""
     directory = archive.with_suffix(".files")
-    if not directory.is_dir():
-        with make_staging_dir(archive.parent) as staging_dir:
-            copy = staging_dir / "files"
-            members = ChartReader().read_archive(archive)
-            _write_files(((os.path.normpath(name), data) for name, data in members), copy)
-            _move_into_cache(copy, directory)
-    os.utime(directory)
+    with explain_write_errors(archive.parent):
+        if not cache_entries.find(directory):
+            with make_staging_dir(archive.parent) as staging_dir:
+                copy = staging_dir / "files"
+                members = ChartReader().read_archive(archive)
+                _write_files(((os.path.normpath(name), data) for name, data in members), copy)
+                cache_entries.publish(copy, directory)
     return directory
 
 
@@ -84,8 +94,9 @@ def _prune_charts(cache: Path) -> None:
     """Delete the cached charts that were unused for longer than `_CACHE_TTL`."""
     for path in cache.iterdir():
         with suppress(OSError):  # another process deleted it first
-            if time.time() - path.stat().st_mtime > _CACHE_TTL.total_seconds():
-                remove_read_only(path)
+            is_expired = time.time() - path.stat().st_mtime > _CACHE_TTL.total_seconds()
+            if is_expired and not cache_entries.is_seal(path):
+                cache_entries.remove(path)
 
 
 def _name_archive(content: bytes) -> str:
@@ -101,12 +112,3 @@ def _write_files(files: Iterable[tuple[str, bytes]], directory: Path) -> None:
             path.write_bytes(content)
         except (FileExistsError, IsADirectoryError, NotADirectoryError):
             raise AgentRejected(f"{name} of a chart is both a file and a directory") from None
-
-
-def _move_into_cache(copy: Path, destination: Path) -> None:
-    try:
-        copy.rename(destination)
-    except OSError:
-        # It's not an error if another process has cached the same chart in the meantime.
-        if not destination.is_dir():
-            raise

@@ -34,6 +34,7 @@ from foretell.planning.commit import conclude_commit
 from foretell.planning.planner import Planner
 from foretell.planning.pull_request import PullRequestFiles, read_pull_request
 from foretell.server.plans.git_sources import retry_briefly
+from foretell.system.cache_entries import check_entries_once
 from foretell.system.checkout_provider import CheckoutProvider
 from foretell.system.git.changes import find_merge_base, read_parents
 from foretell.system.ids import new_id
@@ -142,7 +143,7 @@ class RepositoryPlanner:
             owner=workspace.deployment,
             provider=self._checkouts,
         )
-        with reject_expensive_input("reading the changed files"):
+        with reject_expensive_input("reading the changed files"), check_entries_once(plan.id):
             report = await conclude_commit(
                 change, planner, first_round.reports, is_whole=not plan.request.has_selectors
             )
@@ -163,7 +164,7 @@ class RepositoryPlanner:
     async def _read_change(
         self, plan: Plan, settings: RepositorySettings, revisions: Revisions
     ) -> PlannedChange:
-        with mask_errors():
+        with mask_errors(), check_entries_once(plan.id):
             fetched = [
                 await retry_briefly(
                     partial(fetch_checkout, checkout, self._checkouts, self._tools, plan.id)

@@ -8,6 +8,7 @@ clone in the cache.
     trees/HASH/COMMIT     the files of a commit; HASH covers the repository and its credentials
     trees/worktree/NAME   a copy of a work tree, with its uncommitted changes
 
+A checkout is used only if it's whole (`cache_entries.py`). A copy of a work tree is never reused.
 Submodules are checked out as empty directories, and Git LFS files as pointer files.
 
 Repositories and revisions can come from a pull request, so this module ensures that:
@@ -34,8 +35,9 @@ from pathlib import Path
 from typing import Final
 
 from foretell.errors import AgentRejected, RevisionNotFound
-from foretell.system import tree
+from foretell.system import cache_entries, tree
 from foretell.system.cache import MIN_EVICTION_AGE, NO_CACHE_LIMIT, CacheLimit
+from foretell.system.cache_errors import explain_write_errors, probe_space
 from foretell.system.cancellation import run_to_completion
 from foretell.system.git.command import make_repository_with_alternates, run_git
 from foretell.system.git.local import LocalRepository
@@ -46,7 +48,7 @@ from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED, Network
 from foretell.system.output import tail
-from foretell.system.tree import is_inside_any, publish_read_only, safe_join_tree
+from foretell.system.tree import is_inside_any, safe_join_tree
 from foretell.text.urls import Url, UrlOrPath
 
 FULL_SHA: Final = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
@@ -143,9 +145,10 @@ class Checkouts:
             raise AgentRejected(f"{sha!r} is not a full commit id: resolve it first")
 
         directory = self._get_checkout_path(repository, sha)
-        if not _mark_used_if_exists(directory):
-            extract = partial(self._extract, repository, sha, directory)
-            await self._extractions.get_or_create(str(directory), extract)
+        with explain_write_errors(self._cache_root):
+            if not await asyncio.to_thread(cache_entries.find, directory):
+                extract = partial(self._extract, repository, sha, directory)
+                await self._extractions.get_or_create(str(directory), extract)
         return directory
 
     async def check_out_merge(
@@ -163,8 +166,10 @@ class Checkouts:
         )
 
         directory = self._get_checkout_path(repository, merge.sha)
-        if not _mark_used_if_exists(directory):
-            await self._write_tree(merge.repository / "objects", repository, merge.sha, directory)
+        with explain_write_errors(self._cache_root):
+            if not await asyncio.to_thread(cache_entries.find, directory):
+                objects_dir = merge.repository / "objects"
+                await self._write_tree(objects_dir, repository, merge.sha, directory)
         return directory
 
     async def has_tag(self, repository: UrlOrPath, name: str, plan_id: str = "") -> bool:
@@ -216,7 +221,7 @@ class Checkouts:
         await self._prune_if_due()
 
         copies_dir = self._checkouts_dir / _WORKTREE_COPIES
-        with make_staging_dir(copies_dir) as staging_dir:
+        with explain_write_errors(self._cache_root), make_staging_dir(copies_dir) as staging_dir:
             content = staging_dir / "tree"
             content.mkdir()
             if head_dir:
@@ -334,10 +339,12 @@ async def _extract_commit(
         for command in (("read-tree", sha), ("checkout-index", "--all", "--quiet")):
             completed = await run_git(*location, *command, env=env)
             if completed.returncode != 0:
+                probe_space(staging_dir, extra_bytes=2 * len(listing.stdout))  # for git's index
                 raise AgentRejected(f"cannot check out {commit_name}: {tail(completed.stderr)}")
 
         # Otherwise, the thread could publish a tree whose deletion has begun.
-        await run_to_completion(asyncio.to_thread(publish_read_only, content, directory))
+        publish = partial(cache_entries.publish, content, directory, read_only=True)
+        await run_to_completion(asyncio.to_thread(publish))
 
 
 def _check_tree_listing(listing: bytes, commit_name: str) -> None:
@@ -378,15 +385,6 @@ def _choose_revision_pattern(*, on_server: bool) -> re.Pattern[str]:
     return _REF_NAME if on_server else _REVISION
 
 
-def _mark_used_if_exists(directory: Path) -> bool:
-    """Return whether a checkout exists. If so, update its time, which protects it from pruning."""
-    try:
-        os.utime(directory)
-    except FileNotFoundError:
-        return False
-    return True
-
-
 def _check_within_roots(directory: Path, roots: Sequence[Path]) -> None:
     """Raise AgentRejected if the directory, or a link in it, is outside all allowed `roots`."""
     for root in roots:
@@ -400,7 +398,8 @@ def _prune(
     checkouts_dir: Path, mirrors_dir: Path, older_than: timedelta, max_directories: int
 ) -> int:
     """Delete old checkouts and mirrors, and return how many."""
-    directories = [*checkouts_dir.glob("*/*"), *mirrors_dir.glob("*.git")]
+    checkouts = (path for path in checkouts_dir.glob("*/*") if not cache_entries.is_seal(path))
+    directories = [*checkouts, *mirrors_dir.glob("*.git")]
     now = time.time()
     newest_first = sorted(
         (timedelta(seconds=now - path.stat().st_mtime), path) for path in directories
@@ -411,6 +410,12 @@ def _prune(
         # A copy of a work tree is never reused.
         is_evictable = index >= max_directories or directory.parent.name == _WORKTREE_COPIES
         if age > older_than or (is_evictable and age > MIN_EVICTION_AGE):
-            tree.remove_read_only(directory)
+            cache_entries.remove(directory)
             deleted += 1
+
+    # Each merge has a repository of its own, whose directory for checkouts would stay forever.
+    for parent in checkouts_dir.glob("*"):
+        with suppress(OSError):  # it isn't empty
+            if now - parent.stat().st_mtime > older_than.total_seconds():
+                parent.rmdir()
     return deleted

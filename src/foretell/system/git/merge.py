@@ -7,15 +7,19 @@ the same files as the real commits, and merges those:
                  └── head ──┘
 
 The new commits go into a separate repository in the cache, which borrows the original's objects.
+Each merge gets its own, so that it never changes after it's sealed.
 """
 
+import asyncio
 import hashlib
 import os
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from foretell.errors import AgentRejected
+from foretell.system import cache_entries
+from foretell.system.cache_errors import explain_write_errors, probe_space
+from foretell.system.cancellation import run_to_completion
 from foretell.system.git.command import make_repository_with_alternates, run_git
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.output import tail
@@ -44,29 +48,37 @@ async def merge_commits(
     cache_root: Path, repository: Path, *, merge_base: str, tip: str, head: str
 ) -> MergeCommit:
     """Merge `head` into `tip`. The commits are full ids. Raises MergeFailed for a conflict."""
-    merge_repository = await _open_merge_repository(cache_root, repository, head)
+    objects_dir = repository / await _run_git(repository, "rev-parse", "--git-path", "objects")
+    mirrors_dir = cache_root / "mirrors"
+    with explain_write_errors(cache_root), make_staging_dir(mirrors_dir) as staging_dir:
+        staged = staging_dir / "git"
+        make_repository_with_alternates(staged, objects_dir, head)
+        try:
+            sha = await _merge(staged, merge_base=merge_base, tip=tip, head=head)
+        except AgentRejected:
+            probe_space(staging_dir)
+            raise
 
-    new_base = await _commit_files(merge_repository, merge_base)
-    new_tip = await _commit_files(merge_repository, tip, parents=(new_base,))
-    new_head = await _commit_files(merge_repository, head, parents=(new_base,))
-
-    merged_tree = await _merge_trees(merge_repository, new_tip, new_head)
-    sha = await _commit_files(merge_repository, merged_tree, parents=(new_tip, new_head))
-    return MergeCommit(merge_repository, sha)
+        path = mirrors_dir / _name_repository(staged, repository, sha)
+        await run_to_completion(asyncio.to_thread(cache_entries.publish, staged, path))
+    return MergeCommit(path, sha)
 
 
-async def _open_merge_repository(cache_root: Path, repository: Path, sha: str) -> Path:
-    """Return the repository for merges, and create it if needed. `sha` is any full commit id."""
-    objects_dir = await _run_git(repository, "rev-parse", "--git-path", "objects")
-    name = hashlib.sha256(os.fsencode(repository.resolve())).hexdigest()[:32]
-    path = cache_root / "mirrors" / f"{name}-merges.git"
+def _name_repository(staged: Path, original: Path, sha: str) -> str:
+    """Return a name that covers the objects, because git omits those that the original has now."""
+    objects = sorted(path.parent.name + path.name for path in staged.glob("objects/??/*"))
+    key = "\0".join([str(original.resolve()), sha, *objects])
+    return f"{hashlib.sha256(os.fsencode(key)).hexdigest()[:32]}-merges.git"
 
-    # If the repository exists already, renaming fails and the existing one is kept.
-    with make_staging_dir(path.parent) as staging_dir, suppress(OSError):
-        make_repository_with_alternates(staging_dir / "git", repository / objects_dir, sha)
-        (staging_dir / "git").rename(path)
-    os.utime(path)  # marks it as recently used
-    return path
+
+async def _merge(repository: Path, *, merge_base: str, tip: str, head: str) -> str:
+    """Create the stand-ins and their merge commit, and return its id."""
+    new_base = await _commit_files(repository, merge_base)
+    new_tip = await _commit_files(repository, tip, parents=(new_base,))
+    new_head = await _commit_files(repository, head, parents=(new_base,))
+
+    merged_tree = await _merge_trees(repository, new_tip, new_head)
+    return await _commit_files(repository, merged_tree, parents=(new_tip, new_head))
 
 
 async def _commit_files(repository: Path, source: str, parents: tuple[str, ...] = ()) -> str:

@@ -6,13 +6,14 @@ and concurrent git commands in one of them can fail. So each operation holds the
     HASH.git    the mirror of a URL; HASH covers the URL and its credentials
     HASH.lock   locked while a process uses that mirror
 
+A mirror is sealed again after each fetch, and replaced if it's damaged: see `cache_entries.py`.
+
 Revisions go to git as they are. `Checkouts.resolve` checks them first.
 """
 
 import asyncio
 import fcntl
 import hashlib
-import os
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
@@ -20,8 +21,9 @@ from pathlib import Path
 from typing import IO, Final
 
 from foretell.errors import AgentRejected
-from foretell.system import tree
+from foretell.system import cache_entries
 from foretell.system.cache import CacheLimit
+from foretell.system.cache_errors import explain_write_errors, probe_space
 from foretell.system.cancellation import run_to_completion
 from foretell.system.git.command import (
     MAX_FETCH_BYTES,
@@ -34,8 +36,10 @@ from foretell.system.git.command import (
 )
 from foretell.system.git.local import LocalRepository
 from foretell.system.isolation.process import CompletedProcess
+from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.memory_cache import RunCache
 from foretell.system.net.allowed_servers import Network
+from foretell.system.output import tail
 from foretell.system.tool_log import wait_for_git
 from foretell.text.urls import Url, UrlOrPath
 
@@ -118,21 +122,28 @@ class Mirrors:
     @asynccontextmanager
     async def _lock(self, url: Url) -> AsyncIterator["_LockedMirror"]:
         """Lock and yield the mirror. If it's missing or unusable, an empty one is created."""
-        self.directory.mkdir(parents=True, exist_ok=True)
         path = self.get_path(url)
-        with wait_for_git(), open(path.with_suffix(".lock"), "w") as lock:
-            await _acquire_lock(lock)
-            if _must_recreate_mirror(path) or not (path / "HEAD").exists():
-                await run_to_completion(self._create_empty(path))
+        with wait_for_git(), explain_write_errors(self.directory.parent):
+            self.directory.mkdir(parents=True, exist_ok=True)
+            with open(path.with_suffix(".lock"), "w") as lock:
+                await _acquire_lock(lock)
+                is_found = await asyncio.to_thread(cache_entries.find, path)
+                if not is_found or _must_recreate_mirror(path):
+                    await run_to_completion(self._create_empty(path))
 
-            os.utime(path)  # marks it as recently used
-            remote = Remote(url, self._network)
-            yield _LockedMirror(path, remote, env=self._env, limit=self._cache_limit)
+                remote = Remote(url, self._network)
+                yield _LockedMirror(path, remote, env=self._env, limit=self._cache_limit)
 
     async def _create_empty(self, path: Path) -> None:
-        if path.exists():
-            await asyncio.to_thread(tree.remove_read_only, path)
-        await run_git("init", "--quiet", "--bare", "--template=", str(path), env=self._env)
+        await asyncio.to_thread(cache_entries.remove, path)  # first, because the disk may be full
+        with make_staging_dir(self.directory) as staging_dir:
+            staged = staging_dir / "git"
+            options = ("--quiet", "--bare", "--template=")
+            completed = await run_git("init", *options, str(staged), env=self._env)
+            if completed.returncode != 0:
+                probe_space(staging_dir)
+                raise AgentRejected(f"git init failed: {tail(completed.stderr)}")
+            await asyncio.to_thread(cache_entries.publish, staged, path)
 
 
 class _LockedMirror:
@@ -183,7 +194,17 @@ class _LockedMirror:
 
     async def _fetch(self, *arguments: str) -> CompletedProcess:
         await self._cache_limit.evict_if_full()
-        return await self._run_with_remote("fetch", "--quiet", *arguments)
+        # A new seal must not cover damage that has happened since the plan checked the mirror.
+        was_whole = await asyncio.to_thread(cache_entries.is_whole, self.path)
+        try:
+            completed = await self._run_with_remote("fetch", "--quiet", *arguments)
+        finally:
+            if was_whole and self.path.exists():
+                await run_to_completion(asyncio.to_thread(cache_entries.reseal, self.path))
+
+        if completed.returncode != 0:
+            probe_space(self.path.parent)
+        return completed
 
     async def _run_with_remote(self, *arguments: str) -> CompletedProcess:
         """Run git with network access. If a fetch is too large, delete the mirror and raise."""
@@ -191,7 +212,7 @@ class _LockedMirror:
             f"--git-dir={self.path}", *arguments, remote=self._remote, env=self._env
         )
         if completed.returncode != 0 and b"File too large" in completed.stderr:
-            await asyncio.to_thread(tree.remove_read_only, self.path)
+            await asyncio.to_thread(cache_entries.remove, self.path)
             raise AgentRejected(
                 f"{self._remote.url} is too large: a fetch is limited to {MAX_FETCH_BYTES:,} "
                 "bytes. Move large files to Git LFS or to another repository"

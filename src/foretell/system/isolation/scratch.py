@@ -77,15 +77,17 @@ def make_staging_dir(parent: Path, prefix: str = ".") -> Iterator[Path]:
     parent.mkdir(parents=True, exist_ok=True)
     staging_dir = Path(tempfile.mkdtemp(process_tree.STAGING_SUFFIX, prefix, parent))
     link = get_scratch_directory() / staging_dir.name
-    lock_fd = _lock_directory(staging_dir)
+    lock_fd = None
     try:
+        lock_fd = _lock_directory(staging_dir)
         # If this process is killed, the cleanup script finds the directory through this link.
         link.symlink_to(staging_dir.absolute())
         yield staging_dir
     finally:
         process_tree.remove_directory(staging_dir)
         link.unlink(missing_ok=True)
-        os.close(lock_fd)
+        if lock_fd is not None:
+            os.close(lock_fd)
 
 
 @contextmanager

@@ -12,6 +12,7 @@ from foretell.kubernetes.helm.client import get_helm, inspect_helm
 from foretell.kubernetes.kustomize import renderer
 from foretell.kubernetes.kustomize.build import ROOT_FILE
 from foretell.kubernetes.kustomize.cli import run_kustomize
+from foretell.system import cache_entries
 from foretell.system.api_server import CannotStart
 from foretell.system.isolation import process, sandbox
 from foretell.system.isolation.sandbox_pool import SandboxPool
@@ -301,6 +302,7 @@ async def test_the_pinned_helm_isnt_run_to_get_its_version(
     path = tmp_path / "programs" / f"helm-{read_pins()['helm'].version}" / "helm"
     path.parent.mkdir(parents=True)
     path.symlink_to(real_tool("helm4"))
+    cache_entries.reseal(path)
 
     async with agent_tools(make_settings(cache_dir=tmp_path)) as tools:
         with monkeypatch.context() as without_helm:
