@@ -3,7 +3,7 @@
 import asyncio
 import os
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from datetime import timedelta
 from pathlib import Path
 
@@ -260,7 +260,7 @@ async def test_a_full_or_read_only_cache_is_named_with_its_setting(
     large = os.urandom(200_000).hex()
     sha = commits["head"] = repository.commit({"large": large})
     checkouts = Checkouts.unrestricted(cache)
-    writers = {
+    writers: dict[str, Callable[[], Awaitable[object]]] = {
         "checkout": lambda: checkouts.check_out(repository.directory, sha),
         "fetch": lambda: checkouts.fetch(make_url(repository), sha),
         "merge": lambda: checkouts.check_out_merge(repository.directory, **commits),
