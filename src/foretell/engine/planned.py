@@ -1,6 +1,6 @@
 """The inputs of a plan, and the targets and invocations that the engine builds from them."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Literal
@@ -106,6 +106,15 @@ class PlanInputs:
         """Return the base's definition of the deployment. None if it's new, or there is no base."""
         deployments = self.base.deployments if self.base else ()
         return next((old for old in deployments if old.slug == self.deployment.slug), None)
+
+
+def list_inventories(all_inputs: Iterable[PlanInputs]) -> list[Inventory]:
+    """Return the inventories of both revisions. One that deployments share is returned once."""
+    by_id: dict[int, Inventory] = {}
+    for inputs in all_inputs:
+        inventories = (inputs.inventory, inputs.base, *list_inventories(inputs.base_configs))
+        by_id.update((id(inventory), inventory) for inventory in inventories if inventory)
+    return list(by_id.values())
 
 
 class PlannedInvocation(Frozen):

@@ -10,7 +10,7 @@ environment. Start reading at `load/schema.py`, which defines the files.
 - `changes.py` compares two inventories, and `repository.py` finds the git repositories in a config.
 - `validation.py` words pydantic's errors, and `json_schema.py` exports the schema for editors.
 - `bundle.py` merges the files for a server.
-- `policy_targets.py` lists the targets that a policy applies to.
+- `policy_targets.py` lists the targets that a policy applies to, and the policies that have none.
 
 A pull request can edit the inventory, so selectors, templates and secret references are untrusted.
 Each of their modules starts with the rules that contain them.

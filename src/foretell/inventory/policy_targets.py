@@ -1,11 +1,20 @@
 """Find the targets that a policy applies to, without planning them."""
 
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
-from foretell.inventory.load import make_policy_scope
-from foretell.inventory.selectors import make_matcher
-from foretell.model.inputs.inventory import Inventory, Policy
-from foretell.model.inputs.target import select_agents, select_targets
-from foretell.model.plan import PlanRequest
+from foretell.inventory.selectors import Selectors, make_matcher
+from foretell.model.inputs.context import AgentRef, TargetIdentity
+from foretell.model.inputs.inventory import AgentSpec, Deployment, Environment, Inventory, Policy
+from foretell.model.inputs.target import (
+    SelectorMatcher,
+    Target,
+    select_agents,
+    select_inventory_targets,
+)
+from foretell.model.plan import EnvironmentId, JsonObject, PlanRequest, UnusedPolicy
 
 
 class PolicyTargets(Frozen):
@@ -20,30 +29,117 @@ class PolicyTargets(Frozen):
     total: int
 
 
+class _Candidate(NamedTuple):
+    """A target, with each set of variables under which a policy can select it.
+
+    `has_all_scopes` is False if a template computes the environments of its applications.
+    """
+
+    name: str
+    scopes: list[JsonObject]
+    has_all_scopes: bool
+
+
 def find_policy_targets(policy: Policy, inventory: Inventory) -> PolicyTargets:
     """Return the targets for which the policy's selector matches with at least one agent."""
     matches = make_matcher(on_missing_key=True)
-    unfiltered_request = PlanRequest(tag="")
-    names = []
-    total = 0
-    for deployment in inventory.deployments:
-        targets = select_targets(
-            deployment,
-            inventory.environments,
-            inventory.resources,
-            request=unfiltered_request,
-            matches=matches,
+    candidates = list(_list_candidates([inventory], make_matcher()))
+    names = [candidate.name for candidate in candidates if _selects(policy, candidate, matches)]
+    return PolicyTargets(names, len(candidates))
+
+
+async def check_policy_selectors(
+    selectors: Selectors, policies: Sequence[Policy], inventories: Sequence[Inventory]
+) -> tuple[UnusedPolicy, ...]:
+    """Run `find_unused_policies` in the sandbox. A selector that fails there isn't reported."""
+    if not _list_checked(policies):
+        return ()
+    try:
+        return await selectors.run_untrusted(find_unused_policies, policies, inventories)
+    except InvalidRequest:
+        return ()  # the plan reports the errors of its own targets
+
+
+def find_unused_policies(
+    policies: Sequence[Policy], inventories: Sequence[Inventory], matches: SelectorMatcher
+) -> tuple[UnusedPolicy, ...]:
+    """Return the mandatory policies that select no target of any of the inventories.
+
+    Returns none if there are no targets, or if some can't be known from the inventories.
+
+    Args:
+        matches: Evaluates the selectors of deployments and environments.
+    """
+    if any(one.repository for inventory in inventories for one in inventory.deployments):
+        return ()  # only that repository has its targets
+
+    matches_policy = make_matcher(on_missing_key=True)
+    unused = _list_checked(policies)
+    has_targets = False
+    for candidate in _list_candidates(inventories, matches):
+        has_targets = True
+        unused = [policy for policy in unused if not _selects(policy, candidate, matches_policy)]
+        if not (unused and candidate.has_all_scopes):
+            return ()
+
+    if not has_targets:
+        return ()
+    return tuple(UnusedPolicy(policy.name, policy.selector) for policy in unused)
+
+
+def _list_checked(policies: Sequence[Policy]) -> list[Policy]:
+    mandatory = (policy for policy in policies if any(rule.mandatory for rule in policy.rules))
+    return [policy for policy in mandatory if policy.selector]
+
+
+def _selects(policy: Policy, candidate: _Candidate, matches: SelectorMatcher) -> bool:
+    return any(matches(policy.selector, scope) for scope in candidate.scopes)
+
+
+def _list_candidates(
+    inventories: Sequence[Inventory], matches: SelectorMatcher
+) -> Iterator[_Candidate]:
+    unfiltered = PlanRequest(tag="")
+    for inventory in inventories:
+        for deployment in inventory.deployments:
+            for target in select_inventory_targets(deployment, inventory, unfiltered, matches):
+                if target.parent_key:
+                    continue  # a `part-of` resource gets its parent's policies
+                if agents := select_agents(deployment, target, inventory.agents, matches):
+                    yield _make_candidate(deployment, target, agents)
+
+
+def _make_candidate(
+    deployment: Deployment, target: Target, agents: Sequence[AgentSpec]
+) -> _Candidate:
+    scopes: list[JsonObject] = []
+    has_all_scopes = True
+    for agent in agents:
+        identity = TargetIdentity(
+            deployment.to_dict(),
+            target.environment.to_dict(),
+            target.resource.to_dict(),
+            AgentRef(agent.id, agent.name, agent.type),
         )
-        for target in targets:
-            if target.parent_key:
-                continue  # a `part-of` resource gets its parent's policies
+        scopes.append(identity.to_dict())
+        for config in (agent.config, deployment.job_agent_config):
+            for name in _list_cluster_environments(config):
+                has_all_scopes = has_all_scopes and "{{" not in name
+                environment = Environment(EnvironmentId(""), name)
+                scopes.append(identity.in_environment(environment.to_dict()).to_dict())
 
-            agents = select_agents(deployment, target, inventory.agents, matches)
-            scopes = [make_policy_scope(deployment, target, agent) for agent in agents]
-            if scopes:
-                total += 1
-            if any(matches(policy.selector, scope) for scope in scopes):
-                target_name = f"{target.environment.name} / {target.resource.identifier}"
-                names.append(f"{deployment.slug} on {target_name}")
+    name = f"{deployment.slug} on {target.environment.name} / {target.resource.identifier}"
+    return _Candidate(name, scopes, has_all_scopes)
 
-    return PolicyTargets(names, total)
+
+def _list_cluster_environments(config: JsonObject) -> Iterator[str]:
+    """Yield the environments to which an Argo CD hub deploys, or the templates that give them.
+
+    >>> list(_list_cluster_environments({"clusters": [{"environment": "prod"}, {"name": "a"}]}))
+    ['prod']
+    """
+    clusters = config.get("clusters", [])
+    for cluster in clusters if isinstance(clusters, list) else [clusters]:
+        name = cluster.get("environment") if isinstance(cluster, Mapping) else cluster
+        if name:
+            yield str(name)

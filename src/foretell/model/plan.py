@@ -81,6 +81,14 @@ class CommitRef:
 
 
 @dataclass(frozen=True, slots=True)
+class UnusedPolicy:
+    """A policy with a mandatory rule, whose selector matches no target of the inventory."""
+
+    name: str
+    selector: str
+
+
+@dataclass(frozen=True, slots=True)
 class WebhookContext:
     """Details for reporting a plan on GitHub. The server sets them; a client can't.
 
@@ -109,6 +117,7 @@ class WebhookContext:
         may_change_input: False if the pull request only changes files such as documentation.
         refresh: Set if the server started the plan on its own, to keep the check up to date.
         outage_count: For a refresh, how many plans in a row have had an outage before it.
+        unused_policies: Found along with the targets, for the report of the commit.
     """
 
     other_deployment_count: int | None = None
@@ -128,6 +137,7 @@ class WebhookContext:
     confirmed_head: str = ""
     is_confirmed: bool = False
     outage_count: int = 0
+    unused_policies: tuple[UnusedPolicy, ...] = ()
 
     @property
     def repository_url(self) -> str:

@@ -110,6 +110,7 @@ class PlannedChange(DeploymentSet):
     packed_discovery: PackedDiscovery  # `discovery` as plain data, which can leave the sandbox
     compare: CompareSettings  # which fields to ignore or mask
 
+    policies_after_merge: Sequence[Policy] = ()  # only their selectors are checked
     inventory_review: InventoryReview = InventoryReview()
     list_review: ListReview
     destroy_problems: tuple[EntryProblem, ...] = ()

@@ -10,8 +10,11 @@ callers use `plan_commit`. To change a policy's verdict, a round must plan the t
 from collections.abc import Callable, Iterable, Sequence
 
 from foretell.engine.local import Trust, open_runner
+from foretell.engine.planned import list_inventories
 from foretell.errors import InvalidRequest, ToolUnusable
 from foretell.frozen import replace
+from foretell.inventory.policy_targets import check_policy_selectors
+from foretell.inventory.selectors import Selectors
 from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import PlanRequest
 from foretell.model.status.commit_report import CommitReport
@@ -70,6 +73,8 @@ async def plan_commit(
         planner = Planner(runner, change.workspace, request, policies, progress=observer.progress)
         first_round = await planner.plan(selected, unselected=others)
         report = await conclude_commit(change, planner, first_round, is_whole=not others)
+        if isinstance(change, PlannedChange) and not others:
+            report = await _add_unused_policies(report, change, runner.selectors)
         if runner.validator:
             await _warn_about_rules(runner.validator, policies, observer.log)
 
@@ -136,6 +141,19 @@ async def conclude_commit(
     )
 
     # A server assesses the risk again whenever it reads the report, as an override can change it.
+    return replace(report, risk=assess_risk(report))
+
+
+async def _add_unused_policies(
+    report: CommitReport, change: PlannedChange, selectors: Selectors
+) -> CommitReport:
+    """Add the mandatory policies that select no target. A server finds its own in `fan_out`."""
+    inventories = list_inventories(change.all_inputs)
+    unused = await check_policy_selectors(selectors, change.policies_after_merge, inventories)
+    if not unused:
+        return report
+
+    report = replace(report, unused_policies=unused)
     return replace(report, risk=assess_risk(report))
 
 

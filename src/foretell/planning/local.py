@@ -140,6 +140,7 @@ async def read_local_change(
         workspace=inventories.head.workspace,
         all_inputs=requests.all_inputs,
         policies=inventories.merge_policies(),
+        policies_after_merge=inventories.head.inventory.policies,
         ambiguities=inventories.ambiguities,
         origin=origin,
         packed_discovery=discovery_source.packed_discovery.without_overrides(),

@@ -112,6 +112,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         packed_discovery=base.packed_discovery.without_overrides(),
         compare=base.compare,
         policies=base.inventory.policies,
+        policies_after_merge=head.inventory.policies,
         is_discovered=planned.is_discovered,
         ambiguities=planned.ambiguities,
         guesses=TargetGuesses.from_inventories(planned),

@@ -44,6 +44,8 @@ def assess_risk(report: CommitReport) -> Risk:
         risks.add(Risk.REVIEW)
     if any(_is_guess(rollup) and _list_changes(rollup) for rollup in targets):
         risks.add(Risk.REVIEW)
+    if report.unused_policies and targets:  # a rule may have been meant for these targets
+        risks.add(Risk.REVIEW)
     if report.inventory_changes or report.entry_problems or not _has_only_minor_updates(targets):
         risks.add(Risk.REVIEW)
 

@@ -59,6 +59,7 @@ from foretell.report.sections.headline_model import Headline
 from foretell.report.sections.highlights import list_highlights
 from foretell.report.sections.standing_notes import list_standing_notes
 from foretell.report.sections.undeployed import list_undeployed_diffs, list_undeployed_notes
+from foretell.report.sections.unused_policies import make_unused_policy_line
 from foretell.text.wording import format_count
 
 MAX_ITEMS = 20
@@ -169,7 +170,8 @@ class ReportLayout:
     @property
     def notices(self) -> list[FindingLine]:
         """The alerts that belong to no target."""
-        return list(list_commit_notices(self.report))
+        unused_policies = map(make_unused_policy_line, self.report.unused_policies)
+        return [*list_commit_notices(self.report), *unused_policies]
 
     # Changes
 

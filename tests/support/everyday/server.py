@@ -42,8 +42,11 @@ class RepositoryServer:
         await self.open_pull_request(branches, policies)
         return await self.read_newest_plan()
 
-    async def open_pull_request(self, branches: Branches, policies: Sequence[Any] = ()) -> None:
-        inventory = {"workspace": "shop", "deployments": [FLEET], "policies": list(policies)}
+    async def open_pull_request(
+        self, branches: Branches, policies: Sequence[Any] = (), others: Sequence[Any] = ()
+    ) -> None:
+        deployments = [FLEET, *others]
+        inventory = {"workspace": "shop", "deployments": deployments, "policies": list(policies)}
         (await self.live.apply("shop", json.dumps(inventory))).raise_for_status()
         merge_base = branches.git("merge-base", "main", branches.head)
         self.live.github.add_pull("acme/shop", 7, branches.head).base_sha = merge_base

@@ -5,9 +5,16 @@ import asyncio
 import typer
 
 from foretell.cli.policy.arguments import Files, make_opa, read_inventory
-from foretell.inventory.policy_targets import PolicyTargets, find_policy_targets
+from foretell.errors import InvalidRequest
+from foretell.inventory.policy_targets import (
+    PolicyTargets,
+    find_policy_targets,
+    find_unused_policies,
+)
+from foretell.inventory.selectors import make_matcher
 from foretell.model.verdict import list_rules
 from foretell.policy.local_files import read_standalone_policies
+from foretell.report.sections.unused_policies import describe_unused_policy
 
 _MAX_LISTED_TARGETS = 5
 
@@ -16,7 +23,8 @@ def check(files: Files) -> None:
     """Compile rules, and list the targets of policies.
 
     Shows errors with their line, and exits with 1. A reference to an unknown input field is
-    an error, because such a rule never denies anything.
+    an error, because such a rule never denies anything. So is a policy with a mandatory rule
+    that selects no target.
 
     Examples:
 
@@ -35,6 +43,9 @@ def check(files: Files) -> None:
     for policy in inventory.policies:
         targets = find_policy_targets(policy, inventory)
         typer.echo(f"policy {policy.name}: {_describe_targets(targets)}")
+
+    if unused := find_unused_policies(inventory.policies, [inventory], make_matcher()):
+        raise InvalidRequest("\n".join(map(describe_unused_policy, unused)))
 
 
 def _describe_targets(targets: PolicyTargets) -> str:

@@ -18,7 +18,7 @@ from foretell.model.finding import Check
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.inputs.context import Revisions
 from foretell.model.inputs.inventory import RepositorySettings
-from foretell.model.plan import CommitRef, InvocationId, PlanStatus, ResultId
+from foretell.model.plan import CommitRef, InvocationId, PlanStatus, ResultId, UnusedPolicy
 from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.model.status.conclusion import (
     EXIT_BLOCKED,
@@ -87,6 +87,7 @@ class CommitReport:
         has_guessed_stacks: Whether auto-detection has chosen the Terraform stacks.
         approvers: In CI, the approval rules of both the base and the head.
         to_destroy: The removed Terraform stacks that the change asks to destroy.
+        unused_policies: The mandatory policies that select no target. Empty for a partial plan.
     """
 
     tag: str
@@ -106,6 +107,7 @@ class CommitReport:
     entry_problems: tuple[EntryProblem, ...] = ()
     has_guessed_stacks: bool = field(default=False, compare=False)
     to_destroy: frozenset[InvocationId] = field(default=frozenset(), compare=False)
+    unused_policies: tuple[UnusedPolicy, ...] = ()
 
     @classmethod
     def from_plan(cls, plan: PlanReport) -> "CommitReport":
@@ -234,7 +236,7 @@ class CommitReport:
         """Whether there is a change, a possible change, a warning or a failure to report."""
         has_warnings = any(Consequence.WARNING in rollup.consequences for rollup in self.targets)
         has_remark = self.names_unread_files or self.entry_problems or has_warnings
-        if self.has_unplanned_changes or has_remark:
+        if self.has_unplanned_changes or has_remark or self.unused_policies:
             return True
         return any(
             plan.message or needs_comment(plan.status, plan.reason, plan.summary)

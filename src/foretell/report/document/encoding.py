@@ -159,6 +159,7 @@ def _add_commit_fields(document: PlanDocument, commit: CommitReport, headline: s
         ambiguities=commit.ambiguities,
         inventory_changes=commit.inventory_changes or msgspec.UNSET,
         entry_problems=commit.entry_problems or msgspec.UNSET,
+        unused_policies=commit.unused_policies or msgspec.UNSET,
         headline=headline,
         conclusion=commit.conclusion or msgspec.UNSET,
         risk=commit.risk or msgspec.UNSET,

@@ -29,7 +29,7 @@ from foretell.model.finding import Finding
 from foretell.model.invocation import Status
 from foretell.model.names import TargetNames
 from foretell.model.override import OverrideRequirement
-from foretell.model.plan import CommitRef, PlanReason, PlanStatus
+from foretell.model.plan import CommitRef, PlanReason, PlanStatus, UnusedPolicy
 from foretell.model.results.baseline import ComparedRevisions
 from foretell.model.results.change import Effect, Impact, ResourceChange
 from foretell.model.results.evidence import Evidence
@@ -345,6 +345,7 @@ class PlanDocument(Document, kw_only=True):
     ambiguities: Omittable[tuple[str, ...]] = UNSET
     inventory_changes: Omittable[tuple[str, ...]] = UNSET
     entry_problems: Omittable[tuple[EntryProblem, ...]] = UNSET
+    unused_policies: Omittable[tuple[UnusedPolicy, ...]] = UNSET
     headline: Omittable[str] = UNSET
     conclusion: Omittable[Conclusion] = UNSET
     risk: Omittable[Risk] = UNSET
@@ -359,7 +360,8 @@ class CommitDocument(Document, kw_only=True):
     """The JSON output of a local plan, with one plan for each deployment.
 
     `formatVersion` increases if a field is removed or changes its meaning, but not for a new field.
-    `ambiguities`, `inventoryChanges` and `entryProblems` are present only if there are any.
+    `ambiguities`, `inventoryChanges`, `entryProblems` and `unusedPolicies` are present only if
+    there are any.
     """
 
     format_version: Literal[1]
@@ -371,6 +373,7 @@ class CommitDocument(Document, kw_only=True):
     ambiguities: Omittable[tuple[str, ...]] = UNSET
     inventory_changes: Omittable[tuple[str, ...]] = UNSET
     entry_problems: Omittable[tuple[EntryProblem, ...]] = UNSET
+    unused_policies: Omittable[tuple[UnusedPolicy, ...]] = UNSET
     plans: tuple[PlanDocument, ...]
 
 

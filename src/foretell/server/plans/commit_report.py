@@ -120,7 +120,8 @@ async def load_head_report(
     # A single deployment gets a comment even for "No changes".
     is_single_result = all_submitted and len(merged.plans) == 1 and not merged.is_computing
     has_unplanned_files = merged.has_unplanned_changes or merged.names_unread_files
-    should_comment = is_single_result or has_noteworthy_plan or has_unplanned_files
+    has_remark = has_unplanned_files or bool(merged.unused_policies)
+    should_comment = is_single_result or has_noteworthy_plan or has_remark
     return HeadReport(
         merged,
         notice,
@@ -136,6 +137,7 @@ def _merge_reports(
 ) -> CommitReport:
     """Merge the parts. The risk is rated if all have finished, and one lists the changed files."""
     plan_reports = [plan_report for part in parts for plan_report in part.plans]
+    unused_policies = (policy for part in parts for policy in part.unused_policies)
     merged = CommitReport(
         tag=request.tag,
         plans=tuple(sorted(plan_reports, key=lambda report: report.deployment_slug)),
@@ -144,6 +146,7 @@ def _merge_reports(
         github=request.github,
         inventory_changes=tuple(text for part in parts for text in part.inventory_changes),
         entry_problems=tuple(problem for part in parts for problem in part.entry_problems),
+        unused_policies=tuple(dict.fromkeys(unused_policies)),
         files_url=f"{request.webhook.repository_url}/blob/{request.tag}/",
         lists_files=any(part.lists_files for part in parts),
     )

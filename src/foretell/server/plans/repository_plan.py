@@ -31,7 +31,8 @@ async def load_commit_report(tx: Tx, plan: Plan, plan_report: PlanReport) -> Com
     if record := await tx.get_repository_record(plan.id):
         commit_report = _make_repository_report(plan_report, record)
         is_whole = is_whole and not plan.request.webhook.other_deployment_count
-    commit_report = replace(commit_report, is_whole=is_whole)
+    unused_policies = plan.request.webhook.unused_policies
+    commit_report = replace(commit_report, is_whole=is_whole, unused_policies=unused_policies)
     return replace(commit_report, risk=assess_risk(commit_report))
 
 

@@ -17,14 +17,15 @@ from datetime import datetime, timedelta
 
 from foretell.engine.agent.interface import Agents
 from foretell.engine.outcomes.rule_selection import apply_policies
-from foretell.engine.planned import PlanInputs, PlannedTarget
+from foretell.engine.planned import PlanInputs, PlannedTarget, list_inventories
 from foretell.engine.targets.builder import build_repository_targets, build_targets
 from foretell.errors import AgentRejected, ForetellError, InvalidRequest, MachineFailure
 from foretell.forges.github.forge import Forge
-from foretell.frozen import replace
+from foretell.frozen import Frozen, replace
+from foretell.inventory.policy_targets import check_policy_selectors
 from foretell.inventory.selectors import Selectors
 from foretell.model.inputs.context import TargetBranch, make_version
-from foretell.model.plan import CommitRef, Plan, PlanId, PlanRequest, PlanStatus
+from foretell.model.plan import CommitRef, Plan, PlanId, PlanRequest, PlanStatus, UnusedPolicy
 from foretell.model.status.commit_report import RepositoryRecord
 from foretell.server.plans.interruption import interrupt_when_ended
 from foretell.server.plans.observations import save_repository_targets
@@ -54,6 +55,14 @@ MAX_COPIED_BYTES = 256 * 1024**2
 """Every invocation stores a copy of the request's values. This limits their total per plan."""
 
 
+class _Selection(Frozen):
+    """The targets with their policies, and for a whole repository what was read from it."""
+
+    targets: Sequence[PlannedTarget]
+    record: RepositoryRecord | None
+    unused_policies: tuple[UnusedPolicy, ...]
+
+
 async def fan_out(  # noqa: PLR0913 - a step gets each of its services
     store: Store,
     agents: Agents,
@@ -81,9 +90,10 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             interrupt_when_ended(store, plan.id),
         ):
             inputs = replace(inputs, target_branch=await _find_target_branch(forge, plan.request))
-            targets, record = await _select_targets(
+            selection = await _select_targets(
                 plan, inputs, agents, selectors, repository=repository
             )
+            targets, record = selection.targets, selection.record
             version = await _verify_version(plan, targets, record, agents=agents, forge=forge)
     except Interrupted:
         return
@@ -101,6 +111,9 @@ async def fan_out(  # noqa: PLR0913 - a step gets each of its services
             await attach(tx, plan, version, now=clock.now(), retention=retention)
         if not (waiting := await _lock_waiting_plan(tx, plan_id)):
             return
+        if selection.unused_policies != waiting.request.webhook.unused_policies:
+            waiting = waiting.with_context(unused_policies=selection.unused_policies)
+            await tx.save_request(waiting)
         if not version.is_head:
             await tx.save_request(waiting.with_context(is_replaced_merge=version.is_replaced_merge))
 
@@ -139,23 +152,30 @@ async def _select_targets(
     selectors: Selectors,
     *,
     repository: RepositoryPlanner | None,
-) -> tuple[Sequence[PlannedTarget], RepositoryRecord | None]:
-    """Return the targets with their policies, and for a whole repository what was read from it.
-
-    A repository's inventory is untrusted, and its size is limited.
-    """
+) -> _Selection:
+    """Find the targets. A repository's inventory is untrusted, and its size is limited."""
     record = None
+    inventories = [inputs.inventory]
     if inputs.deployment.repository and repository:
         all_inputs, record = await repository.read_deployments(plan, inputs)
         targets = await build_repository_targets(plan, all_inputs, agents, selectors)
+        others = [one for one in inputs.inventory.deployments if one.id != inputs.deployment.id]
+        workspace = replace(inputs.inventory, deployments=tuple(others))
+        inventories = [*list_inventories(all_inputs), workspace]
     else:
         targets = await build_targets(plan, inputs, agents, selectors)
         if inputs.deployed and not targets:
             _reject_unchecked_change(plan.request)
 
-    targets = await apply_policies(selectors, inputs.inventory.policies, targets)
+    policies = inputs.inventory.policies
+    targets = await apply_policies(selectors, policies, targets)
     _check_request_size(plan.request, sum(len(target.invocations) for target in targets))
-    return targets, record
+
+    is_for_commit = record is not None or plan.request.is_from_webhook
+    if not is_for_commit or plan.request.has_selectors:
+        return _Selection(targets, record, unused_policies=())
+    unused_policies = await check_policy_selectors(selectors, policies, inventories)
+    return _Selection(targets, record, unused_policies)
 
 
 async def _save_targets(

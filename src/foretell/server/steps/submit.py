@@ -136,7 +136,9 @@ async def check_selectors(selectors: Selectors, request: PlanRequest) -> None:
 
 def _digest_body(request: PlanRequest) -> str:
     """Return a digest of the caller's input, without `webhook`, which the server sets."""
-    return digest("body1", asdict(replace(request, webhook=WebhookContext())))
+    fields = asdict(replace(request, webhook=WebhookContext()))
+    del fields["webhook"]["unused_policies"]  # the stored digests don't have this key
+    return digest("body1", fields)
 
 
 async def _find_by_idempotency_key(tx: Tx, submission: Submission, body_digest: str) -> Plan | None:
