@@ -28,6 +28,7 @@ from foretell.testing.agents import (
     make_context,
     make_side,
 )
+from tests.support.cache_damage import damage_files
 from tests.support.terraform.harness import (
     BACKEND,
     TerraformHarness,
@@ -509,7 +510,12 @@ async def test_locked_providers_are_shared_and_never_changed(
     mirror = f"-fs-mirror={registry}"
     assert harness.run_tool("providers", "lock", mirror, cwd=module) == 0
     await plan_until_provider_fails()
-    (shared,) = providers.iterdir()
+    (shared,) = providers.glob("[!.]*")
+    for damage in ("emptied", "all deleted"):
+        damage_files(shared, damage)
+        await plan_until_provider_fails()
+        (provider,) = shared.rglob("terraform-provider-nothing_v1.0.0")
+        assert provider.read_bytes()
     files = {path: path.stat() for path in shared.rglob("*")}
     assert any(path.name == "terraform-provider-nothing_v1.0.0" for path in files)
     assert not any(

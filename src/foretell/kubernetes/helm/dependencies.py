@@ -18,14 +18,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from foretell.errors import AgentRejected
-from foretell.kubernetes.helm.cache import add_to_cache
+from foretell.kubernetes.helm.cache import add_to_cache, stage_in
 from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart, read_missing_dependencies
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.helm.files.archives import MAX_DEPENDENCY_DEPTH, ChartReader
 from foretell.kubernetes.helm.files.helmignore import HELMIGNORE, list_chart_files
 from foretell.kubernetes.helm.files.metadata import Dependency
 from foretell.system.checkout_provider import CheckoutTree
-from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.tree import safe_join_tree
 from foretell.text.urls import HTTP_SCHEMES
 
@@ -71,7 +70,7 @@ def add_dependencies(
     if not info.missing_dependencies:
         return chart, info
 
-    with make_staging_dir(cache) as staging_dir:
+    with stage_in(cache) as staging_dir:
         copy = staging_dir / "chart"
         _copy_with_dependencies(chart, copy, root=root, pulled=pulled, reader=ChartReader())
         return add_to_cache(copy, cache)

@@ -112,7 +112,9 @@ class SourceFetcher:
     async def _unpack(self, artifact: RemoteChart, path: str) -> Path:
         """Return a directory with the files of an OCI artifact, from which `path` will be read."""
         archive = await self.pull(to_chart_reference(artifact), noun="an OCI artifact")
-        root = await self.tools.isolation.run(unpack_artifact, archive)
+        unpack = partial(self.tools.isolation.run, unpack_artifact, archive)
+        key = digest("unpack", str(archive))
+        root = await self.shared_state.fetches.get_or_create(self.plan_id, key, unpack)
         if not (root / path).exists() and (self.root / path).exists():
             raise NotRenderable(
                 f"{path} exists in this repository, but not in the published OCI artifact",

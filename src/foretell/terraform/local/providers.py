@@ -18,7 +18,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from foretell.model.digest import digest
-from foretell.system import tree
+from foretell.system import cache_entries, tree
+from foretell.system.cache_errors import explain_write_errors
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.terraform.cli import TerraformCli
 from foretell.terraform.installation import LOCK_FILE
@@ -55,7 +56,7 @@ class ProviderCache:
         key = digest("terraform-providers", cli.name, cli.version, lock_text)
         cache_entry = self.directory / key.replace(":", "-")
         async with self._download_locks.setdefault(key, asyncio.Lock()):
-            is_cached = await asyncio.to_thread(_touch_if_exists, cache_entry)
+            is_cached = await asyncio.to_thread(cache_entries.find, cache_entry)
             if not is_cached and key not in self._uncacheable_lock_digests:
                 yield None  # `init` downloads while the lock is held, so other plans wait
 
@@ -74,11 +75,10 @@ class ProviderCache:
     def prune(self, older_than_s: float) -> int:
         """Remove cache entries unused for `older_than_s` seconds, and return their number."""
         now = time.time()
-        expired = [
-            path for path in self.directory.glob("*") if now - path.stat().st_mtime > older_than_s
-        ]
+        entries = (path for path in self.directory.glob("*") if not cache_entries.is_seal(path))
+        expired = [path for path in entries if now - path.stat().st_mtime > older_than_s]
         for path in expired:
-            tree.remove_read_only(path)
+            cache_entries.remove(path)
         return len(expired)
 
 
@@ -89,19 +89,12 @@ def _read_text_or_empty(path: Path) -> str:
         return ""
 
 
-def _touch_if_exists(cache_entry: Path) -> bool:
-    try:
-        os.utime(cache_entry)
-    except FileNotFoundError:
-        return False
-    return True
-
-
 def _cache_providers(directory: WorkingDirectory, cache_entry: Path, lock_text: str) -> bool:
     """Copy the plan's providers to `cache_entry`. Return False if they aren't the locked ones."""
     providers = directory.data_dir / "providers"
     packages = list(filter(Path.is_dir, providers.glob("*/*/*/*/*")))  # …/TYPE/VERSION/PLATFORM
-    with make_staging_dir(cache_entry.parent) as staging_dir:
+    cache = cache_entry.parent
+    with explain_write_errors(cache), make_staging_dir(cache) as staging_dir:
         content = staging_dir / "providers"
         try:
             checksums = {path.relative_to(providers): _hash_package(path) for path in packages}
@@ -110,7 +103,7 @@ def _cache_providers(directory: WorkingDirectory, cache_entry: Path, lock_text: 
                 return False
 
             for name, checksum in checksums.items():
-                candidates = (entry / name for entry in cache_entry.parent.iterdir())
+                candidates = (entry / name for entry in cache.iterdir())
                 copies = (path for path in candidates if _is_copy(path, providers / name, checksum))
                 if cached_copy := next(copies, None):
                     shutil.copytree(cached_copy, content / name, copy_function=tree.link_or_copy)
@@ -119,7 +112,7 @@ def _cache_providers(directory: WorkingDirectory, cache_entry: Path, lock_text: 
                     shutil.copytree(providers / name, content / name)
         except OSError:
             return False
-        tree.publish_read_only(content, cache_entry)
+        cache_entries.publish(content, cache_entry, read_only=True)
     return True
 
 

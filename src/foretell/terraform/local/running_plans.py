@@ -24,6 +24,7 @@ from urllib.parse import quote
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
 from foretell.model.plan import InvocationId
+from foretell.system.cache_errors import explain_write_errors
 from foretell.system.isolation import process_tree
 from foretell.system.isolation.scratch import OWNER_LOCK_FILE, make_staging_dir, make_tool_tmp_dir
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
@@ -99,7 +100,11 @@ def create_working_directory(
     This process holds a file lock in the directory, so that other processes can tell that the
     directory is in use. A Terragrunt unit needs `unit_tools`.
     """
-    with make_staging_dir(base_dir, prefix=f"{name}-") as parent, make_tool_tmp_dir() as tmp:
+    with (
+        explain_write_errors(base_dir),
+        make_staging_dir(base_dir, prefix=f"{name}-") as parent,
+        make_tool_tmp_dir() as tmp,
+    ):
         root = parent.resolve() / "work"
         directory = WorkingDirectory(root, stack.copy_to(root / "tree"), tmp)
         for path in (directory.data_dir, directory.home, directory.plugin_cache):
