@@ -187,6 +187,14 @@ class Reason(StrEnum):
 
     Add the setting that the message names to the [deployment's
     config](../guides/discovery.md#change-a-deployments-config)."""
+    MISSING_STATE = "missing-state", _HIDDEN, "the stack's local state isn't in git"
+    """An existing Terraform stack keeps its state in a local file that the repository lacks,
+    usually because git ignores it. A plan would show every resource as new, and no deletion.
+
+    `this stack's state is a local file that isn't in git`
+
+    Move the state to a remote backend, or commit it if it has no secrets. If the stack was never
+    applied, run its first `terraform apply` yourself."""
     HIDDEN_VALUE = (
         "hidden-value",
         _HIDDEN,

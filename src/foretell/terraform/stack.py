@@ -82,6 +82,11 @@ class Stack(Frozen):
             directory == self.module or self.unit is not None
         )
 
+    def has_code(self) -> bool:
+        """Return whether the root module is a unit, or has a configuration file."""
+        names = self.read_directory(self.module)
+        return self.unit is not None or any(name.endswith(CONFIGURATION_SUFFIXES) for name in names)
+
     def with_backend(self, names: Sequence[str], values: Mapping[str, Any]) -> "Stack":
         """Return the stack with the settings of the backend files `names`, overridden by `values`.
 

@@ -311,7 +311,9 @@ def test_another_backend_is_a_change(repo: Repository) -> None:
 
 
 def test_a_state_in_the_repository_is_kept_and_an_edit_of_it_is_a_change(repo: Repository) -> None:
-    repo.commit({"infra/backend.tf": "", "infra/main.tf": resource('"first"')})
+    empty = '{"version": 4, "serial": 1, "lineage": "first"}'
+    repo.commit({"infra/backend.tf": "", "infra/terraform.tfstate": empty})
+    repo.commit({"infra/main.tf": resource('"first"')})
     repo.apply(repo.approve())
     assert "No changes" in repo.run("plan --local")
     repo.commit({"infra/main.tf": resource('"second"')})

@@ -79,6 +79,11 @@ def commit(directory: Path, inventory: str, main: str) -> None:
     commit_files(directory, {"foretell.yaml": inventory, "infra/eu/main.tf": main})
 
 
+def add_stack(directory: Path, inventory: str, main: str) -> None:
+    commit_files(directory, {"foretell.yaml": inventory})
+    commit(directory, inventory, main)
+
+
 POLICY = """\
 policies:
   - name: guard
@@ -106,8 +111,8 @@ def run_plan(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, 
 def test_a_local_plan_shows_the_changes_of_the_tool(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    commit(repository, INVENTORY, MAIN % "one")
-    code, plan = run_plan(capsys)
+    add_stack(repository, INVENTORY, MAIN % "one")
+    code, plan = run_plan(capsys, "--base", "HEAD~")
     (target,) = plan["targets"]
     (result,) = target["agents"][0]["results"]
     assert code == 0
@@ -159,8 +164,8 @@ def test_a_failed_plan_is_an_errored_target(
 def test_a_rule_can_read_the_plan_and_its_messages_are_masked(
     repository: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    commit(repository, INVENTORY + POLICY, MAIN % "one")
-    code, plan = run_plan(capsys)
+    add_stack(repository, INVENTORY + POLICY, MAIN % "one")
+    code, plan = run_plan(capsys, "--base", "HEAD~")
     (target,) = plan["targets"]
     (validation,) = target["agents"][0]["validations"]
     assert code == 3

@@ -59,7 +59,7 @@ from foretell.terraform.local.side import (
     reject_readable_plan_key,
 )
 from foretell.terraform.local.stacks import read_stacks
-from foretell.terraform.local.state_warnings import describe_unmanaged
+from foretell.terraform.local.state_warnings import describe_unmanaged, diagnose_missing_state
 from foretell.terraform.local.target_stack import (
     TargetStack,
     compare_inputs,
@@ -218,6 +218,9 @@ class TerraformAgent(Agent):
             return describe_unmanaged(await self._list_state(context), entry)
 
         run = await self._start_run(context, UpstreamEffect())
+        if missing := diagnose_missing_state(run):
+            return StackOutcome(diagnostics=(missing,))
+
         reads_state = not self._tools.settings.is_local and REMOTE_STATE.encode() in run.document
         return StackOutcome(run, (_SERVER_NOTE,) if reads_state else ())
 

@@ -95,7 +95,7 @@ class BaseComparer(Frozen):
         """Return the differences. `has_new_outputs` means that an upstream's outputs change."""
         context = self.context
         if context.current is None or context.proposed is None:
-            return BaseFindings()
+            return BaseFindings(BaseComparison(has_stack=context.current is not None))
 
         findings = await self._compare_states(context.current, head_run.installation.backend)
 
@@ -124,14 +124,17 @@ class BaseComparer(Frozen):
         """Compare the state file, `prevent_destroy` and the backend."""
         base = await self._read_base(base_side)
         if isinstance(base, _NoBase):
-            return BaseFindings(BaseComparison(is_unreadable=base is _NoBase.UNREADABLE))
+            exists = base is _NoBase.UNREADABLE
+            return BaseFindings(BaseComparison(has_stack=exists, is_unreadable=exists))
 
         # An uncommitted state differs after each local apply, which isn't an edit.
         revisions = self.context.revisions
         is_committed = revisions is None or bool(revisions.head.revision)
         is_edited = is_committed and _differs_in_state(base.stack, self.head_stack, head_backend)
         unguarded = await self._tools.isolation.run(_list_unguarded, base.stack, self.head_stack)
-        comparison = BaseComparison(is_state_edited=is_edited, unguarded=unguarded)
+        comparison = BaseComparison(
+            has_stack=base.stack.has_code(), is_state_edited=is_edited, unguarded=unguarded
+        )
 
         if not await self._is_backend_unchanged(base):
             backend, secrets = await self._init_base(base)

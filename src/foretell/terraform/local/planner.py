@@ -78,12 +78,13 @@ class StackPlanner(Frozen):
                 unit.use_planned_outputs(upstreams)
 
             installation = await self._open_state(terraform, config, stack)
+            lacks_state_file = _lacks_state_file(stack, installation.backend, directory)
             if upstreams:
                 await isolation.run(write_planned_states, directory, upstreams)
 
             run = await terraform.plan(installation, destroy=context.destroys)
             notes = _describe_version_mismatches(stack, run.document, environment.cli)
-            run = replace(run, notes=tuple(notes))
+            run = replace(run, notes=tuple(notes), lacks_state_file=lacks_state_file)
             if unit:
                 await isolation.run(unit.check_paths, run.document)
                 providers = await isolation.run(unit.list_generated_providers, stack)
@@ -103,7 +104,9 @@ class StackPlanner(Frozen):
         ) as directory:
             terraform = PlanCommands(directory, environment, config.variable_options)
             try:
-                await self._open_state(terraform, config, stack)
+                installation = await self._open_state(terraform, config, stack)
+                if _lacks_state_file(stack, installation.backend, directory):
+                    return None
                 return await terraform.list_state()
             except AgentError as error:
                 if error.reason == EXCLUDED:
@@ -142,6 +145,12 @@ def find_state_file(stack: Stack, backend: StateBackend) -> Path | None:
         return None
     file = safe_join(stack.tree, posixpath.join(stack.module, backend.relative_state_path))
     return file if file.is_file() else None
+
+
+def _lacks_state_file(stack: Stack, backend: StateBackend, directory: WorkingDirectory) -> bool:
+    """Return whether the backend keeps the state in the repository, but the copy has none."""
+    copy = replace(stack, tree=directory.tree)
+    return bool(backend.relative_state_path) and find_state_file(copy, backend) is None
 
 
 def _copy_state(stack: Stack, backend: StateBackend, directory: WorkingDirectory) -> None:

@@ -42,6 +42,7 @@ from foretell.terraform.local.stacks import RepositoryStacks
 from foretell.terraform.local.state_warnings import (
     Twins,
     describe_unmanaged,
+    diagnose_missing_state,
     diagnose_state,
     diagnose_unproven_deletions,
 )
@@ -185,6 +186,9 @@ class StackSchedule:
         self, name: str, run: StackRun, effect: UpstreamEffect, *, is_affected: bool
     ) -> _StackResult:
         """Check that a finished plan has used the expected states."""
+        if missing := diagnose_missing_state(run):
+            return _StackResult(StackOutcome(diagnostics=(missing,)), _UNKNOWN_OUTPUTS)
+
         ambiguity = self.stacks.stacks[name].ambiguity_if_no_state
         lacks_state = False
         if ambiguity:

@@ -1,4 +1,4 @@
-"""Warn about resources that lose their stack, or may belong to another one.
+"""Warn about resources that lose their stack or their state, or may belong to another stack.
 
 The plan job and the apply job share these warnings.
 """
@@ -13,7 +13,12 @@ from foretell.model.inputs.destroy import DestroyEntry
 from foretell.reasons import Reason
 from foretell.terraform.plan.configuration import is_data_source, remove_instance_keys
 from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.plan.stack_result import BaseComparison, StackOutcome, list_deletions
+from foretell.terraform.plan.stack_result import (
+    BaseComparison,
+    StackOutcome,
+    StackRun,
+    list_deletions,
+)
 from foretell.text.wording import join_names
 
 _MAX_BLOCKS: Final = 20
@@ -46,6 +51,24 @@ def describe_unmanaged(addresses: Sequence[str] | None, entry: DestroyEntry) -> 
         "or extend that list"
     )
     return StackOutcome(diagnostics=(Diagnostic(Reason.UNMANAGED, detail),))
+
+
+def diagnose_missing_state(run: StackRun) -> Diagnostic | None:
+    """Return why a plan can't be used, if it lacks the local state of an existing stack.
+
+    A change of the backend keeps its plan, which reports that nothing moves the state there.
+    """
+    has_new_backend = run.base.backend is not None and run.may_have_new_backend
+    if not (run.lacks_state_file and run.base.has_stack) or has_new_backend:
+        return None
+
+    # The path is left out, because it can come from a secret reference.
+    detail = (
+        "this stack's state is a local file that isn't in git, so a plan would show every resource "
+        "as new, and no deletion. Move the state to a remote backend, or commit it if it has no "
+        "secrets. If the stack was never applied, run its first `terraform apply` yourself"
+    )
+    return Diagnostic(Reason.MISSING_STATE, detail)
 
 
 class Twins(Frozen):

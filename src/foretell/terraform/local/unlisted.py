@@ -167,14 +167,14 @@ def _read_module(
         Stack(tree, directory, var_files=(), files={}, unit=read_unit(DiskTree(tree), directory))
         for tree in trees
     )
-    if not _has_code(head):  # it only stores a state
+    if not head.has_code():  # it only stores a state
         return _Module(directory, is_new=False, shared=set(), matches={})
 
     interface = read_interface(head, StackInputs(directory))
     base_interface = read_interface(base, StackInputs(directory))
     in_files = _read_addresses_in_files(head)
     is_new = (
-        not _has_code(base)
+        not base.has_code()
         or interface.changes_state(base_interface)
         or not in_files <= _read_addresses_in_files(base)
     )
@@ -193,11 +193,6 @@ def _read_module(
             if any(may_take_over(state.address, address) for address in (*own, as_target)):
                 matches[index] = _Match.UNDECIDABLE
     return _Module(directory, is_new, _list_shared(head.unit), matches)
-
-
-def _has_code(module: Stack) -> bool:
-    names = module.read_directory(module.module)
-    return module.unit is not None or any(name.endswith(CONFIGURATION_SUFFIXES) for name in names)
 
 
 def _read_addresses_in_files(module: Stack) -> set[str]:

@@ -58,6 +58,7 @@ class BaseComparison(Frozen):
 
     Attributes:
         backend: The base's backend, or None if it wasn't read.
+        has_stack: The base has the stack's code, so the stack may have been applied.
         is_unreadable: `init` fails for the base's backend, so a change of backend may go unnoticed.
         is_state_edited: The state is a file in git, which differs between the revisions.
         changes_encryption: The settings of OpenTofu's state encryption differ.
@@ -68,6 +69,7 @@ class BaseComparison(Frozen):
     """
 
     backend: StateBackend | None = None
+    has_stack: bool = False
     is_unreadable: bool = False
     is_state_edited: bool = False
     changes_encryption: bool = False
@@ -94,6 +96,7 @@ class StackRun(Frozen):
         references: The values of the variables and secret references that Terraform received.
         previous_outputs: The outputs of other stacks as the last apply read them.
         generated_providers: As in `MaskingRules`.
+        lacks_state_file: The state is a file in the repository, but the plan didn't get it.
         notes: Standing notes about the installed tools.
     """
 
@@ -106,6 +109,7 @@ class StackRun(Frozen):
     references: NoRepr[frozenset[str]] = frozenset()
     previous_outputs: tuple[ReadOutput, ...] = ()
     generated_providers: tuple[str, ...] = ()
+    lacks_state_file: bool = False
     notes: tuple[str, ...] = ()
     warnings: NoRepr[tuple[str, ...]] = ()
 
