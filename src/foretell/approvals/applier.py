@@ -155,7 +155,7 @@ class StackApplier(Frozen):
 def _make_masker(target: MergedTarget, prepared: PreparedSide, stack: Stack) -> Masker:
     """Return a masker for the secrets in a stack's variables, variable files and upstreams."""
     rules = MaskingRules(get_name_patterns(target.context.compare), prepared.secrets)
-    masker = Masker(prepared.variables, rules, target.sensitive_outputs)
+    masker = Masker(prepared.variables, rules, target.upstream_outputs)
     for name, text in stack.read_directory(stack.module).items():
         if ".tfvars" in name:
             masker.add_input_file(text)

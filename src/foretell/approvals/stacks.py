@@ -30,6 +30,7 @@ from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.planning.destroy import match_destroy_requests
 from foretell.system.planned_checkouts import PlannedCheckouts
+from foretell.terraform.graph.outputs import DeclaredOutputs
 from foretell.terraform.graph.states import StateLocation
 from foretell.terraform.local.agent import TerraformAgent
 from foretell.terraform.local.runs import StackRunner
@@ -43,7 +44,7 @@ class MergedTarget(Frozen):
     """A stack to apply.
 
     Attributes:
-        sensitive_outputs: The names of the sensitive outputs of the stacks that it reads.
+        upstream_outputs: The declared outputs of the stacks that it reads.
         identity: Determines which approver rules protect it.
         rank: The position of its environment in the order of environments, if it has one.
         problems: Why Foretell can't plan it as the team does. With any, the apply is refused.
@@ -55,7 +56,7 @@ class MergedTarget(Frozen):
 
     context: DispatchContext
     directory: str
-    sensitive_outputs: frozenset[str]
+    upstream_outputs: DeclaredOutputs
     identity: StackIdentity
     state: StateLocation
     rank: int | None = None
@@ -242,7 +243,7 @@ def _make_target(
     return MergedTarget(
         stack.context,
         stack.location.directory,
-        stacks.graph.list_sensitive_inputs(key),
+        DeclaredOutputs(stack.location.directory, stacks.graph.list_upstream_interfaces(key)),
         identity=StackIdentity(environment, interface.address, interface.backend_settings),
         state=stack.state,
         rank=rank_environment(inventory, environment),

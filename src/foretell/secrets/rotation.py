@@ -78,24 +78,24 @@ def _join_fields(value: Any) -> dict[_Path, str]:
     The elements of a list become lines of one text, because a rotation reorders a Terraform set.
     """
     fields = defaultdict[_Path, list[str]](list)
-    for path, text in _list_fields(value, ()):
+    for path, text in list_fields(value):
         fields[path].append(text)
     return {path: "\n".join(["", *texts, ""]) for path, texts in fields.items()}
 
 
-def _list_fields(value: Any, path: _Path) -> Iterator[tuple[_Path, str]]:
+def list_fields(value: Any, path: _Path = ()) -> Iterator[tuple[_Path, str]]:
     """Yield each key, string and integer, including those inside JSON, base64 and gzip."""
     if isinstance(value, dict):
         for key, child in value.items():
             yield (*path, _ELEMENT), key
-            yield from _list_fields(child, (*path, key))
+            yield from list_fields(child, (*path, key))
     elif isinstance(value, list):
         for element in value:
-            yield from _list_fields(element, (*path, _ELEMENT))
+            yield from list_fields(element, (*path, _ELEMENT))
     elif value and type(value) in (str, int):
         yield path, str(value)
         if len(path) < _MAX_DECODED_DEPTH:
-            yield from _list_fields(_decode(str(value)), (*path, "(decoded)"))
+            yield from list_fields(_decode(str(value)), (*path, "(decoded)"))
 
 
 def _decode(text: str) -> Any:

@@ -17,7 +17,7 @@ import json
 import os
 import re
 import textwrap
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
@@ -27,7 +27,7 @@ from foretell.secrets.names import SecretNames
 from foretell.secrets.readable import looks_non_secret
 from foretell.secrets.sensitivity import SensitiveFlags, get_child_flags, normalize_flags
 from foretell.terraform.diagnostics import read_diagnostics
-from foretell.terraform.graph.outputs import find_read_secrets
+from foretell.terraform.graph.outputs import DeclaredOutputs, add_read_outputs
 from foretell.terraform.plan.plan import ParsedPlan, list_resources
 from foretell.terraform.plan.redaction import (
     DEFAULT_RULES,
@@ -54,7 +54,7 @@ class Masker:
 
     Args:
         environment: Terraform's environment variables.
-        sensitive_outputs: The names of the sensitive outputs of the stacks that the run reads.
+        declared: The outputs of the stacks that the run reads, as far as their code is known.
 
     Attributes:
         rules: The given rules plus the known secrets so far, for masking a plan.
@@ -64,9 +64,9 @@ class Masker:
         self,
         environment: Mapping[str, str],
         rules: MaskingRules = DEFAULT_RULES,
-        sensitive_outputs: Collection[str] = (),
+        declared: DeclaredOutputs | None = None,
     ) -> None:
-        self._sensitive_outputs = sensitive_outputs
+        self._declared = declared or DeclaredOutputs()
         self._plans: list[ParsedPlan] = []
 
         # Replace invalid UTF-8 as in Terraform's output, or the value wouldn't be found there.
@@ -89,9 +89,9 @@ class Masker:
             previous: The outputs of other stacks that the last apply has read. Their values stay
                 in this stack's resources, unmarked, even if the stack no longer reads them.
         """
-        read_secrets = find_read_secrets(plan, self._sensitive_outputs, previous, self.rules)
+        self.rules = add_read_outputs(self.rules, plan, self._declared, previous)
         self._plans.append(plan)
-        self.add_secrets(read_secrets)
+        self.add_secrets(self.rules.secrets)
         self._possible_secrets |= set(_find_sensitive_values(plan))
 
     def add_secrets(self, values: frozenset[str]) -> None:

@@ -98,6 +98,7 @@ class StackInterface:
     Attributes:
         outputs: None if they're unknown.
         sensitive: The outputs that may be sensitive.
+        public: The outputs that are declared without `sensitive`.
         backend_settings: An opaque text that changes with the backend's type, config or workspace,
             even if the address is unknown.
         backend_config: The backend's `flatten_settings`, as far as they can be read.
@@ -107,6 +108,7 @@ class StackInterface:
     reads: tuple[StateRead, ...] = ()
     outputs: frozenset[str] | None = None
     sensitive: frozenset[str] = frozenset()
+    public: frozenset[str] = frozenset()
     backend_settings: str = field(default="", repr=False, compare=False)
     backend_config: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
@@ -178,15 +180,17 @@ class _StackReader:
         config = {**config_in_code, **inputs.backend_config}
         code = [sorted(_list_settings(block, scope, prefix="")) for block in root.backend_blocks]
         outputs = root.select("output")
+        sensitive = frozenset(
+            name
+            for name, block in outputs.items()
+            if scope.evaluate(block.attributes.get("sensitive"))  # true or UNKNOWN
+        )
         return StackInterface(
             address=make_address(backend, config, inputs.workspace, inputs.module),
             reads=reads,
             outputs=frozenset(outputs),
-            sensitive=frozenset(
-                name
-                for name, block in outputs.items()
-                if scope.evaluate(block.attributes.get("sensitive"))  # true or UNKNOWN
-            ),
+            sensitive=sensitive,
+            public=frozenset(outputs) - sensitive,
             backend_settings=repr((backend, config, inputs.workspace, code)),
             backend_config=flatten_settings(config),
         )

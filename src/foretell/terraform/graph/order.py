@@ -121,10 +121,9 @@ class StackGraph:
         """Return a stack's links, including the unordered ones."""
         return self.links[name] + self.unordered[name]
 
-    def list_sensitive_inputs(self, name: str) -> frozenset[str]:
-        """Return the names of the sensitive outputs of a stack's upstreams."""
-        upstreams = (self.nodes[link.upstream] for link in self.list_all_links(name))
-        return frozenset(output for node in upstreams for output in node.interface.sensitive)
+    def list_upstream_interfaces(self, name: str) -> tuple[StackInterface, ...]:
+        """Return the interfaces of a stack's upstreams, which say which outputs are sensitive."""
+        return tuple(self.nodes[link.upstream].interface for link in self.list_all_links(name))
 
     def select(self, names: Collection[str]) -> "StackGraph":
         """Return the graph of only these stacks."""

@@ -11,22 +11,24 @@ lists the outputs that a stack has read, and finds the secrets among them for ma
 """
 
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from msgspec import field
 
-from foretell.frozen import Frozen, NoRepr
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.secrets.masking import Secrets
 from foretell.secrets.readable import looks_non_secret
 from foretell.secrets.rotation import find_rotated_secrets
 from foretell.secrets.sensitivity import normalize_flags
-from foretell.terraform.graph.expressions import is_known
+from foretell.terraform.graph.expressions import is_known, may_be_equal
+from foretell.terraform.graph.interface import StackInterface
 from foretell.terraform.graph.order import StackLink
 from foretell.terraform.graph.states import make_address
-from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan, list_resources
+from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import ReadOutput
+from foretell.terraform.plan.unmarked import find_possible_credentials, list_remote_states
 from foretell.text.exact_json import dumps
 from foretell.text.nested import find_strings, get_map, get_maps
 from foretell.text.wording import join_names
@@ -178,29 +180,23 @@ def _describe_read(link: StackLink, names: Sequence[str]) -> str:
 
 def list_read_states(plan: ParsedPlan, module: str) -> list[str]:
     """Return the addresses of the states that the plan of the root module `module` has read."""
-    addresses = []
-    for data_source in _list_remote_states(plan):
-        values = get_map(data_source, "values")
-        addresses.append(
-            make_address(
-                values.get("backend"), values.get("config"), values.get("workspace"), module
-            )
-        )
-    return addresses
+    return [_locate(data_source, module) for data_source in list_remote_states(plan.document)]
+
+
+def _locate(data_source: Mapping[str, Any], module: str) -> str:
+    values = get_map(data_source, "values")
+    return make_address(
+        values.get("backend"), values.get("config"), values.get("workspace"), module
+    )
 
 
 def list_read_outputs(plan: ParsedPlan) -> list[ReadOutput]:
     """Return the outputs of other states that a plan has read."""
     return [
         ReadOutput(str(data_source.get("name")), name, value)
-        for data_source in _list_remote_states(plan)
+        for data_source in list_remote_states(plan.document)
         for name, value in get_map(data_source, "values", "outputs").items()
     ]
-
-
-def _list_remote_states(plan: ParsedPlan) -> Iterator[Mapping[str, Any]]:
-    resources = list_resources(get_map(plan.document, "prior_state", "values", "root_module"))
-    return (resource for resource in resources if resource.get("type") == REMOTE_STATE)
 
 
 def list_saved_outputs(state: bytes) -> tuple[ReadOutput, ...]:
@@ -220,13 +216,33 @@ def list_saved_outputs(state: bytes) -> tuple[ReadOutput, ...]:
     return tuple(outputs)
 
 
-def find_read_secrets(
-    plan: ParsedPlan, names: Collection[str], previous: Sequence[ReadOutput], rules: MaskingRules
-) -> frozenset[str]:
-    """Return the secret values that a stack has read from other states.
+class DeclaredOutputs(Frozen):
+    """The interfaces of the upstreams of the root module `module`."""
+
+    module: str = ""
+    upstreams: tuple[StackInterface, ...] = ()
+
+    def is_sensitive(self, name: str) -> bool:
+        return any(name in upstream.sensitive for upstream in self.upstreams)
+
+    def list_public(self, plan: ParsedPlan) -> list[ReadOutput]:
+        """Return the outputs that a plan has read, and that their own stack declares public."""
+        public = []
+        for data_source in list_remote_states(plan.document):
+            address = _locate(data_source, self.module)
+            owners = [one for one in self.upstreams if may_be_equal(one.address, address)]
+            for name, value in get_map(data_source, "values", "outputs").items():
+                if any(name in owner.public for owner in owners) and not self.is_sensitive(name):
+                    public.append(ReadOutput(str(data_source.get("name")), name, value))
+        return public
+
+
+def add_read_outputs(
+    rules: MaskingRules, plan: ParsedPlan, declared: DeclaredOutputs, previous: Sequence[ReadOutput]
+) -> MaskingRules:
+    """Return the rules with the secret and the public values that a stack read from other states.
 
     Args:
-        names: The outputs that are sensitive in the stacks that define them.
         previous: The outputs that the last apply has read, which resources may still contain. If
             the plan no longer reads one, its sensitivity is unknown, so it counts as a secret.
     """
@@ -234,7 +250,7 @@ def find_read_secrets(
     still_read = {(output.source, output.name) for output in current}
     secrets = Secrets(rules.names)
     for output in (*current, *previous):
-        if output.name in names or (output.source, output.name) not in still_read:
+        if declared.is_sensitive(output.name) or (output.source, output.name) not in still_read:
             secrets.collect([output.value], True)
 
     # After an upstream has rotated a secret, the old value is only in the reader's resources.
@@ -242,4 +258,15 @@ def find_read_secrets(
     rotated = find_rotated_secrets(changes, secrets.list_values())
     # An old value such as a plain name stays visible, because rules need to match it.
     secrets.collect([text for text in rotated if not looks_non_secret(text)], True)
-    return secrets.list_values()
+
+    public = declared.list_public(plan)
+    public_names = {(output.source, output.name) for output in public}
+    public_values = frozenset(find_strings([output.value for output in public]))
+    # Masking finds the credentials among the current outputs itself, but the plan lacks these.
+    undeclared = [one.value for one in previous if (one.source, one.name) not in public_names]
+    old_credentials = find_possible_credentials(undeclared, public_values)
+    return replace(
+        rules,
+        secrets=rules.secrets | secrets.list_values() | old_credentials,
+        public_values=rules.public_values | public_values,
+    )

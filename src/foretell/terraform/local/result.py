@@ -108,6 +108,7 @@ async def _make_result(
         rules,
         references=prepared.secrets | run.references,
         generated_providers=run.generated_providers,
+        public_values=run.public_values,
     )
     file_scope = None if plan_key is None else stack.scope
     # A server never compares revisions for Terraform, so this mode means a local plan.

@@ -29,10 +29,11 @@ from foretell.secrets.names import get_name_patterns
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.order import StackLink
 from foretell.terraform.graph.outputs import (
+    DeclaredOutputs,
     PlannedOutputs,
     UpstreamEffect,
+    add_read_outputs,
     assess_upstreams,
-    find_read_secrets,
     list_read_states,
     read_planned_outputs,
 )
@@ -75,11 +76,12 @@ class _StackResult(Frozen):
 
 
 class _RunFacts(Frozen):
-    """A plan's outputs, the addresses of the states that it has read, and their secrets."""
+    """A plan's outputs, the addresses of the states that it has read, and their values."""
 
     outputs: PlannedOutputs = field(default_factory=PlannedOutputs)
     read_addresses: NoRepr[Sequence[str]] = ()
     secrets: NoRepr[frozenset[str]] = frozenset()
+    public_values: NoRepr[frozenset[str]] = frozenset()
 
 
 class StackSchedule:
@@ -197,8 +199,8 @@ class StackSchedule:
             diagnostic = Diagnostic(Reason.MISSING_SETTING, ambiguity)
             return _StackResult(StackOutcome(diagnostics=(diagnostic,)), _UNKNOWN_OUTPUTS)
 
-        facts = await self._inspect(name, run)
-        run = replace(run, secrets=run.secrets | facts.secrets)
+        facts = await self._inspect(name, run, effect)
+        run = replace(run, secrets=run.secrets | facts.secrets, public_values=facts.public_values)
         details = self._describe_outdated_reads(name, effect, facts.read_addresses)
         diagnostics = tuple(Diagnostic(Reason.OTHER_STACK, detail) for detail in details)
         warnings = await self._check_owner(name, run, is_affected=is_affected)
@@ -227,7 +229,7 @@ class StackSchedule:
         )
         return (warning,) if warning else ()
 
-    async def _inspect(self, name: str, run: StackRun) -> _RunFacts:
+    async def _inspect(self, name: str, run: StackRun, effect: UpstreamEffect) -> _RunFacts:
         """Parse the plan, but only if the stack has readers or reads other states."""
         is_upstream = name in self._upstreams
         reads_states = run.previous_outputs or REMOTE_STATE.encode() in run.document
@@ -236,13 +238,14 @@ class StackSchedule:
 
         stack = self.stacks.stacks[name]
         rules = MaskingRules(get_name_patterns(stack.context.compare), run.secrets)
+        module = stack.directory or ""
+        planned = (
+            replace(self._graph.nodes[upstream].interface, address=_locate_planned(outputs, module))
+            for upstream, outputs in effect.changed.items()
+        )
+        declared = DeclaredOutputs(module, (*self._graph.list_upstream_interfaces(name), *planned))
         return await self._tools.isolation.run(
-            _inspect_run,
-            run,
-            stack.directory or "",
-            rules,
-            sensitive_outputs=self._graph.list_sensitive_inputs(name),
-            is_upstream=is_upstream,
+            _inspect_run, run, declared, rules, is_upstream=is_upstream
         )
 
     async def _wait_for_upstreams(self, name: str) -> UpstreamEffect:
@@ -300,8 +303,7 @@ class StackSchedule:
 
         # The plan should have read a file with planned outputs instead of each upstream's state.
         for upstream, outputs in effect.changed.items():
-            config = {"path": locate_planned_state(outputs)}
-            planned_address = make_address("local", config, None, stack.directory or "")
+            planned_address = _locate_planned(outputs, stack.directory or "")
             is_dependency = stack.unit is not None and outputs.directory in stack.unit.dependencies
             has_new_outputs = planned_address in read_addresses or is_dependency
             if links[upstream].is_certain and not has_new_outputs:
@@ -317,6 +319,11 @@ class StackSchedule:
                     f"this stack reads the state of {other} as it is before this change: set "
                     "`dependsOn`"
                 )
+
+
+def _locate_planned(outputs: PlannedOutputs, module: str) -> str:
+    """Return the address at which the root module `module` reads an upstream's planned outputs."""
+    return make_address("local", {"path": locate_planned_state(outputs)}, None, module)
 
 
 def _diagnose_before_plan(
@@ -364,17 +371,17 @@ def _diagnose_owner(
 
 
 def _inspect_run(
-    run: StackRun,
-    module: str,
-    rules: MaskingRules,
-    *,
-    sensitive_outputs: frozenset[str],
-    is_upstream: bool,
+    run: StackRun, declared: DeclaredOutputs, rules: MaskingRules, *, is_upstream: bool
 ) -> _RunFacts:
+    module = declared.module
     plan = _parse(run.document)
     backend = run.installation.backend
     address = make_address(backend.type, dict(backend.settings), backend.workspace, module)
-    secrets = find_read_secrets(plan, sensitive_outputs, run.previous_outputs, rules)
-    rules = replace(rules, secrets=rules.secrets | secrets)
+    rules = add_read_outputs(rules, plan, declared, run.previous_outputs)
     outputs = read_planned_outputs(plan, address, rules) if is_upstream else PlannedOutputs()
-    return _RunFacts(replace(outputs, directory=module), list_read_states(plan, module), secrets)
+    return _RunFacts(
+        replace(outputs, directory=module),
+        list_read_states(plan, module),
+        secrets=rules.secrets,
+        public_values=rules.public_values,
+    )

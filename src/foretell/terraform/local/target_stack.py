@@ -264,7 +264,9 @@ def add_base_outputs(interface: StackInterface, base: StackInterface) -> StackIn
     outputs = None  # unknown
     if base.outputs is not None and interface.outputs is not None:
         outputs = base.outputs | interface.outputs
-    return replace(interface, outputs=outputs, sensitive=base.sensitive | interface.sensitive)
+    sensitive = base.sensitive | interface.sensitive
+    public = (base.public | interface.public) - sensitive
+    return replace(interface, outputs=outputs, sensitive=sensitive, public=public)
 
 
 async def _read_side(context: DispatchContext, side: Side, tools: AgentTools) -> _SideStack:
@@ -336,9 +338,12 @@ def read_interface(stack: Stack, inputs: StackInputs) -> StackInterface:
     for module in (*modules, read_module_interface(inputs, lambda _: {"a.tf": parsable_code})):
         backend_config |= module.backend_config
     backend_config |= flatten_settings(config)
+    sensitive = frozenset(name for module in modules for name in module.sensitive)
     return StackInterface(
         address,
         tuple(read for module in modules for read in module.reads),
+        sensitive=sensitive,
+        public=frozenset(name for module in modules for name in module.public) - sensitive,
         backend_settings=repr((backend, config, inputs.workspace, sorted(settings))),
         backend_config=backend_config,
     )

@@ -41,6 +41,11 @@ from foretell.secrets.sensitivity import (
 from foretell.terraform.plan.parse import parse_document
 from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan, list_resources
 from foretell.terraform.plan.sensitive_flags import PlanFlagsBuilder
+from foretell.terraform.plan.unmarked import (
+    find_possible_credentials,
+    find_removed_secrets,
+    list_remote_states,
+)
 from foretell.text.nested import (
     MISSING,
     FieldPath,
@@ -82,6 +87,8 @@ class MaskingRules(Frozen):
             rule by making it a secret.
         generated_providers: Globs for the providers that Terragrunt has written into a file, such
             as `aws.replica`. It may have filled in secrets, so their strings are masked.
+        public_values: The strings in the outputs of other states that their own stacks declare
+            without `sensitive`. Any other string there is masked if it may be a credential.
     """
 
     names: SecretNames = DEFAULT_NAMES
@@ -91,6 +98,7 @@ class MaskingRules(Frozen):
     schemas: NoRepr[Mapping[str, Any] | None] = None
     references: NoRepr[frozenset[str] | None] = None
     generated_providers: tuple[str, ...] = ()
+    public_values: NoRepr[frozenset[str]] = frozenset()
 
 
 DEFAULT_RULES: Final = MaskingRules()
@@ -176,7 +184,13 @@ def _collect_document_secrets(
     documents: Sequence[_FlaggedDocument], rules: MaskingRules
 ) -> Secrets:
     object_names = [name for flagged in documents for name in _find_object_names(flagged)]
+    outputs = [
+        get_map(data_source, "values", "outputs")
+        for flagged in documents
+        for data_source in list_remote_states(flagged.document)
+    ]
     known = rules.secrets | _find_secret_parts(rules, object_names)
+    known |= find_possible_credentials(outputs, rules.public_values)
     rotated = {value for flagged in documents for value in _find_old_secrets(flagged, known)}
     labeled = _find_labeled_credentials(documents, rules.names, object_names)
     secrets = Secrets(rules.names, known | rotated | labeled, rules.patterns)
@@ -188,6 +202,10 @@ def _collect_document_secrets(
         for value, value_flags in flagged.list_change_sides():
             secrets.collect(value, value_flags)
         secrets.collect(_select_other_sections(flagged.document), flagged.flags)
+
+    for flagged in documents:
+        if removed := find_removed_secrets(flagged.document, secrets.list_values()):
+            secrets.collect(sorted(removed), True)
     return secrets
 
 

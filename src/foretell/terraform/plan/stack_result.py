@@ -95,7 +95,7 @@ class StackRun(Frozen):
         secrets: The `references`, plus the secret values from upstreams and Terragrunt.
         references: The values of the variables and secret references that Terraform received.
         previous_outputs: The outputs of other stacks as the last apply read them.
-        generated_providers: As in `MaskingRules`.
+        generated_providers, public_values: As in `MaskingRules`.
         lacks_state_file: The state is a file in the repository, but the plan didn't get it.
         notes: Standing notes about the installed tools.
     """
@@ -109,6 +109,7 @@ class StackRun(Frozen):
     references: NoRepr[frozenset[str]] = frozenset()
     previous_outputs: tuple[ReadOutput, ...] = ()
     generated_providers: tuple[str, ...] = ()
+    public_values: NoRepr[frozenset[str]] = frozenset()
     lacks_state_file: bool = False
     notes: tuple[str, ...] = ()
     warnings: NoRepr[tuple[str, ...]] = ()

@@ -1,0 +1,124 @@
+"""Secrets that Terraform doesn't mark as sensitive, in every output, with real tools."""
+
+import json
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from foretell.cli.app import run
+from tests.support.terraform.stack_repository import StackRepository
+
+SECRET = "canaryQ8z1VnR4kLw"
+INVENTORY = """\
+discovery:
+  stacks: {paths: {%s}}
+  overrides: {"*": {jobAgentConfig: {env: [{name: TF_VAR_seat, optional: true}]}}}
+"""
+Show = Callable[..., str]
+
+
+@pytest.fixture
+def show(shop: StackRepository, tool: Path, real_tool, monkeypatch, capsys) -> Show:
+    """Return a function that commits, checks all outputs for secrets, and returns the Markdown."""
+    for path in (real_tool("terragrunt"), tool):
+        monkeypatch.setenv("PATH", str(path.parent), prepend=":")
+    monkeypatch.setenv("FORETELL_LOG_LEVEL", "debug")
+    shop.write(".gitignore", ".terraform/\n.terragrunt-cache/\n")
+
+    def show(*command: str) -> str:
+        shop.commit()
+        formats = ["json", "markdown"] if command else ["table", "json", "html", "markdown"]
+        for name in formats:
+            capsys.readouterr()
+            run([*(command or ("plan", "--local", "--base", "HEAD~")), "-o", name])
+            output = capsys.readouterr()
+            assert "canary" not in output.out + output.err
+        return str(output.out)
+
+    return show
+
+
+def write_stack(shop: StackRepository, name: str, code: str) -> None:
+    backend = f'backend "local" {{ path = "{shop.states}/{name}.tfstate" }}'
+    shop.write(f"{name}/main.tf", f"terraform {{\n{backend}\n}}\n{code}")
+
+
+def apply(name: str, tool: str = "tofu") -> None:
+    for arguments in (["init"], ["apply", "-auto-approve"]):
+        subprocess.run([tool, *arguments], cwd=name, check=True, capture_output=True)
+
+
+def format_reader(shop: StackRepository, name: str) -> str:
+    return f"""
+    data "terraform_remote_state" "{name}" {{
+      backend = "local"
+      config  = {{ path = "{shop.states}/{name}.tfstate" }}
+    }}
+    resource "terraform_data" "{name}" {{ input = data.terraform_remote_state.{name}.outputs }}
+    """
+
+
+def test_only_an_output_that_its_own_stack_declares_public_stays_readable(
+    shop: StackRepository, show: Show
+) -> None:
+    outputs = {
+        "label": {"value": "canary7-harbor", "type": "string", "sensitive": True},
+        "network": {"value": "vpc-0a1b2c3d", "type": "string"},
+    }
+    shop.states.mkdir()
+    state = {"version": 4, "serial": 1, "lineage": "a", "outputs": outputs}
+    (shop.states / "foreign.tfstate").write_text(json.dumps(state))
+    shop.write("foretell.yaml", INVENTORY % "app: [prod], db: [prod]")
+    write_stack(shop, "db", 'output "label" { value = "prod-db-01" }')
+    write_stack(shop, "app", "")
+    apply("db")
+    shop.commit()
+
+    write_stack(shop, "app", format_reader(shop, "foreign") + format_reader(shop, "db"))
+    comment = show()
+    assert "vpc-0a1b2c3d" in comment
+    assert "prod-db-01" in comment
+
+    apply("app")
+    shop.replace("db/main.tf", "prod-db-01", "prod-db-02")
+    assert show().count("prod-db-02") > 1  # the output, and its use
+
+
+@pytest.mark.parametrize(
+    "code",
+    ["", 'resource "terraform_data" "app" { input = "${var.seat} ${timestamp()}" }'],
+    ids=["deleted", "unknown"],
+)
+def test_the_old_value_of_a_rotated_variable_is_masked(
+    shop: StackRepository, show: Show, monkeypatch, code: str
+) -> None:
+    variable = 'variable "seat" {}\n'
+    shop.write("foretell.yaml", INVENTORY % "app: [prod]")
+    write_stack(shop, "app", variable + 'resource "terraform_data" "app" { input = var.seat }')
+    monkeypatch.setenv("TF_VAR_seat", SECRET)
+    apply("app")
+    shop.commit()
+    monkeypatch.setenv("TF_VAR_seat", "canaryX3m9TpW7bNc")
+    write_stack(shop, "app", variable + code)
+
+    assert "terraform_data.app" in show()
+
+
+def test_the_secret_of_a_removed_dependency_stays_masked(shop: StackRepository, show: Show) -> None:
+    shop.write("foretell.yaml", INVENTORY % "app: [prod], db: [prod]")
+    write_stack(shop, "db", f'output "a" {{\nvalue = "{SECRET}"\nsensitive = true\n}}')
+    resource = 'resource "terraform_data" "app" { input = var.note }\n'
+    write_stack(shop, "app", 'variable "note" { default = "none" }\n' + resource)
+    shop.write("db/terragrunt.hcl", "")
+    dependency = 'dependency "db" { config_path = "../db" }\n'
+    shop.write("app/terragrunt.hcl", dependency + "inputs = { note = dependency.db.outputs.a }")
+    apply("db", "terragrunt")
+    apply("app", "terragrunt")
+    shop.commit()
+    shop.write("app/terragrunt.hcl", "")
+
+    assert '"none"' in show("drift")
+    shop.write("app/more.tf", 'resource "terraform_data" "more" {}')
+    assert '"none"' in show()
