@@ -122,3 +122,49 @@ def test_the_secret_of_a_removed_dependency_stays_masked(shop: StackRepository, 
     assert '"none"' in show("drift")
     shop.write("app/more.tf", 'resource "terraform_data" "more" {}')
     assert '"none"' in show()
+
+
+GENERATE = """\
+generate "app" {
+  path      = "app.tf"
+  if_exists = "overwrite"
+  contents  = <<-EOT
+    resource "terraform_data" "app" { input = ["prod-db-01 ${local.seat}", "${local.zone}"] }
+  EOT
+}
+generate "dns" {
+  path      = "dns.tf"
+  if_exists = "overwrite"
+  contents  = "resource \\"terraform_data\\" \\"dns\\" { input = \\"${trimspace(file("zone"))}\\" }"
+}
+"""
+
+
+@pytest.mark.parametrize(
+    ("source", "is_shared"),
+    [
+        ('run_cmd("--terragrunt-quiet", "printf", "%s%s", "can", "ary 4 two")', False),
+        ('run_cmd("sh", "-c", "printf %s%s can ary-$$-x")', False),  # differs in each run
+        ('run_cmd("--terragrunt-quiet", "printf", "%s%s", "can", "ary7-harbor")', True),
+    ],
+    ids=["phrase", "new token", "attribute"],
+)
+def test_a_secret_in_a_generated_resource_is_masked(
+    shop: StackRepository, show: Show, source: str, is_shared: bool
+) -> None:
+    shop.write("foretell.yaml", INVENTORY % "app: [prod]")
+    write_stack(shop, "app", "")
+    shop.write("app/zone", "edge-zone-02")
+    shop.write("app/terragrunt.hcl", "")
+    shop.commit()
+    config = f'locals {{\nseat = {source}\nzone = "edge-zone-01"\n}}\n{GENERATE}'
+    if is_shared:
+        shop.write("app/common.hcl", config)
+        config = 'generate = read_terragrunt_config("common.hcl").generate'
+    shop.write("app/terragrunt.hcl", config)
+
+    comment = show()
+
+    assert "terraform_data.app" in comment
+    if not is_shared:
+        assert all(text in comment for text in ("prod-db-01 ***", "edge-zone-01", "edge-zone-02"))

@@ -1,4 +1,4 @@
-"""Find the inputs of a Terragrunt unit that may be secret, so that its plan can mask them.
+"""Find the inputs and generated files of a Terragrunt unit that may be secret, to mask them.
 
 Terragrunt passes a decrypted value to Terraform without a `sensitive` mark. Foretell doesn't
 decrypt anything, so it follows names through the code:
@@ -21,6 +21,8 @@ from foretell.terraform.graph.syntax import HclBlock, collect_locals, get_text, 
 _SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
 """The second is the option that keeps the output of `run_cmd` out of Terragrunt's log."""
 _INPUTS_ATTRIBUTE: Final = "inputs"
+_GENERATE: Final = "generate"
+ANY_LABEL: Final = "*"
 _BEFORE_LOCAL_NAME: Final = re.compile(r"(?:\binclude(?:\.[\w-]++)?)?\.locals\.(?=\w)")
 """The start of `include.root.locals.region`, which uses one local of a file, and not all."""
 
@@ -50,7 +52,9 @@ def classify_inputs(
     >>> classify("merge({ size = 2 }, local.vault)")  # the secret map may override `size`
     InputSecrecy(has_secrets=True, public=set())
     """
-    secret_names = _find_secret_names(_list_all_definitions(merged, read_as_config))
+    secret_names = _find_secret_names(
+        _list_all_definitions(merged, read_as_config), _SECRET_SOURCES
+    )
 
     public: set[str] = set()
     secret: set[str] = set()
@@ -72,9 +76,35 @@ def classify_inputs(
     return InputSecrecy(has_secrets=_INPUTS_ATTRIBUTE in secret_names, public=public - secret)
 
 
-def _find_secret_names(definitions: Sequence[tuple[str, str]]) -> set[str]:
-    """Return the _SECRET_SOURCES, and each name that is defined with one, even indirectly."""
-    names = set(_SECRET_SOURCES)
+def list_secret_generators(
+    *, merged: Sequence[HclBlock], read_as_config: Sequence[HclBlock] = ()
+) -> set[str]:
+    """Return the labels of the `generate` blocks that mention a secret source or any `run_cmd`.
+
+    ANY_LABEL stands for an attribute such as `generate = local.common.generate`. The arguments are
+    those of `classify_inputs`.
+    """
+    definitions = _list_all_definitions(merged, read_as_config)
+    for file in read_as_config:
+        definitions += [(_GENERATE, code) for _, code in _list_generators(file)]
+    names = _find_secret_names(definitions, (*_SECRET_SOURCES, "run_cmd"))
+
+    generators = (generator for file in merged for generator in _list_generators(file))
+    return {label for label, code in generators if _mentions_any(code, names)}
+
+
+def _list_generators(file: HclBlock) -> Iterator[tuple[str, str]]:
+    """Yield the label and the code of the contents of each generated file."""
+    if attribute := file.attributes.get(_GENERATE):
+        yield ANY_LABEL, get_text(attribute)
+    for block in file.blocks:
+        if block.type == _GENERATE and (contents := block.attributes.get("contents")):
+            yield "".join(block.labels), get_text(contents)
+
+
+def _find_secret_names(definitions: Sequence[tuple[str, str]], sources: Iterable[str]) -> set[str]:
+    """Return the `sources`, and each name that is defined with one, even indirectly."""
+    names = set(sources)
     while True:
         derived = {name for name, code in definitions if _mentions_any(code, names)}
         if derived <= names:

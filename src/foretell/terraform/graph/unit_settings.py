@@ -30,6 +30,7 @@ class UnitSettings(Frozen):
         executable: `terraform_binary`, or "" if it isn't set.
         generated_files: The paths in `generate` blocks and in `remote_state.generate`.
         generated_backends: The contents of the `generate` blocks that mention a backend.
+        templates: The texts that the contents of each `generate` block are made of, by its label.
     """
 
     executable: str
@@ -37,6 +38,7 @@ class UnitSettings(Frozen):
     remote_state: NoRepr[dict[str, Any]]
     generated_files: set[str]
     generated_backends: NoRepr[set[str]]
+    templates: NoRepr[dict[str, str]]
 
 
 class ModuleSource(Frozen):
@@ -60,6 +62,7 @@ def read_settings(configs: Iterable[UnitConfig]) -> UnitSettings:
     remote_state: dict[str, Any] = {}
     generated_files: set[str] = set()
     generated_backends: set[str] = set()
+    templates: dict[str, str] = {}
     for config in configs:
         attributes = config.body.attributes
         if binary := attributes.get("terraform_binary"):
@@ -70,6 +73,7 @@ def read_settings(configs: Iterable[UnitConfig]) -> UnitSettings:
         for block in config.select("generate"):
             generated_files.update(config.list_strings(block.attributes.get("path")))
             contents = config.list_strings(block.attributes.get("contents"))
+            templates["".join(block.labels)] = "\n".join(map(_strip_heredoc, contents))
             generated_backends.update(
                 _strip_heredoc(text) for text in contents if "backend" in text
             )
@@ -82,13 +86,14 @@ def read_settings(configs: Iterable[UnitConfig]) -> UnitSettings:
         remote_state=remote_state,
         generated_files=generated_files,
         generated_backends=generated_backends,
+        templates=templates,
     )
 
 
 def _strip_heredoc(text: str) -> str:
     """Remove the lines `<<EOF` and `EOF`, which `list_strings` keeps."""
     lines = text.strip().splitlines()
-    return "\n".join(lines[1:-1]) if lines[0].startswith("<<") else text
+    return "\n".join(lines[1:-1]) if text.lstrip().startswith("<<") else text
 
 
 def _list_remote_states(config: UnitConfig) -> list[dict[str, Any]]:

@@ -32,7 +32,7 @@ from foretell.terraform.graph.unit_configs import CONFIG_FILE, MAX_CONFIGS, Unit
 from foretell.terraform.graph.unit_dependencies import read_dependencies
 from foretell.terraform.graph.unit_loader import WHOLE_REPOSITORY, UnitConfigLoader
 from foretell.terraform.graph.unit_paths import TextTree, UnitPathResolver, find_paths_in_text
-from foretell.terraform.graph.unit_secrets import classify_inputs
+from foretell.terraform.graph.unit_secrets import ANY_LABEL, classify_inputs, list_secret_generators
 from foretell.terraform.graph.unit_settings import (
     read_hooks,
     read_settings,
@@ -61,6 +61,9 @@ class Unit(Frozen):
         dependencies: The outputs that it reads, by the other unit's directory. None means any.
         generated_files: The paths of the files that Terragrunt generates, as configured.
         generated_backends: The contents of those that may configure a backend.
+        templates: As in `UnitSettings`.
+        secret_generators: The labels of the `generate` blocks that may fill in a secret, or
+            ANY_LABEL.
         has_secret_inputs: An input may be decrypted, or come from a quiet `run_cmd`.
         public_inputs: The inputs whose expression is free of secrets, and isn't overridden by one.
         variables: The environment variables that it or its commands read. A name can have unknown
@@ -83,6 +86,8 @@ class Unit(Frozen):
     dependencies: dict[str, frozenset[str] | None] = field(default_factory=dict)
     generated_files: set[str] = field(default_factory=set)
     generated_backends: NoRepr[set[str]] = field(default_factory=set)
+    templates: NoRepr[dict[str, str]] = field(default_factory=dict)
+    secret_generators: set[str] = field(default_factory=set)
     remote_state: NoRepr[dict[str, Any]] = field(default_factory=dict)
     inputs: NoRepr[dict[str, Any]] = field(default_factory=dict)
     has_secret_inputs: bool = False
@@ -117,7 +122,9 @@ def read_unit(
         return Unit(directory, configs={file}, paths={WHOLE_REPOSITORY}, problem=problem)
 
     if loader.is_full:  # a skipped file may decrypt any input
-        unit = replace(unit, has_secret_inputs=True, public_inputs=set())
+        unit = replace(
+            unit, has_secret_inputs=True, public_inputs=set(), secret_generators={ANY_LABEL}
+        )
     if loader.has_skipped_includes:
         problem = (
             f"{file} may load more than {MAX_CONFIGS} Terragrunt files: "
@@ -139,10 +146,9 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
 
     # These include the files that the settings above have read with `read_terragrunt_config`.
     loaded = loader.list_loaded()
-    secrecy = classify_inputs(
-        merged=[config.body for config in merged],
-        read_as_config=[config.body for config in loaded if config not in merged],
-    )
+    bodies = [config.body for config in merged]
+    other_bodies = [config.body for config in loaded if config not in merged]
+    secrecy = classify_inputs(merged=bodies, read_as_config=other_bodies)
     dependencies = read_dependencies(
         loaded, loader.list_texts(), loader.resolver, unit_directory=directory
     )
@@ -164,6 +170,8 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
         dependencies=dependencies,
         generated_files=settings.generated_files,
         generated_backends=settings.generated_backends,
+        templates=settings.templates,
+        secret_generators=list_secret_generators(merged=bodies, read_as_config=other_bodies),
         remote_state=settings.remote_state,
         inputs=settings.inputs,
         has_secret_inputs=secrecy.has_secrets,

@@ -24,7 +24,7 @@ import os
 import posixpath
 import shutil
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -41,12 +41,14 @@ from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_file
 from foretell.terraform.graph.unit_dependencies import find_read_outputs
+from foretell.terraform.graph.unit_secrets import ANY_LABEL
 from foretell.terraform.graph.units import UNIT_FILE, Unit
 from foretell.terraform.installation import LOCK_FILE, list_module_directories
 from foretell.terraform.plan.approval import LOCAL_BACKEND, StackSetup, StateBackend
 from foretell.terraform.plan.parse import parse
-from foretell.terraform.stack import DATA_DIR, Stack, digest_directory, read_module_files
+from foretell.terraform.stack import DATA_DIR, DiskTree, Stack, digest_directory, read_module_files
 from foretell.terraform.terragrunt import wrapper
+from foretell.terraform.terragrunt.generated import find_filled_credentials
 from foretell.text.nested import find_strings, get_map
 from foretell.text.wording import join_names
 
@@ -176,11 +178,11 @@ class UnitCopy(Frozen):
             config.write_text(_PLANNED_UPSTREAM)
 
     async def evaluate(self, terraform: Terraform) -> None:
-        """Run `terragrunt render` if the unit has an `exclude` block or secret inputs.
+        """Run `terragrunt render` if the unit has an `exclude` block, or may have secrets.
 
         Raises AgentRejected with the reason EXCLUDED if the block excludes the unit.
         """
-        if self.unit.has_exclude or self.unit.has_secret_inputs:
+        if self.unit.has_exclude or self.unit.has_secret_inputs or self.unit.secret_generators:
             await terraform.render(self.home / _RENDERED_FILE)
 
         exclude = get_map(_read_json(self.home / _RENDERED_FILE), "exclude")
@@ -191,10 +193,10 @@ class UnitCopy(Frozen):
     def read_secrets(self) -> frozenset[str]:
         """Return the secrets that Terragrunt passes to Terraform without a `sensitive` mark.
 
-        These are the sensitive outputs of the upstreams that it has read so far, and the secret
-        inputs. The inputs are only available after `evaluate`.
+        These are the sensitive outputs of the upstreams that it has read so far, the secret
+        inputs, and the credentials in generated files. The last two need `evaluate`.
         """
-        secrets: set[str] = set()
+        secrets = set(self._find_generated_credentials())
         for file in (self.home / wrapper.OUTPUTS_DIRECTORY).glob("*"):
             outputs = _read_json(file)
             for name in outputs:
@@ -210,6 +212,19 @@ class UnitCopy(Frozen):
                 if name not in self.unit.public_inputs and not is_predicted:
                     secrets.update(find_strings([value]))
         return frozenset(secrets - {""})
+
+    def _find_generated_credentials(self) -> Iterator[str]:
+        generators = get_map(_read_json(self.home / _RENDERED_FILE), "generate")
+        for label in generators:
+            if self.unit.secret_generators.isdisjoint((label, ANY_LABEL)):
+                continue
+
+            # A command can print another token each time, so the plan's own file counts too.
+            block = get_map(generators, label)
+            path = os.path.relpath((self.module / str(block.get("path"))).resolve(), self.tree)
+            for contents in (block.get("contents"), DiskTree(self.tree).read_text(path)):
+                template = self.unit.templates.get(label, "")
+                yield from find_filled_credentials(str(contents or ""), template)
 
     def list_generated_providers(self, stack: Stack) -> tuple[str, ...]:
         """Return a glob for each `provider` block that isn't from one of the stack's files.
