@@ -570,6 +570,27 @@ terraform {
 """
 
 
+FIRST_KEY = """\
+key_provider "pbkdf2" "first" { passphrase = "canary-the-first-passphrase" }
+method "aes_gcm" "first" { keys = key_provider.pbkdf2.first }
+method "unencrypted" "none" {}
+state {
+  method = method.aes_gcm.first
+  fallback { method = method.unencrypted.none }
+}
+"""
+SECOND_KEY = """\
+key_provider "pbkdf2" "first" { passphrase = "canary-the-first-passphrase" }
+key_provider "pbkdf2" "second" { passphrase = "canary-the-second-passphrase" }
+method "aes_gcm" "first" { keys = key_provider.pbkdf2.first }
+method "aes_gcm" "second" { keys = key_provider.pbkdf2.second }
+state {
+  method = method.aes_gcm.second
+  fallback { method = method.aes_gcm.first }
+}
+"""
+
+
 def propose_encryption(shop: Shop, github: GithubShop) -> Path:
     """Apply a stack, turn on its encryption in the work tree, and return its state."""
     use_only_dns(shop, DISCOVERY.replace("workspace: blue", "varFiles: [a.tfvars]"), OLD_FIREWALL)
@@ -601,6 +622,66 @@ def test_encryption_can_be_applied_by_its_hash(shop: Shop, github: GithubShop) -
     assert "encrypted_data" in state.read_text()
     shop.stacks.commit()
     shop.stacks.replace(DNS, "state {", "state { # a comment")
+    assert "No changes" in shop.run("plan --local --base HEAD")
+
+
+@pytest.mark.parametrize("is_unit", [False, True])
+def test_a_new_key_in_tf_encryption_is_a_change_until_it_is_applied(
+    shop: Shop, github: GithubShop, real_tool, monkeypatch, is_unit: bool
+) -> None:
+    monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
+    use_only_dns(shop, ONLY_DNS.replace("paths", "env: [TF_ENCRYPTION], paths"), OLD_FIREWALL)
+    for arguments in (["init", "-reconfigure"], ["apply", "-auto-approve"]):
+        shop.stacks.run(shop.tool, "dev/dns", *arguments)
+    if is_unit:
+        shop.stacks.write("live/dev/dns/terragrunt.hcl", "")
+    github.push()
+    state = shop.stacks.states / "default"
+
+    for number, settings in enumerate((FIRST_KEY, SECOND_KEY), start=1):
+        shop.setenv("TF_ENCRYPTION", settings)
+        before = state.read_text()
+        assert "terraform.encryption" in shop.run("drift -o markdown", 2)
+        shop.append(DNS, "# a comment\n")
+        github.open(number)
+        github.merge(number)
+        shop.run("apply")
+        assert "the apply rewrites the state" in "".join(github.read(number))
+        assert "encrypted_data" in state.read_text()
+        assert state.read_text() != before
+        shop.run("drift")
+
+
+def test_a_stack_is_not_applied_without_the_tf_encryption_of_its_job(
+    shop: Shop, github: GithubShop
+) -> None:
+    use_only_dns(shop, ONLY_DNS, "")
+    github.push()
+    shop.setenv("TF_ENCRYPTION", FIRST_KEY)
+    shop.append(DNS, OLD_FIREWALL)
+    github.open(1, code=None)
+    github.merge(1)
+    assert "reads TF_ENCRYPTION from the environment" in shop.run("apply", 1)
+    assert not (shop.stacks.states / "default").exists()
+
+
+def test_encryption_that_terragrunt_generates_is_a_change(
+    shop: Shop, github: GithubShop, real_tool, monkeypatch
+) -> None:
+    monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
+    use_only_dns(shop, ONLY_DNS, OLD_FIREWALL)
+    for arguments in (["init", "-reconfigure"], ["apply", "-auto-approve"]):
+        shop.stacks.run(shop.tool, "dev/dns", *arguments)
+    unit = "live/dev/dns/terragrunt.hcl"
+    shop.stacks.write(unit, "")
+    github.push()
+
+    code = f"terraform {{\nencryption {{\n{FIRST_KEY}}}\n}}\n"
+    block = f'path = "a.tf"\nif_exists = "overwrite"\ncontents = <<EOF\n{code}EOF\n'
+    shop.stacks.write(unit, f'generate "a" {{\n{block}}}\n')
+    assert "the apply rewrites the state" in shop.run("plan --local --base HEAD")
+    shop.stacks.commit()
+    shop.stacks.replace(unit, "EOF\n}", "locals { a = 1 }\nEOF\n}")
     assert "No changes" in shop.run("plan --local --base HEAD")
 
 

@@ -103,7 +103,7 @@ class PlanReview(Protocol):
     def make_planning_driver(self) -> Terraform:
         """Return the driver that plans."""
 
-    def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
+    async def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
         """Return the plan with the changes that Terraform makes without listing them."""
 
     async def approve(self, plan: ParsedPlan, plan_file: Path) -> Terraform:
@@ -297,7 +297,7 @@ class Runner:
         check = self._request.check
         plan = await self._make_plan()
         if review:
-            plan = review.complete(plan, self._plan_file)
+            plan = await review.complete(plan, self._plan_file)
         actual_hash = self._record_plan(plan)
 
         if review:

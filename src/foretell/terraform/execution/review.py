@@ -26,6 +26,7 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import replace
 from foretell.model.verdict import Verdict
 from foretell.terraform.driver import Terraform
+from foretell.terraform.encryption import needs_fallback
 from foretell.terraform.execution import state
 from foretell.terraform.execution.apply_inputs import ApplyPermit, ApprovedApply, MergedStack
 from foretell.terraform.execution.masking import Masker
@@ -142,11 +143,12 @@ class ApprovalReview:
             return replace(self.terraform, lock_timeout=None)
         return self.terraform
 
-    def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
+    async def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
         """Add a change for new settings of the state's encryption, which OpenTofu doesn't plan."""
         apply = self.apply
         if apply.merged:
-            return add_encryption_change(plan) if apply.merged.changes_encryption else plan
+            changes = apply.merged.changes_encryption or await needs_fallback(self.terraform)
+            return add_encryption_change(plan) if changes else plan
         if apply.stack is None:
             return plan
 

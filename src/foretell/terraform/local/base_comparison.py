@@ -20,6 +20,7 @@ import filecmp
 import posixpath
 from contextlib import suppress
 from enum import Enum, auto
+from functools import partial
 
 from msgspec import field
 
@@ -30,8 +31,10 @@ from foretell.model.digest import digest
 from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side
 from foretell.system.tree import safe_join
 from foretell.terraform.graph.configuration import have_same_backend, list_guarded
-from foretell.terraform.graph.expressions import is_known
+from foretell.terraform.graph.expressions import UNKNOWN, convert_to_text, is_known
 from foretell.terraform.graph.interface import StackInputs, list_encryption_settings
+from foretell.terraform.graph.states import flatten_settings
+from foretell.terraform.graph.units import Unit
 from foretell.terraform.local.commands import PlanCommands, PlanEnvironment
 from foretell.terraform.local.environment import make_environment
 from foretell.terraform.local.planner import StackPlanner, find_state_file
@@ -265,6 +268,8 @@ def _digest_encryption(stack: Stack) -> str | None:
     inputs_win = replace(files_win, overrides=stack.inputs)
     settings = list_encryption_settings(files_win, stack.read_directory)
     settings += list_encryption_settings(inputs_win, stack.read_directory)
+    if stack.unit:
+        settings += _list_unit_encryption(stack, stack.unit)
     if not settings:
         return None
 
@@ -275,6 +280,25 @@ def _digest_encryption(stack: Stack) -> str | None:
         if any(f'{posixpath.basename(path)}")' in setting for setting in settings)
     ]
     return digest("encryption", settings, key_files)
+
+
+def _list_unit_encryption(stack: Stack, unit: Unit) -> list[str]:
+    """Return the settings in a unit's `remote_state`, its sources and its generated files."""
+    # Generated code with unknown parts can't be parsed, unless they're replaced by references.
+    templates = (text.replace(UNKNOWN, "${unknown}") for text in unit.templates.values())
+    modules = [{"generated.tf": text} for text in templates]
+    modules += map(stack.read_directory, unit.sources)
+
+    variables = {name: convert_to_text(value) for name, value in unit.inputs.items()}
+    inputs = StackInputs(stack.module, variables=variables)
+    settings = list(map(repr, flatten_settings(unit.remote_state.get("encryption")).items()))
+    for files in modules:
+        settings += list_encryption_settings(inputs, partial(_read_files, files))
+    return sorted(settings)
+
+
+def _read_files(files: dict[str, str], _: str) -> dict[str, str]:
+    return files
 
 
 def _list_read_units(stack: Stack) -> set[str]:

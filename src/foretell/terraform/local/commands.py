@@ -35,6 +35,7 @@ from foretell.terraform.driver import (
     Terraform,
     make_read_only_limits,
 )
+from foretell.terraform.encryption import needs_fallback
 from foretell.terraform.graph.configuration import parse_module
 from foretell.terraform.graph.outputs import PlannedOutputs, list_read_outputs
 from foretell.terraform.graph.states import format_override
@@ -254,13 +255,16 @@ class PlanCommands:
         try:
             exit_code = await self._terraform.plan(file, *options)
             document = await self._terraform.show(file)
+            has_old_encryption = await needs_fallback(self._terraform)
         except CommandFailed as failure:
             raise self._explain(failure) from failure
 
         previous = await asyncio.to_thread(read_previous_outputs, file)
         lineage = read_lineage(file)
         run = StackRun(exit_code, document, installation, lineage, previous_outputs=previous)
-        return replace(run, warnings=tuple(self._terraform.warnings))
+        return replace(
+            run, warnings=tuple(self._terraform.warnings), has_old_encryption=has_old_encryption
+        )
 
     async def list_state(self) -> list[str]:
         """Return the addresses in the state. Their instance keys aren't masked."""

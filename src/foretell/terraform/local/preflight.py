@@ -27,6 +27,7 @@ from foretell.terraform.local.commands import is_reserved_variable
 from foretell.terraform.local.config import INPUT_PREFIX, TerraformConfig
 from foretell.terraform.local.environment import find_checkout
 from foretell.terraform.stack import Stack, is_generated
+from foretell.terraform.terragrunt.wrapper import ENCRYPTION_VARIABLE
 from foretell.text.paths import list_parents
 from foretell.text.wording import join_names
 
@@ -121,7 +122,7 @@ def _list_problems(
 
 def _find_read_variables(stack: Stack, names: Collection[str]) -> list[str]:
     """Return those of the environment variables `names` that the stack would read."""
-    read: set[str] = set()
+    read = {ENCRYPTION_VARIABLE}.intersection(names)  # without it, an apply writes a plain state
     if stack.unit:
         for pattern in stack.unit.variables - {UNKNOWN}:
             read.update(name for name in names if may_be_equal(pattern, name))

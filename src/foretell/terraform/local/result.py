@@ -145,7 +145,7 @@ def _read_run(
     """
     try:
         plan = parse(run.document)
-        if run.base.changes_encryption:
+        if run.base.changes_encryption or run.has_old_encryption:
             plan = add_encryption_change(plan)
         plan_result = make_plan_result(
             plan, key=key, rules=rules, exit_code=run.exit_code, unguarded=run.base.unguarded

@@ -97,6 +97,7 @@ class StackRun(Frozen):
         previous_outputs: The outputs of other stacks as the last apply read them.
         generated_providers, public_values: As in `MaskingRules`.
         lacks_state_file: The state is a file in the repository, but the plan didn't get it.
+        has_old_encryption: The state isn't yet encrypted as `TF_ENCRYPTION` asks.
         notes: Standing notes about the installed tools.
     """
 
@@ -111,6 +112,7 @@ class StackRun(Frozen):
     generated_providers: tuple[str, ...] = ()
     public_values: NoRepr[frozenset[str]] = frozenset()
     lacks_state_file: bool = False
+    has_old_encryption: bool = False
     notes: tuple[str, ...] = ()
     warnings: NoRepr[tuple[str, ...]] = ()
 

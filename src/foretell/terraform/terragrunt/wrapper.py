@@ -31,6 +31,7 @@ MODULE_LINK = "module"
 OUTPUTS_DIRECTORY = "outputs"
 """Has the result of `terraform output -json` for each upstream, see `name_outputs`."""
 CACHE_DIRECTORY = ".terragrunt-cache"
+ENCRYPTION_VARIABLE = "TF_ENCRYPTION"
 _LAST_CALL = "last-call.json"
 _VERSION_FILE = "version"
 _STATE = "terraform.tfstate"
@@ -102,6 +103,8 @@ class _Wrapper:
             directory, last_arguments, environment = json.load(file)
         os.chdir(directory)
         arguments = new_arguments or last_arguments
+        if arguments[0] == "state" and ENCRYPTION_VARIABLE in os.environ:  # see `encryption.py`
+            environment[ENCRYPTION_VARIABLE] = os.environ[ENCRYPTION_VARIABLE]
         os.execve(self._terraform, [self._terraform, *arguments], environment)
 
     def run_as_terraform(self, *arguments: str) -> None:
