@@ -130,6 +130,22 @@ async def test_an_unmarked_copy_of_a_secret_is_hidden(harness: TerraformHarness)
     assert SECRET not in repr(outcome)
 
 
+@OPENTOFU_ONLY
+async def test_the_old_output_of_an_unknown_stack_is_hidden(harness: TerraformHarness) -> None:
+    other = harness.directory / "state" / "other.tfstate"
+    other.parent.mkdir(exist_ok=True)
+    outputs = '{"a": {"value": "canary7-harbor", "type": "string", "sensitive": true}}'
+    other.write_text(f'{{"version": 4, "serial": 1, "lineage": "a", "outputs": {outputs}}}')
+    config = f'backend = "local"\nconfig = {{ path = "{other}" }}'
+    reader = resource_block(body="input = data.terraform_remote_state.a.outputs.a")
+    harness.apply(f'data "terraform_remote_state" "a" {{\n{config}\n}}\n{reader}')
+
+    outcome = await harness.plan("")
+
+    assert [resource.action.value for resource in get_result(outcome).resources] == ["delete"]
+    assert "canary" not in repr(outcome)
+
+
 async def test_a_change_of_sensitivity_alone_is_a_change_without_values(
     harness: TerraformHarness,
 ) -> None:

@@ -35,6 +35,7 @@ from foretell.model.invocation import Leftovers
 from foretell.model.plan import InvocationId, JsonObject
 from foretell.model.results.result import Done, Outcome, Unsupported
 from foretell.reasons import Reason
+from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
 from foretell.system.git.versions import GitSource
 from foretell.system.planned_checkouts import PlannedCheckouts
@@ -49,7 +50,11 @@ from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.result import report_outcome
 from foretell.terraform.local.running_plans import RunningPlans
 from foretell.terraform.local.runs import StackRunner
-from foretell.terraform.local.schedule import StackSchedule, UpstreamUnavailableError
+from foretell.terraform.local.schedule import (
+    StackSchedule,
+    UpstreamUnavailableError,
+    add_previous_secrets,
+)
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import (
     Omit,
@@ -220,6 +225,10 @@ class TerraformAgent(Agent):
         run = await self._start_run(context, UpstreamEffect())
         if missing := diagnose_missing_state(run):
             return StackOutcome(diagnostics=(missing,))
+
+        if run.previous_outputs:
+            names = get_name_patterns(context.compare)
+            run = await self._tools.isolation.run(add_previous_secrets, run, names)
 
         reads_state = not self._tools.settings.is_local and REMOTE_STATE.encode() in run.document
         return StackOutcome(run, (_SERVER_NOTE,) if reads_state else ())

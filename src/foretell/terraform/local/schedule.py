@@ -25,7 +25,7 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.inputs.context import DispatchContext
 from foretell.reasons import Reason
-from foretell.secrets.names import get_name_patterns
+from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.order import StackLink
 from foretell.terraform.graph.outputs import (
@@ -368,6 +368,13 @@ def _diagnose_owner(
     plan = _parse(run.document)
     warning = diagnose_state(plan, twins, may_take_over=may_take_over)
     return warning or diagnose_unproven_deletions(plan, run.base)
+
+
+def add_previous_secrets(run: StackRun, names: SecretNames) -> StackRun:
+    """Add the secrets that the last apply read from other states, if no upstream is known."""
+    rules = MaskingRules(names, run.secrets)
+    rules = add_read_outputs(rules, _parse(run.document), DeclaredOutputs(), run.previous_outputs)
+    return replace(run, secrets=rules.secrets)
 
 
 def _inspect_run(

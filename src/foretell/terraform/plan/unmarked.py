@@ -122,7 +122,7 @@ def _list_lines(value: Any) -> Iterator[tuple[tuple[str, ...], str]]:
 def _list_random_values(text: str) -> list[str]:
     values = []
     for word in _list_credential_words(text):
-        if is_random(word) and not (is_name(word) or is_ordinary_setting(word)):
+        if is_random(word) and not (is_name(word, allow_suffix=True) or is_ordinary_setting(word)):
             values.append(word)
         else:
             values += find_tokens(word)

@@ -106,7 +106,8 @@ def test_addresses(backend: str, config: Any, default: str, other: str) -> None:
 
 def test_a_partial_backend_is_completed_by_the_config() -> None:
     files = {"app/main.tf": 'terraform {\nbackend "s3" { bucket = "b" }\n}\noutput "id" {}'}
-    assert read(files) == StackInterface(f"s3:b/{UNKNOWN}", (), frozenset({"id"}))
+    outputs = frozenset({"id"})
+    assert read(files) == StackInterface(f"s3:b/{UNKNOWN}", (), outputs, public=outputs)
     assert read(files, backend_config={"key": "k"}).address == "s3:b/k"
 
 
@@ -147,7 +148,8 @@ def test_json_syntax() -> None:
     }
     reads = (StateRead('s3:b/a/"k"', frozenset({"id"})),)
     stack = read({"app/main.tf.json": json.dumps(document)})
-    assert stack == StackInterface("gcs:own//default", reads, frozenset({"o"}))
+    outputs = frozenset({"o"})
+    assert stack == StackInterface("gcs:own//default", reads, outputs, public=outputs)
 
 
 @pytest.mark.parametrize(
