@@ -466,6 +466,7 @@ WITHOUT_SCENARIO = {
     Reason.SHARED_STATE: "it needs Terraform: see test_destroy.py",
     Reason.UNPROVEN_DELETION: "it needs Terraform: see test_reviews.py",
     Reason.UNMANAGED: "it needs Terraform: see test_destroy.py",
+    Reason.MISSING_STATE: "it needs Terraform: see test_missing_state.py",
     Reason.UNSEEN_EDIT: "it needs auto-detection: see test_unseen_edits.py",
     Reason.MISSING_VALUES: "it needs auto-detection: see test_unseen_edits.py",
     Reason.ONLY_DEFAULTS: "it needs auto-detection: see test_real_teams.py",
