@@ -315,6 +315,7 @@ def test_a_state_in_the_repository_is_kept_and_an_edit_of_it_is_a_change(repo: R
     repo.commit({"infra/backend.tf": "", "infra/terraform.tfstate": empty})
     repo.commit({"infra/main.tf": resource('"first"')})
     repo.apply(repo.approve())
+    Path("infra/terraform.tfstate.backup").unlink()
     assert "No changes" in repo.run("plan --local")
     repo.commit({"infra/main.tf": resource('"second"')})
     assert "1 changed" in repo.apply(repo.approve())
