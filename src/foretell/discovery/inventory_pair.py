@@ -18,8 +18,9 @@ from foretell.discovery.repository import DiscoveredRepository
 from foretell.discovery.target import DiscoveredTarget
 from foretell.engine.planned import InventoryAuthority, PlanInputs
 from foretell.frozen import Frozen, replace
-from foretell.inventory.load import LoadedInventory, matches_any_target, with_discovered_items
+from foretell.inventory.load import LoadedInventory, with_discovered_items
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.inventory.policy_targets import matches_any_target
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RepositoryFiles
 from foretell.model.diagnostic import Assumption, AssumptionKind
 from foretell.model.inputs.context import Checkout
@@ -168,11 +169,10 @@ def add_discovered(
         for ambiguity in repository.list_ambiguities()
         if any(map(has_changed, ambiguity.paths))
     )
-    selectable = _list_selectable(head, repository.settings) if head.inventory.policies else []
     policy_warnings = [
         f"warning: the selector of policy {policy.name} matches no discovered target"
         for policy in head.inventory.policies
-        if not matches_any_target(policy, selectable)
+        if not matches_any_target(policy, head.inventory)
     ]
 
     assumptions = {}
@@ -194,17 +194,6 @@ def add_discovered(
         guessed_defaults=_map_guessed_defaults(repository.targets),
         cluster_peers=describe_peers(repository.targets, repository.settings),
     )
-
-
-def _list_selectable(loaded: LoadedInventory, settings: DiscoveryModel) -> list[Inventory]:
-    """Return each deployment's inventory, and a copy for each environment of an Argo CD cluster."""
-    inventories = list(split_by_deployment(loaded).values())
-    names = {str(name) for cluster in settings.clusters if (name := cluster.get("environment"))}
-
-    def rename(inventory: Inventory, name: str) -> Inventory:
-        return replace(inventory, environments=(replace(inventory.environments[0], name=name),))
-
-    return [*inventories, *(rename(inventory, name) for inventory in inventories for name in names)]
 
 
 def review_list(

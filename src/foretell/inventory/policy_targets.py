@@ -48,6 +48,21 @@ def find_policy_targets(policy: Policy, inventory: Inventory) -> PolicyTargets:
     return PolicyTargets(names, len(candidates))
 
 
+def matches_any_target(policy: Policy, inventory: Inventory) -> bool:
+    """Return whether a policy may apply to any target."""
+    if not policy.selector:
+        return True
+
+    matches = make_matcher(on_missing_key=True)
+    try:
+        return any(
+            _selects(policy, candidate, matches) or not candidate.has_all_scopes
+            for candidate in _list_candidates([inventory], make_matcher())
+        )
+    except InvalidRequest:
+        return True  # the policy applies if its selector fails, and the plan reports the error
+
+
 async def check_policy_selectors(
     selectors: Selectors, policies: Sequence[Policy], inventories: Sequence[Inventory]
 ) -> tuple[UnusedPolicy, ...]:

@@ -12,7 +12,7 @@ Start reading at `read.py`, which runs these steps:
 """
 
 from foretell.inventory.load.agent_checks import InstalledAgents, SupportsConfigCheck
-from foretell.inventory.load.check import DeploymentTargets, matches_any_target
+from foretell.inventory.load.check import DeploymentTargets
 from foretell.inventory.load.files import find_inventory_files, has_inventory
 from foretell.inventory.load.read import (
     DiscoveredItems,
@@ -32,7 +32,6 @@ __all__ = [
     "find_inventory_files",
     "has_inventory",
     "load_inventory",
-    "matches_any_target",
     "parse_inventory",
     "parse_untrusted_inventory",
     "with_discovered_items",

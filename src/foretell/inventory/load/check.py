@@ -6,21 +6,20 @@ misspelled name. The inventory still loads with warnings. `errors.py` has the ch
 Selectors are evaluated in this process, without limits: see `inventory/selectors.py`.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator, Mapping
 
 from foretell.errors import InvalidRequest, Problem
 from foretell.frozen import Frozen
 from foretell.inventory.load.parsed import ParsedInventory, get_slug
+from foretell.inventory.policy_targets import matches_any_target
 from foretell.inventory.selectors import (
     KEYS_BY_VARIABLE,
     make_matcher,
 )
 from foretell.inventory.template import find_undefined_template_keys
-from foretell.model.inputs.inventory import AgentSpec, Deployment, Inventory, Policy
+from foretell.model.inputs.inventory import AgentSpec, Inventory
 from foretell.model.inputs.target import (
     PART_OF,
-    SelectorMatcher,
     Target,
     select_agents,
     select_targets,
@@ -132,10 +131,9 @@ def _find_unused_policies(
     if has_selector_errors or not any(selection.agents for selection in targets_by_slug.values()):
         return
 
-    matches = make_matcher(on_missing_key=True)
+    unused = {one.name for one in inventory.policies if not matches_any_target(one, inventory)}
     for policy in parsed.policies:
-        selector = policy.model.selector
-        if selector and not _is_selector_used(selector, inventory, targets_by_slug, matches):
+        if policy.model.name in unused:
             message = "matches no target, so the rules of this policy are never used"
             yield policy.make_problem(message, "selector")
 
@@ -178,49 +176,3 @@ def _find_keys_without_effect(parsed: ParsedInventory) -> Iterator[Problem]:
             first = entries[0]
             list_path = first.path[:1]  # `resources`, and not `resources[0]`
             yield first.source.make_problem(list_path, "has no effect on discovered deployments")
-
-
-def matches_any_target(policy: Policy, inventories: Iterable[Inventory]) -> bool:
-    """Return whether a policy applies to a target of any of the inventories."""
-    matches = make_matcher(on_missing_key=True)
-    if not policy.selector:
-        return True
-
-    for inventory in inventories:
-        targets_by_slug, _ = find_targets(inventory)
-        if _is_selector_used(policy.selector, inventory, targets_by_slug, matches):
-            return True
-    return False
-
-
-def _is_selector_used(
-    selector: str, inventory: Inventory, targets_by_slug: TargetsBySlug, matches: SelectorMatcher
-) -> bool:
-    """Return whether a policy's selector matches a target. An error counts as a match."""
-    try:
-        scopes = _list_policy_scopes(inventory, targets_by_slug)
-        return any(matches(selector, scope) for scope in scopes)
-    except InvalidRequest:
-        return True  # the policy applies if its selector fails, and the plan reports the error
-
-
-def _list_policy_scopes(
-    inventory: Inventory, targets_by_slug: TargetsBySlug
-) -> Iterator[dict[str, Any]]:
-    for deployment in inventory.deployments:
-        selection = targets_by_slug[deployment.slug]
-        for target in selection.targets:
-            if target.parent_key:  # a `part-of` resource gets its parent's policies
-                continue
-            for agent in selection.agents:
-                yield make_policy_scope(deployment, target, agent)
-
-
-def make_policy_scope(deployment: Deployment, target: Target, agent: AgentSpec) -> dict[str, Any]:
-    """Return the variables for the selector of a policy."""
-    return {
-        "deployment": deployment.to_dict(),
-        "environment": target.environment.to_dict(),
-        "resource": target.resource.to_dict(),
-        "jobAgent": agent.to_dict(),
-    }
