@@ -49,7 +49,7 @@ class TargetGuesses:
 class InventoryReview:
     """The result of comparing a pull request's inventory with the base's.
 
-    A local plan has only the targets that are dropped from `discovery.apps`.
+    A local plan has only the edits of `discovery` that its targets don't show.
 
     Attributes:
         changes: A line of the report for each edit.

@@ -26,6 +26,7 @@ from foretell.discovery.revisions import (
 from foretell.engine.local import TrustedFiles, find_installed_agents
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
+from foretell.inventory.load import LoadedInventory
 from foretell.inventory.load.schema import DEFAULT_FILE
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.plan import PlanRequest
@@ -132,6 +133,9 @@ async def read_local_change(
 
     requests = match_destroy_requests(all_inputs, inventories.base, inventories.head)
     discovery_source = inventories.head if files.has_uncommitted_edits else inventories.base
+    inventory_changes = inventories.list_review.dropped
+    if inventories.is_discovered and _has_unplanned_settings(discovery_source, inventories.head):
+        inventory_changes += ("discovery changed",)
     return PlannedChange(
         base=base.checkout,
         head=head.checkout,
@@ -147,7 +151,7 @@ async def read_local_change(
         compare=inventories.base.compare,
         is_discovered=inventories.is_discovered,
         guesses=TargetGuesses.from_inventories(inventories),
-        inventory_review=InventoryReview(changes=inventories.list_review.dropped),
+        inventory_review=InventoryReview(changes=inventory_changes),
         list_review=inventories.list_review,
         destroy_problems=requests.problems,
     )
@@ -183,6 +187,12 @@ async def _find_inventory_files(
         path=locator.path,
         has_uncommitted_edits=may_be_edited and await is_uncommitted(root, Path(locator.path)),
     )
+
+
+def _has_unplanned_settings(planned: LoadedInventory, head: LoadedInventory) -> bool:
+    """Return whether the head has `discovery` settings that neither side was planned with."""
+    with_head_list = planned.discovery.model_copy(update={"apps": head.discovery.apps})
+    return differ_in_more_than_stacks(with_head_list, head.discovery)
 
 
 def _review_approvers(inventories: RevisionInventories, log: Callable[[str], None]) -> None:

@@ -547,3 +547,12 @@ async def test_the_headline_of_an_error_has_all_its_destinations(shop: Shop) -> 
     run = await shop.plan(files, {"base/settings.yaml": None})
 
     assert get_headline(run) == "The change can't be rendered on dev and prod"
+
+
+async def test_an_edit_of_unplanned_settings_is_not_called_no_change(shop: Shop) -> None:
+    shop.propose(LISTED, write_inventory(PATHS, exclude=["old"]))
+
+    run = await shop.plan_on_laptop()
+
+    assert run.document["headline"] == "The inventory changes"
+    assert run.document["inventoryChanges"] == ["discovery changed"]
