@@ -11,8 +11,9 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from foretell.secrets.identifiers import is_host, is_public_identifier
+from foretell.secrets.names import is_non_secret_key
 from foretell.secrets.randomness import find_tokens, is_random
-from foretell.secrets.readable import is_name, is_ordinary_setting
+from foretell.secrets.readable import is_name, is_ordinary_setting, may_be_object_name
 from foretell.secrets.rotation import list_fields
 from foretell.secrets.search import find_substrings
 from foretell.secrets.secret_set import is_url_or_multiline
@@ -72,8 +73,8 @@ def list_remote_states(document: Mapping[str, Any]) -> Iterator[Mapping[str, Any
 def find_removed_secrets(document: Mapping[str, Any], secrets: Collection[str]) -> set[str]:
     """Return the random values that are only on the old side of a plan.
 
-    Two kinds stay readable: the `id` of an object, and a value such as a checksum, whose place a
-    new random value takes that isn't one of `secrets`.
+    Two kinds stay readable: the `id` or name of an object, and a value such as a checksum, whose
+    place a new random value takes that isn't one of `secrets`.
     """
     resources = get_maps(document, "resource_changes")
     for deferred in get_maps(document, "deferred_changes"):
@@ -107,6 +108,9 @@ def _list_unreplaced_values(old: Any, new: Any, secrets: Collection[str]) -> Ite
             added_shapes.add((path, _remove_values(text, values)))
 
     for path, text in old_fields - new_fields:
+        expects_name = path and (is_non_secret_key(path[-1]) or path[-1].endswith("_id"))
+        if expects_name and may_be_object_name(text):
+            continue  # `name = "st01shop02prd"` tells the reviewer what is deleted
         values = _list_random_values(text)
         if (path, _remove_values(text, values)) not in added_shapes:
             yield from values
