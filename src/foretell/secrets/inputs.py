@@ -59,7 +59,7 @@ _PUBLIC_ID = re.compile(
     re.VERBOSE,
 )
 # `1.2`, `1.2.x` or the end of `web-v1.2.3-rc1`, but not a part of `3.14Pie`.
-_VERSION = re.compile(r"(?<![\w.])v?\d++(?:\.[\dx]++)++(?:[+-][a-z\d.+-]{1,128}+)?(?![^\s,/@\"'])")
+_VERSION = re.compile(r"(?<![\w.])v?\d++(?>\.[\dx]++)++(?:[+-][a-z\d.+-]{1,128}+)?(?![^\s,/@\"'])")
 _MIN_SENTENCE_WORDS = 3
 
 

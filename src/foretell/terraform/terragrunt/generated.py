@@ -15,7 +15,7 @@ from typing import Final
 
 from foretell.terraform.plan.unmarked import find_possible_credentials
 
-_PIECE: Final = re.compile(r'(?:[^"\\\n]|\\.?)++')
+_PIECE: Final = re.compile(r'(?>[^"\\\n]|\\.?)++')
 """The text between two quotes or line breaks."""
 
 

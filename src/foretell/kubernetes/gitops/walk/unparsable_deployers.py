@@ -17,7 +17,7 @@ _FILE_LIST = re.compile(
     r"""
     \b(?:values?Files|components)"?:
     (?: [ ]*+ \[ [^\[\]]*+                     # on one line
-      | (?: \s++ (?:-[ ]|\{\{) [^\n]*+ )++     # or its items, and a template's actions between them
+      | (?> \s++ (?:-[ ]|\{\{) [^\n]*+ )++     # or its items, and a template's actions between them
     )
     """,
     re.VERBOSE,
