@@ -60,6 +60,7 @@ _PUBLIC_ID = re.compile(
 )
 # `1.2`, `1.2.x` or the end of `web-v1.2.3-rc1`, but not a part of `3.14Pie`.
 _VERSION = re.compile(r"(?<![\w.])v?\d++(?>\.[\dx]++)++(?:[+-][a-z\d.+-]{1,128}+)?(?![^\s,/@\"'])")
+_TEMPLATE_ACTION = re.compile(r"\{\{[^{}]*+\}*+")
 _MIN_SENTENCE_WORDS = 3
 
 
@@ -228,9 +229,7 @@ def _list_credentials(setting: _Setting) -> set[str]:
     # A line break splits the value, so that only the words around a version are candidates.
     text = _VERSION.sub("\n", _PUBLIC_ID.sub("\n", setting.value))
     tokens = set(find_tokens(text))
-    if "{{" in text:
-        return tokens  # the words of a template are code, such as `sha256sum`
-
+    text = _TEMPLATE_ACTION.sub("\n", text)  # its words are code, such as `sha256sum`
     credentials = list(filterfalse(_is_prose, list_possible_credentials(text)))
     if _expects_name(setting):
         credentials = [word for word in credentials if not _is_path_of_names(word)]

@@ -44,7 +44,12 @@ from foretell.secrets.search import SecretIndex, Span, merge_spans
 from foretell.secrets.sensitivity import SensitiveFlags
 from foretell.secrets.tracing import RenderInputs
 from foretell.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker
-from foretell.text.encoded_text import decode_text, find_base64_blocks, gunzip_text
+from foretell.text.encoded_text import (
+    decode_other_encodings,
+    decode_text,
+    find_base64_blocks,
+    gunzip_text,
+)
 from foretell.text.exact_json import dumps, format_json_literal, parse_json_container
 from foretell.text.nested import get_at, replace_at
 
@@ -290,6 +295,8 @@ class _Masker(Walker):
             masked = self._mask_string(encoded.text)
             if masked is not encoded.text:
                 return encoded.encode(masked) if _has_readable_parts(masked) else MASKED_VALUE
+        elif (decoded := decode_other_encodings(text)) and self.locator.find_all(decoded):
+            return MASKED_VALUE
 
         decompressed = gunzip_text(text)  # "" if it isn't gzip, None if it can't be read in full
         if decompressed is None or (decompressed and self.locator.find_all(decompressed)):

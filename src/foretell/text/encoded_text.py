@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
 from foretell.frozen import Frozen
+from foretell.text.decoding import decode_for_search
 from foretell.text.exact_json import parse_json_container
 
 _BASE64 = re.compile(r"[A-Za-z0-9+/\n]{6,}+={0,2}\n*")
@@ -48,6 +49,8 @@ _MAX_DISPLAYED_EXPANSION: Final = 20
 
 This limit keeps a small input from flooding a report.
 """
+_MIN_FILE_LENGTH: Final = 16
+"""Shorter base64 is usually just a word."""
 _URL_SAFE_CHARACTERS: Final = "/:=,;+"
 
 
@@ -92,7 +95,22 @@ def gunzip_text(value: str) -> str | None:
     stream = _gunzip(value)
     if stream is None:
         return ""
-    return None if stream.has_more_text else stream.data.decode(errors="replace")
+    return None if stream.has_more_text else decode_for_search(stream.data)
+
+
+def decode_other_encodings(value: str) -> str:
+    """Return base64 text that isn't UTF-8, such as a file in `binaryData`, to search it, or "".
+
+    >>> decode_other_encodings(b64encode("password=abc".encode("utf-16")).decode())
+    'password=abc'
+    """
+    if len(value) < _MIN_FILE_LENGTH or not _BASE64.fullmatch(value):
+        return ""
+    try:
+        text = decode_for_search(b64decode(value))
+    except ValueError:
+        return ""
+    return "" if _BINARY.search(text) else text
 
 
 def _gunzip(value: str) -> _Gunzipped | None:

@@ -2,6 +2,7 @@
 
 import codecs
 import json
+from base64 import b64encode
 from collections.abc import Callable, Mapping
 
 import pytest
@@ -147,3 +148,14 @@ async def test_a_secret_of_an_unchanged_file_is_masked_in_its_copy(shop: Shop, f
     run = await shop.plan(files, {"apps/web/release.yaml": edit})
     assert "prod: modify ConfigMap/web" in list_changes(run)
     assert_absent(CANARY, run.text)
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "latin-1"])
+async def test_a_password_in_binary_data_is_masked(shop: Shop, encoding: str) -> None:
+    old, new = (f"# café\ndb.password={CANARY}{number}\n".encode(encoding) for number in (1, 2))
+    generator = "configMapGenerator: [{name: web, files: [app.properties]}]"
+    path = "k8s/prod/app.properties"
+    run = await shop.plan({"k8s/prod/kustomization.yaml": generator, path: old}, {path: new})
+
+    assert {change["kind"] for change in run.changes} == {"ConfigMap"}
+    assert not any(b64encode(content).decode()[:40] in run.text for content in (old, new))

@@ -148,6 +148,10 @@ def test_versions_and_names_are_readable_without_a_render(values: Any) -> None:
     assert not find_added_secrets(values)
 
 
+def test_a_password_beside_a_template_is_masked_without_a_render() -> None:
+    assert find_added_secrets({"dsn": "{{ .Release.Name }}:fig7-harbor"}) >= {"fig7-harbor"}
+
+
 def test_a_value_is_rendered_even_as_a_key_or_inside_a_secret() -> None:
     objects = [
         {"kind": "ConfigMap", "data": {"pool-a-01": "to db-main-02"}},
