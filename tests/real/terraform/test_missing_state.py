@@ -111,3 +111,14 @@ def test_a_unit_is_planned_only_if_the_checkout_has_its_ignored_state(
     (shop.directory / "db/terraform.tfstate").unlink()
     shop.write(MAIN, DROPPED)
     assert_unknown(plan())
+
+
+def test_an_existing_stack_that_is_newly_listed_is_unknown(
+    shop: StackRepository, tool: Path, plan: Plan
+) -> None:
+    deploy(shop, tool)
+    shop.replace("foretell.yaml", "db: [prod]", "")
+    shop.commit()
+    shop.write("foretell.yaml", INVENTORY)
+
+    assert_unknown(plan())

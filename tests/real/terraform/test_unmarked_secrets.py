@@ -168,3 +168,18 @@ def test_a_secret_in_a_generated_resource_is_masked(
     assert "terraform_data.app" in comment
     if not is_shared:
         assert all(text in comment for text in ("prod-db-01 ***", "edge-zone-01", "edge-zone-02"))
+
+
+def test_the_secret_of_a_removed_generate_block_is_masked(
+    shop: StackRepository, show: Show
+) -> None:
+    shop.write("foretell.yaml", INVENTORY % "app: [prod]")
+    write_stack(shop, "app", "")
+    shop.write("app/zone", "edge-zone-02")
+    seat = 'run_cmd("--terragrunt-quiet", "printf", "%s%s", "can", "ary7-harbor")'
+    shop.write("app/terragrunt.hcl", f'locals {{\nseat = {seat}\nzone = "a"\n}}\n{GENERATE}')
+    apply("app", "terragrunt")
+    shop.commit()
+    shop.write("app/terragrunt.hcl", "")
+
+    assert "terraform_data.app" in show()

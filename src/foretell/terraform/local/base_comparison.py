@@ -98,7 +98,8 @@ class BaseComparer(Frozen):
         """Return the differences. `has_new_outputs` means that an upstream's outputs change."""
         context = self.context
         if context.current is None or context.proposed is None:
-            return BaseFindings(BaseComparison(has_stack=context.current is not None))
+            has_stack = context.current is not None or await self._was_unlisted(head_run)
+            return BaseFindings(BaseComparison(has_stack=has_stack))
 
         findings = await self._compare_states(context.current, head_run.installation.backend)
 
@@ -123,6 +124,17 @@ class BaseComparer(Frozen):
             comparison = replace(comparison, pending=pending)
         return replace(findings, comparison=comparison)
 
+    async def _was_unlisted(self, head_run: StackRun) -> bool:
+        """Return whether the base has the code of a new target whose local state is missing."""
+        revisions = self.context.revisions
+        # With a workspace or backend settings, the target is a new use of that code.
+        has_own_state = self.head.config.workspace or self.head_stack.backend_config
+        if revisions is None or has_own_state or not head_run.lacks_state_file:
+            return False
+
+        base = await self._read_base(replace(self.context.side, checkout=revisions.base))
+        return isinstance(base, _Base) and base.stack.has_code()
+
     async def _compare_states(self, base_side: Side, head_backend: StateBackend) -> BaseFindings:
         """Compare the state file, `prevent_destroy` and the backend."""
         base = await self._read_base(base_side)
@@ -144,8 +156,10 @@ class BaseComparer(Frozen):
             comparison = replace(comparison, backend=backend, is_unreadable=not backend)
             return BaseFindings(comparison, secrets)
 
-        # The state may hold sensitive outputs of an upstream that only the base still reads.
-        if _list_read_units(base.stack) - _list_read_units(self.head_stack):
+        # The state may hold sensitive outputs of an upstream that only the base still reads, or a
+        # secret that only the base writes into a generated file.
+        lost_units = _list_read_units(base.stack) - _list_read_units(self.head_stack)
+        if lost_units or _changes_secret_generators(base.stack, self.head_stack):
             _, secrets = await self._init_base(base)
             return BaseFindings(comparison, secrets)
         return BaseFindings(comparison)
@@ -306,6 +320,15 @@ def _list_read_units(stack: Stack) -> set[str]:
     dependencies = stack.unit.dependencies if stack.unit else {}
     # `outputs` is None if the stack may read all of them.
     return {directory for directory, outputs in dependencies.items() if outputs is None or outputs}
+
+
+def _changes_secret_generators(base: Stack, head: Stack) -> bool:
+    """Return whether the base has a `generate` block with a secret, which the head may lack."""
+    if not (base.unit and base.unit.secret_generators):
+        return False
+    return not head.unit or any(
+        base.files.get(path) != head.files.get(path) for path in base.unit.configs
+    )
 
 
 def _list_unguarded(base: Stack, head: Stack) -> frozenset[str]:

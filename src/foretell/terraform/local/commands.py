@@ -210,6 +210,10 @@ class PlanCommands:
         self, config: Mapping[str, Any], workspace: str | None
     ) -> StateBackend | None:
         """Return the backend, or None if `init` can't set it up. Downloads nothing."""
+        if (unit := self.directory.unit) and unit.unit.secret_generators:
+            with suppress(CommandFailed, AgentRejected):  # it's only needed for `read_secrets`
+                await unit.evaluate(self._terraform)
+
         options = "-get=false", f"-plugin-dir={self.directory.plugin_cache}"
         try:
             await self._terraform.init(self._write_backend_config(config), *options)
