@@ -7,8 +7,8 @@ checkouts would look like "No changes". So each entry, a file or a directory, ha
     trees/HASH/.COMMIT.seal    a digest of its names, kinds, sizes, link targets and content
 
 An entry that doesn't match its seal, or has none, counts as missing, and its owner makes it again.
-Reading a tool of 100 MB would slow down each plan. So a seal covers only the start of a large file,
-which is instead flushed to the disk before it's sealed.
+Reading a tool of 100 MB would slow down each plan. So a seal covers only the start of a large
+executable, which is instead flushed to the disk before it's sealed.
 
 A seal detects accidents. It doesn't stop anybody who can write to the cache.
 """
@@ -185,13 +185,19 @@ def _describe_file(path: str, *, flushes: bool) -> str:
     descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
     try:
         status = os.fstat(descriptor)
-        is_large = status.st_size > _LARGE_FILE_BYTES
-        content = os.read(descriptor, _START_BYTES if is_large else status.st_size)
-        if is_large and flushes:
-            os.fsync(descriptor)
+        is_executable = status.st_mode & stat.S_IXUSR
+        if is_executable and status.st_size > _LARGE_FILE_BYTES:
+            checksum = zlib.crc32(os.read(descriptor, _START_BYTES))
+            if flushes:
+                os.fsync(descriptor)
+        else:
+            checksum = 0
+            for offset in range(0, status.st_size, _LARGE_FILE_BYTES):
+                size = min(status.st_size - offset, _LARGE_FILE_BYTES)
+                checksum = zlib.crc32(os.read(descriptor, size), checksum)
     finally:
         os.close(descriptor)
-    return f"file {status.st_mode & stat.S_IXUSR} {status.st_size} {zlib.crc32(content)}"
+    return f"file {is_executable} {status.st_size} {checksum}"
 
 
 def _digest(lines: list[str]) -> bytes:

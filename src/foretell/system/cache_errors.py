@@ -11,7 +11,14 @@ from typing import Final
 from foretell.errors import MachineFailure
 
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT)
-_NOT_WRITABLE: Final = (errno.EROFS, errno.EACCES, errno.EPERM, errno.ENOTDIR)
+_NOT_WRITABLE: Final = (
+    errno.EROFS,
+    errno.EACCES,
+    errno.EPERM,
+    errno.ENOTDIR,
+    errno.EEXIST,
+    errno.EISDIR,
+)
 _PROBE_BYTES: Final = 1024**2
 
 

@@ -76,7 +76,14 @@ async def test_a_damaged_checkout_is_made_again(
 
 @pytest.mark.parametrize(
     "edit",
-    [{"link": Path("other")}, {"link": None}, {"empty": None}, {"extra": ""}, {"large": "x"}],
+    [
+        {"link": Path("other")},
+        {"link": None},
+        {"empty": None},
+        {"extra": ""},
+        {"large": "x"},
+        pytest.param({"large": "x" * (2**21 - 1) + "\0"}, id="same size"),
+    ],
     ids=str,
 )
 def test_a_seal_covers_links_directories_and_large_files(tmp_path: Path, edit) -> None:
