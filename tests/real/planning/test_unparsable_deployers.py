@@ -22,6 +22,8 @@ spec:
 BROKEN = {
     "ApplicationSet": APPLICATION_SET,
     "variable": APPLICATION_SET.replace("charts/shop", "'charts/{{ .name }}'"),
+    "element": APPLICATION_SET.replace("charts/shop", "'{{ .dir }}'")
+    + "  generators: [{list: {elements: [{dir: charts/shop}]}}]\n",
     "Application": f"{ARGO}kind: Application\nspec:\n"
     f"\tsource: {{repoURL: {URL}, path: charts/shop}}",
     "HelmRelease": "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nspec:\n"

@@ -13,6 +13,8 @@ _DOCUMENT_SEPARATOR = re.compile(r"(?m)^---")
 _DEPLOYER_API = re.compile(r"argoproj\.io/|fluxcd\.")
 _COMMENT = re.compile(r"(?m)(?<!\S)#.*")
 _REMOTE_CHART = re.compile(r"""\bchart"?: *+["']?[\w.-]++(?!/)""")
+_COMPUTED_PATH = re.compile(r"""\bpath"?: *+["']?(?:\./)?(?:\{\{|\$)""")
+_VALUE = re.compile(r"""[\w"]: ++["']?([\w.][\w./-]*+)(?!:)""")
 _FILE_LIST = re.compile(
     r"""
     \b(?:values?Files|components)"?:
@@ -41,6 +43,8 @@ def search_paths(text: str) -> list[str]:
             document = _REMOTE_CHART.sub("", document)
 
         directories = [location.path for location in list_template_paths(document)]
+        if _COMPUTED_PATH.search(document):  # a generator's element can supply it, under any key
+            directories += _VALUE.findall(document)
         paths += directories
         # Argo CD resolves these files from the source's directory, and Flux from the repository's.
         for file_list in _FILE_LIST.findall(document):
