@@ -9,6 +9,8 @@ DATA = """
     VERSION ship/prod.json proxy/.htpasswd .deploy.yaml src/main/resources/app.properties
     certs/trust.jks db/seed.sql test/settings.toml docs/deploy/prod.yaml .gitlab/deploy/prod.yml
     .github/prod.yaml .github/workflows/values/prod.yaml .circleci/prod.env hosts/allow.txt
+    .github/release-prod.yaml .github/actions/deploy/prod.yaml gateway/openapi-routes.json
+    ship/swagger-ui.conf ship/OWNERS.json ship/LICENSE.key ship/.s3config spec/prod.json
 """
 OTHER = """
     src/app.mjs web/site.scss deploy.sh AUTHORS docs/notes.txt api/openapi.v2.json

@@ -20,14 +20,14 @@ _PROSE_NAME = re.compile(
     r""".*\.(?: markdown | puml | mmd | excalidraw | docx? | pptx? | webp | mp4 | woff2? | ttf )
       | (?: authors | changes | changelog | contributing | contributors | copying | licen[cs]e
           | maintainers | notice | readme )(?:\.txt)?
-      | [\w.-]{0,50}(?: openapi | swagger | api-spec )[\w.-]{0,50}""",
+      | (?:v\d\.)?(?: openapi | swagger | api-spec )(?:[.-]v?\d)?\.(?:ya?ml|json)""",
     re.VERBOSE | re.IGNORECASE,
 )
 _DOCS_DIRECTORY = re.compile(r"(?:^|/)docs?/")
 _SETTINGS_FORMAT = re.compile(r"\.(?:ya?ml|json|toml|env|ini|conf|cfg|properties)\Z")
 """In a directory for documentation, only these formats aren't prose."""
 _TEST_DIRECTORY = re.compile(
-    r"^spec/|(?:^|/)(?:tests|src/test|test[_-]data|__(?:tests|snapshots|mocks)__)/"
+    r"(?:^|/)(?:tests|src/test|test[_-]data|__(?:tests|snapshots|mocks)__)/"
 )
 """Any other directory called `test` may be an environment."""
 
@@ -44,18 +44,21 @@ _BUILD_SETTINGS_NAME = re.compile(
     re.VERBOSE,
 )
 _TOOL_DOTFILE = re.compile(
-    r"""\.(?: [\w-]{0,40}(?: rc | ignore | config | keep | versions? | lint | fmt ) | git\w{1,20}
-            | mailmap | prettier | rubocop | rspec | snyk | travis | drone | woodpecker | overcommit
+    r"""\.(?: [\w-]{0,40}(?: rc | ignore | keep | versions? | lint | fmt ) | git\w{1,20}
+            | editorconfig | mailmap | prettier | rubocop | rspec | snyk | travis | drone
             | codeclimate | codecov | readthedocs | mise | renovate | release-please | justfile
-            | checkov | trivy | tfsec | flake8 | nojekyll | secrets\.baseline | DS_Store
+            | woodpecker | overcommit | checkov | trivy | tfsec | flake8 | nojekyll | DS_Store
+            | secrets\.baseline
           )(?![a-z]).*""",
     re.VERBOSE,
 )
 _TOOL_DIRECTORY_FILE = re.compile(
     r"""(?:.*/)?\.(?: github | gitea | forgejo )/
-            (?: workflows/[^/]* | (?:actions|codeql|linters|renovate|\w{1,20}_TEMPLATE)/.*
-              | (?: dependabot | renovate | label | release | stale | settings | codeql | FUNDING
-                  | actionlint | auto[_-]?(?:assign|merge) | mergify | semantic | ct\b )[^/]* )
+            (?: workflows/[^/]* | actions/.*/action\.ya?ml
+              | (?:codeql|linters|renovate|\w{1,20}_TEMPLATE)/.*
+              | (?: dependabot | renovate | label(?:er|s) | release(?:-drafter)? | stale
+                  | settings | codeql(?:-config)? | FUNDING | actionlint | mergify | semantic
+                  | auto[_-]?(?:assign|merge) )\.\w{1,5} )
       | (?:.*/)?\.(?: gitlab/(?:ci|\w{1,20}_templates)/.* | circleci/config\.yml
                     | buildkite/pipeline[^/]* | woodpecker/[^/]*
                     | (?:cargo|changeset|husky|mise|mvn|taskfiles|yarn)/.* )""",

@@ -250,6 +250,7 @@ _NO_INPUT_NAME = re.compile(
     r""".*\.(?:md|mdx|rst|adoc|png|jpe?g|gif|svg|ico|pdf|drawio|example|sample)
       | .*\.(?:md|rst)\.gotmpl
       | (?:LICENSE|NOTICE|README|CHANGELOG|CODEOWNERS|OWNERS|Dockerfile|Containerfile)(?:[._-].*)?
+        (?<!\.json)(?<!\.yaml)(?<!\.yml)(?<!\.key)
       | Makefile | Jenkinsfile | [Jj]ustfile | docker-bake\.hcl | .*\.(?:tftest|tofutest)\.hcl
       | (?:Taskfile|mkdocs|codecov|catalog-info|skaffold|openapi|swagger|pnpm-\w+|lefthook)\.ya?ml
       | (?:azure-pipelines|bitbucket-pipelines|cloudbuild|buildspec|c[rt]|lintconf)\.ya?ml
