@@ -323,6 +323,7 @@ def test_a_no_break_space_is_named_with_its_own_line(text: str, line: int) -> No
     )
 
 
-def test_a_no_break_space_in_a_value_is_not_blamed() -> None:
+@pytest.mark.parametrize("value", ["5\xa0km", '"Note:\xa0x"', "1 # note:\xa0x", "\xa0x"])
+def test_a_no_break_space_in_a_value_is_not_blamed(value: str) -> None:
     with pytest.raises(InvalidRequest, match="line 2: invalid YAML: unexpected character"):
-        load_documents("a: 5\xa0km\nb: @c\n", source="f")
+        load_documents(f"a: {value}\nb: @c\n", source="f")

@@ -17,8 +17,8 @@ from foretell.text.yaml.documents import MalformedText, ParsedDocument, ParseErr
 
 _CONFLICT_MARKER = re.compile(r"(?:<{7}|={7}|>{7})(?: |$)")
 _TAB_INDENT = re.compile(r" *\t")
-_UNICODE_SPACE = re.compile(r"(?:^ *+|: *+|^ *+- *+)([^\S \t\n]|\u200b)")
-"""Captures a space that YAML takes for text, in the indentation or after a colon or a dash."""
+_UNICODE_SPACE = re.compile(r"[ -]*+(?:[\w./-]++:)?([^\S \t\n]|\u200b)")
+"""Captures a space that YAML takes for text, in the indentation or after a key or a dash."""
 _NEEDS_QUOTES = re.compile(r": [%@`]|: [^'\"\[{#]*: ")
 """Matches lines such as `team: @ops` and `message: error: disk full`."""
 
@@ -75,7 +75,7 @@ def _explain_unicode_space(text: str, error_line: int) -> ParseError | None:
         if line.lstrip(" ")[:1] not in ("", "#")
     )
     for number, line in reversed(list(islice(with_content, 2))):
-        if match := _UNICODE_SPACE.search(line):
+        if match := _UNICODE_SPACE.match(line):
             name = unicodedata.name(match[1], "control character").lower()
             character = f"U+{ord(match[1]):04X} ({name})"
             return MalformedText(number, f"invalid YAML: replace {character} with a plain space")
