@@ -32,11 +32,14 @@ class PolicyTargets(Frozen):
 class _Candidate(NamedTuple):
     """A target, with each set of variables under which a policy can select it.
 
-    `has_all_scopes` is False if a template computes the environments of its applications.
+    Attributes:
+        cluster_scopes: Those of its applications, if it turns out to be an Argo CD hub.
+        has_all_scopes: False if a template computes the environments of its applications.
     """
 
     name: str
-    scopes: list[JsonObject]
+    own_scopes: list[JsonObject]
+    cluster_scopes: list[JsonObject]
     has_all_scopes: bool
 
 
@@ -44,7 +47,12 @@ def find_policy_targets(policy: Policy, inventory: Inventory) -> PolicyTargets:
     """Return the targets for which the policy's selector matches with at least one agent."""
     matches = make_matcher(on_missing_key=True)
     candidates = list(_list_candidates([inventory], make_matcher()))
-    names = [candidate.name for candidate in candidates if _selects(policy, candidate, matches)]
+    names = []
+    for candidate in candidates:
+        if any(matches(policy.selector, scope) for scope in candidate.own_scopes):
+            names.append(candidate.name)
+        elif _selects(policy, candidate, matches):
+            names.append(f"{candidate.name} if it deploys to the selected Argo CD clusters")
     return PolicyTargets(names, len(candidates))
 
 
@@ -108,7 +116,8 @@ def _list_checked(policies: Sequence[Policy]) -> list[Policy]:
 
 
 def _selects(policy: Policy, candidate: _Candidate, matches: SelectorMatcher) -> bool:
-    return any(matches(policy.selector, scope) for scope in candidate.scopes)
+    scopes = (*candidate.own_scopes, *candidate.cluster_scopes)
+    return any(matches(policy.selector, scope) for scope in scopes)
 
 
 def _list_candidates(
@@ -127,7 +136,8 @@ def _list_candidates(
 def _make_candidate(
     deployment: Deployment, target: Target, agents: Sequence[AgentSpec]
 ) -> _Candidate:
-    scopes: list[JsonObject] = []
+    own_scopes: list[JsonObject] = []
+    cluster_scopes: list[JsonObject] = []
     has_all_scopes = True
     for agent in agents:
         identity = TargetIdentity(
@@ -136,15 +146,15 @@ def _make_candidate(
             target.resource.to_dict(),
             AgentRef(agent.id, agent.name, agent.type),
         )
-        scopes.append(identity.to_dict())
+        own_scopes.append(identity.to_dict())
         for config in (agent.config, deployment.job_agent_config):
             for name in _list_cluster_environments(config):
                 has_all_scopes = has_all_scopes and "{{" not in name
                 environment = Environment(EnvironmentId(""), name)
-                scopes.append(identity.in_environment(environment.to_dict()).to_dict())
+                cluster_scopes.append(identity.in_environment(environment.to_dict()).to_dict())
 
     name = f"{deployment.slug} on {target.environment.name} / {target.resource.identifier}"
-    return _Candidate(name, scopes, has_all_scopes)
+    return _Candidate(name, own_scopes, cluster_scopes, has_all_scopes)
 
 
 def _list_cluster_environments(config: JsonObject) -> Iterator[str]:
