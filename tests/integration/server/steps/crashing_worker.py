@@ -8,7 +8,7 @@ import asyncio
 import os
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
 import structlog
@@ -48,14 +48,18 @@ class ReportSignal:
         return {**tasks.get_handlers(), Step.REPORT: report}
 
 
-async def run_worker(harness: EngineHarness, hook: Callable[[], None]) -> None:
-    """Run a worker until a plan is reported."""
+async def run_worker(
+    harness: EngineHarness,
+    hook: Callable[[], None],
+    until: Callable[[], Awaitable[object]] | None = None,
+) -> None:
+    """Run a worker until a plan is reported, or else until `until` returns."""
     harness.agents = FakeAgents(ScriptedAgent(Pending({"run": 1}, timedelta(0)), CHANGED))
     harness.store = FaultyStore(harness.store, hook)
     reports = ReportSignal()
     queue = Queue(PostgresQueue(harness.dsn), reports.watch(harness), OPTIONS)
     running = asyncio.create_task(queue.run())
-    await reports.all_reported.wait()
+    await (until or reports.all_reported.wait)()
     await queue.stop()
     await running
 

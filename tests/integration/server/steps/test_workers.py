@@ -191,9 +191,16 @@ async def test_a_worker_killed_at_every_point_between_two_commits_loses_nothing(
 
 
 async def finish_jobs(harness: EngineHarness) -> None:
-    """Let another worker process the remaining jobs."""
-    if await harness.query("SELECT 1 FROM pgqueuer LIMIT 1"):
-        await run_worker(replace(harness), lambda: None)
+    """Let another worker process the remaining jobs.
+
+    The report can come before a killed worker's job is stale, so it doesn't mean that all are done.
+    """
+
+    async def wait_for_empty_queue() -> None:
+        while await harness.query("SELECT 1 FROM pgqueuer LIMIT 1"):
+            await asyncio.sleep(0.02)
+
+    await run_worker(replace(harness), lambda: None, until=wait_for_empty_queue)
 
 
 async def assert_recovered(harness: EngineHarness, plan: Plan) -> None:
