@@ -11,10 +11,12 @@ DATA = """
     .github/prod.yaml .github/workflows/values/prod.yaml .circleci/prod.env hosts/allow.txt
     .github/release-prod.yaml .github/actions/deploy/prod.yaml gateway/openapi-routes.json
     ship/swagger-ui.conf ship/OWNERS.json ship/LICENSE.key ship/.s3config spec/prod.json
+    proxy/maintenance.html
 """
 OTHER = """
     src/app.mjs web/site.scss deploy.sh AUTHORS docs/notes.txt api/openapi.v2.json
     app/tests/data.json src/test/resources/app.yaml yarn.lock requirements-dev.txt tsconfig.json
+    web/templates/base.html
     pom.xml .editorconfig .eslintrc.json .gitignore .tool-versions .github/workflows/ci.yml
     .github/ISSUE_TEMPLATE/bug.yml .github/actions/build/action.yml .circleci/config.yml
 """

@@ -75,7 +75,8 @@ def is_data_path(path: str) -> bool:
     ['.github/deploy/prod.yaml']
     """
     name = posixpath.basename(path)
-    if _CODE_NAME.fullmatch(name) or _PROSE_NAME.fullmatch(name) or _TEST_DIRECTORY.search(path):
+    is_code = _CODE_NAME.fullmatch(name) or (path.endswith(".html") and "/templates/" in f"/{path}")
+    if is_code or _PROSE_NAME.fullmatch(name) or _TEST_DIRECTORY.search(path):
         return False
     if _DOCS_DIRECTORY.search(path) and not _SETTINGS_FORMAT.search(name):
         return False
