@@ -16,7 +16,7 @@ DATA = """
 OTHER = """
     src/app.mjs web/site.scss deploy.sh AUTHORS docs/notes.txt api/openapi.v2.json
     app/tests/data.json src/test/resources/app.yaml yarn.lock requirements-dev.txt tsconfig.json
-    web/templates/base.html
+    web/templates/base.html src/locales/de/rooms.json image/fix.patch
     pom.xml .editorconfig .eslintrc.json .gitignore .tool-versions .github/workflows/ci.yml
     .github/ISSUE_TEMPLATE/bug.yml .github/actions/build/action.yml .circleci/config.yml
 """

@@ -13,7 +13,7 @@ _CODE_NAME = re.compile(
               | [cm]?[jt]sx? | vue | svelte | astro | s?css | sass | less | dart | php | p[lm]
               | py[ix]? | ipynb | r | rb | rake | erb | haml | slim | exs? | erl | hs | lua | zig
               | (?:ba|z|fi)?sh | ps1 | bat | cmd | mk | just | nix | scm | proto
-              | feature | snap )""",
+              | feature | snap | patch | diff )""",
     re.VERBOSE | re.IGNORECASE,
 )
 _PROSE_NAME = re.compile(
@@ -23,11 +23,12 @@ _PROSE_NAME = re.compile(
       | (?:v\d\.)?(?: openapi | swagger | api-spec )(?:[.-]v?\d)?\.(?:ya?ml|json)""",
     re.VERBOSE | re.IGNORECASE,
 )
+_TRANSLATIONS_DIRECTORY = re.compile(r"(?:^|/)(?:locales?|i18n)/")
 _DOCS_DIRECTORY = re.compile(r"(?:^|/)docs?/")
 _SETTINGS_FORMAT = re.compile(r"\.(?:ya?ml|json|toml|env|ini|conf|cfg|properties)\Z")
 """In a directory for documentation, only these formats aren't prose."""
 _TEST_DIRECTORY = re.compile(
-    r"(?:^|/)(?:tests|src/test|test[_-]data|__(?:tests|snapshots|mocks)__)/"
+    r"(?:^|/)(?:tests|src/test|test[_-](?:data|files)|__(?:tests|snapshots|mocks)__)/"
 )
 """Any other directory called `test` may be an environment."""
 
@@ -75,8 +76,10 @@ def is_data_path(path: str) -> bool:
     ['.github/deploy/prod.yaml']
     """
     name = posixpath.basename(path)
-    is_code = _CODE_NAME.fullmatch(name) or (path.endswith(".html") and "/templates/" in f"/{path}")
-    if is_code or _PROSE_NAME.fullmatch(name) or _TEST_DIRECTORY.search(path):
+    is_view = "/templates/" in f"/{path}" and path.endswith((".html", ".xml"))
+    is_code = is_view or _CODE_NAME.fullmatch(name)
+    is_prose = _PROSE_NAME.fullmatch(name) or _TRANSLATIONS_DIRECTORY.search(path)
+    if is_code or is_prose or _TEST_DIRECTORY.search(path):
         return False
     if _DOCS_DIRECTORY.search(path) and not _SETTINGS_FORMAT.search(name):
         return False
