@@ -3,7 +3,8 @@
 # not even a C library. A Job's init container copies it to /captf/bin, and resolves the links.
 set -eu
 packages="annotated_doc annotated_types foretell msgspec pydantic pydantic_core rapidfuzz re2
-  shellingham tree_sitter tree_sitter_hcl typer typing_extensions.py typing_inspection yaml"
+  shellingham tree_sitter tree_sitter_hcl typer typing_extensions.py typing_inspection
+  webencodings yaml"
 libraries=/captf/bin/python/lib
 
 get_path() { /opt/foretell/bin/python -c "import sysconfig; print(sysconfig.get_path('$1'))"; }
