@@ -230,6 +230,7 @@ def _list_credentials(setting: _Setting) -> set[str]:
     text = _VERSION.sub("\n", _PUBLIC_ID.sub("\n", setting.value))
     tokens = set(find_tokens(text))
     text = _TEMPLATE_ACTION.sub("\n", text)  # its words are code, such as `sha256sum`
+    text = text.replace(": ", "\n")  # the line `replicas: 2` is no passphrase
     credentials = list(filterfalse(_is_prose, list_possible_credentials(text)))
     if _expects_name(setting):
         credentials = [word for word in credentials if not _is_path_of_names(word)]
