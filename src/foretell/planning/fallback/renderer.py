@@ -20,6 +20,7 @@ from foretell.discovery.fallback.standalone_sources import StandaloneSources
 from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.scan.layout import is_skipped
 from foretell.discovery.target import Tool
+from foretell.engine.coverage.file_types import InputType
 from foretell.engine.outcomes.source_notes import diagnose_sources
 from foretell.engine.planned import PlanInputs
 from foretell.frozen import replace
@@ -299,7 +300,7 @@ def _explain_unread(
     Args:
         tried: The renders of `sources`, including those that the report doesn't show.
     """
-    if not file.is_unread:
+    if not file.is_unread or file.input_type == InputType.DATA:  # no overlay has to list data
         return file
     if file.path in sources.strays:
         return ChangedFile(file.path, Coverage.NO_INPUT, note=_STRAY_NOTE)
