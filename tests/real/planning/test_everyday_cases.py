@@ -214,6 +214,7 @@ async def test_terraform_code_without_an_effect_needs_review(shop: Shop, real_to
     files = {
         "foretell.yaml": inventory,
         "network/main.tf": 'terraform {\n  backend "local" {}\n}\n',
+        "network/terraform.tfstate": '{"version": 4, "serial": 1, "lineage": "a"}',
     }
     shop.propose(files, {"network/more.tf": "locals {\n  a = 2\n}\n"})
     run = await shop.plan_on_laptop()

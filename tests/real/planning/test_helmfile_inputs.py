@@ -212,7 +212,9 @@ async def test_a_new_helmfile_may_use_the_variables_of_the_target_branch_s_patte
         policy = {"name": "any", "rules": [{"planValidationOpa": rule}]}
         return write_inventory({"*/helmfile.yaml.gotmpl": entry}, policy)
 
-    other = {"other/helmfile.yaml.gotmpl": "releases: [{name: a, chart: ../deploy/chart}]"}
+    other = {
+        "other/helmfile.yaml.gotmpl": "releases: [{name: a, namespace: b, chart: ../deploy/chart}]"
+    }
     new = write_helmfile("a", '{{ if env "ZONE" }}a: b{{ end }}')
 
     run = await shop.plan(CHART | other | list_all(stated), new | list_all({"ZONE": ""}))

@@ -126,7 +126,7 @@ LAYERS = {"environments": ["prod"], "valuesFiles": ["values-common.yaml", "value
 GUESSES: dict[str, tuple[dict[str, str], str, dict[str, Any], bool]] = {
     "no deployer": (argo() | STRAY, "scratch/db/a.yaml", {"scratch/db": ["prod"]}, True),
     "a neighbor without deployer": (
-        argo() | {"apps/db/a.yaml": RED},
+        argo() | {"apps/db/a.yaml": RED.replace("web", "db")},
         "apps/db/a.yaml",
         {"argocd": ["prod"], "apps/db": ["prod"]},
         True,

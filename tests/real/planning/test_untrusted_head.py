@@ -611,7 +611,7 @@ async def test_a_legitimate_change_passes(plan, name: str) -> None:
     report, comment = await plan(LEGITIMATE[name])
     expected = Conclusion.SUCCESS if LEGITIMATE[name].undeployed_path else Conclusion.NEUTRAL
     assert (report.choose_exit_code(), report.conclusion) == (0, expected), comment
-    assert report.needs_comment == (expected is Conclusion.NEUTRAL)
+    assert report.needs_comment
 
 
 @pytest.fixture

@@ -226,6 +226,7 @@ async def test_argo_cd_compares_with_the_merge_base(
 async def test_terraform_compares_its_inputs(database: str, tmp_path: Path, real_tool) -> None:
     files = {
         "stack/main.tf": 'module "queue" { source = "../queue" }',
+        "stack/terraform.tfstate": '{"version": 4, "serial": 1, "lineage": "a"}',
         "queue/main.tf": 'resource "terraform_data" "queue" {}',
     }
     settings = {"terraform": real_tool("tofu")}

@@ -119,10 +119,10 @@ async def plan_pull_request(head: str) -> str:
 @OPENTOFU_ONLY
 def test_the_hash_on_the_pull_request_approves_exactly_its_plan(foretell: Foretell) -> None:
     Path("foretell.yaml").write_text(INVENTORY)
-    run_shell(
-        "git init -q; git add .; git -c user.name=a -c user.email=a@example.com commit -qm infra"
-    )
+    commit = "git -c user.name=a -c user.email=a@example.com commit -qm"
+    run_shell(f"git init -q; git add foretell.yaml; {commit} inventory")
     run_shell("git update-ref refs/remotes/origin/main HEAD")
+    run_shell(f"git add .; {commit} infra")
     comment = asyncio.run(plan_pull_request(run_shell("git rev-parse HEAD").strip()))
     MODULE.write_text(MAIN.replace("small", "large"))
     refusal = foretell(f"apply infra --expect-plan {find_hash(comment)}", 1)

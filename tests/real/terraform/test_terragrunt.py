@@ -470,7 +470,7 @@ def test_a_file_that_may_set_a_variable_is_not_covered(units: Units, monkeypatch
         "README.md": "RELEASE",
         workflow: "name: Plan",
         "app.py": "",
-        "web/docs/a.json": "",
+        "web/docs/a.txt": "",
     }
     assert "Foretell: No changes\n" in plan_edits(units, unrelated)
 
