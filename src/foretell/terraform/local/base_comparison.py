@@ -47,12 +47,12 @@ from foretell.terraform.local.side import (
 )
 from foretell.terraform.missing_content import require_content
 from foretell.terraform.plan.approval import StateBackend
+from foretell.terraform.plan.pending import find_pending_changes
 from foretell.terraform.plan.stack_result import (
     BaseComparison,
     StackRun,
     destroys_objects,
     list_changed_objects,
-    list_common_changes,
 )
 from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
@@ -120,7 +120,9 @@ class BaseComparer(Frozen):
             changed = await isolation.run(list_changed_objects, base_run.document)
             comparison = replace(comparison, changed_objects=changed)
         if base_run and base_run is not head_run:
-            pending = await isolation.run(list_common_changes, base_run.document, head_run.document)
+            pending = await isolation.run(
+                find_pending_changes, base_run.document, head_run.document
+            )
             comparison = replace(comparison, pending=pending)
         return replace(findings, comparison=comparison)
 

@@ -10,6 +10,7 @@ Read a plan:
     configuration    The provisioners and providers in the plan's configuration.
     verdict          Counts the changes, and picks a category such as "destructive".
     counts           The counts in the form that the Kubernetes operator stores.
+    pending          The parts of a plan that the base's own plan has too.
 
 Mask its secrets, before it is shown or stored:
 

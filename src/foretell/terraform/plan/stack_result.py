@@ -28,6 +28,7 @@ from foretell.terraform.plan.configuration import (
 )
 from foretell.terraform.plan.labels import format_address
 from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.pending import PendingChanges
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import PlanResult
@@ -63,9 +64,8 @@ class BaseComparison(Frozen):
         is_state_edited: The state is a file in git, which differs between the revisions.
         changes_encryption: The settings of OpenTofu's state encryption differ.
         unguarded: The resource blocks that have `prevent_destroy` only in the base.
-        pending: The addresses of the changes that the base's own plan has too.
-        changed_objects: The `list_changed_objects` of the base's own plan. None if the base wasn't
-            planned for the same state.
+        pending: None if the base wasn't planned for the same state.
+        changed_objects: The `list_changed_objects` of the base's own plan, or None without one.
     """
 
     backend: StateBackend | None = None
@@ -74,7 +74,7 @@ class BaseComparison(Frozen):
     is_state_edited: bool = False
     changes_encryption: bool = False
     unguarded: frozenset[str] = frozenset()
-    pending: NoRepr[frozenset[str]] = frozenset()
+    pending: PendingChanges | None = None
     changed_objects: NoRepr[frozenset[str] | None] = None
 
 
@@ -147,9 +147,14 @@ def add_stack_facts(
     mask = Secrets(rules.names, rules.secrets | known_secrets).mask_text
     notes = [*_describe_state(plan, run), *_describe_programs(plan, run.installation)]
 
-    pending = [change.name for change in result.resources if change.name in run.base.pending]
+    pending = [
+        format_address(change)
+        for change in plan.changes
+        if run.base.pending and run.base.pending.covers(change)
+    ]
+    pending = [change.name for change in result.resources if change.name in pending]
     if pending:
-        result = _mark_pending(result, run.base.pending)
+        result = _mark_pending(result, frozenset(pending))
         addresses = join_names(pending, _MAX_NAMES)
         notes.append(f"{_PENDING_NOTE}, so not caused by this change: {addresses}")
 
@@ -236,22 +241,6 @@ def _is_always_replaced(change: Change) -> bool:
     unknown = find_scalars(get_field(change.after_unknown, "triggers_replace"))
     has_unknown_trigger = any(flag is True for _, flag in unknown)
     return change.type == "terraform_data" and change.is_replace and has_unknown_trigger
-
-
-def list_common_changes(base: bytes, head: bytes) -> frozenset[str]:
-    """Return the addresses of the objects that two plans change in the same way."""
-    old = _index_planned_effects(base)
-    new = _index_planned_effects(head)
-    return frozenset(address for address in new if old.get(address) == new[address])
-
-
-def _index_planned_effects(document: bytes) -> dict[str, object]:
-    """Map each changed address to a value that is equal if two plans do the same to it."""
-    return {
-        format_address(change): (change.actions, change.after, change.replace_paths)
-        for change in parse(document).changes
-        if not change.is_no_op
-    }
 
 
 def _describe_state(plan: ParsedPlan, run: StackRun) -> Iterator[str]:
