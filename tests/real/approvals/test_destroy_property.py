@@ -206,7 +206,7 @@ class History:
                 continue
             comment.reactions = [*comment.reactions, (person, "rocket")]
             for name in re.findall(r"terraform_data\.(r\d+) will be created", comment.body):
-                if person not in (self.get_pull(number).author, self.unapproved.get(name)):
+                if person != self.unapproved.get(name):
                     self.unapproved.pop(name, None)
 
 

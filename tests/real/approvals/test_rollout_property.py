@@ -1,0 +1,364 @@
+"""These invariants hold, whatever a team merges, cancels, reverts and fixes by hand.
+
+- No change is applied without the approvers that its stack requires, none of whom wrote it.
+- No change reaches prod after it failed in staging, without a new approval.
+- Reviewed pull requests that touch different objects need no 🚀 that their comments didn't
+  announce, unless something goes wrong.
+
+Each stack is one file with numbered resources. A pull request sets one of them to a value that
+names it, so the real states show whose change was applied.
+
+Set HISTORY_SEEDS to `FIRST:COUNT` to try other histories.
+"""
+
+import os
+import random
+import re
+import subprocess
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import pytest
+
+from tests.support.services.github.rate_limits import Limits
+from tests.support.terraform.rollout import PEOPLE, PROD, STAGING, Rollout
+from tests.support.terraform.shop import MERGE_METHODS
+from tests.support.terraform.team import Team, resource
+
+STACKS = (STAGING, PROD)
+PULLS = 4
+NAMES = tuple(f"r{index}" for index in range(PULLS + 1))
+
+
+def list_seeds(*defaults: int) -> Sequence[int]:
+    if "HISTORY_SEEDS" not in os.environ:
+        return defaults
+    first, count = map(int, os.environ["HISTORY_SEEDS"].split(":"))
+    return range(first, first + count)
+
+
+@dataclass
+class Change:
+    """What a merged pull request does to one resource of one stack.
+
+    Attributes:
+        value: None deletes the resource.
+        last_comment: The newest comment at the merge. Only later ones can show this change.
+        approvers: Who has approved it since it was last canceled. Never has its author.
+        has_failed: Whether its pull request has failed in staging, and prod has no new 🚀.
+    """
+
+    number: int
+    stack: str
+    name: str
+    value: str | None
+    last_comment: int
+    approvers: set[str]
+    is_applied: bool = False
+    has_failed: bool = False
+
+
+@dataclass
+class Oracle:
+    """Judges each job by the states, and by what people did. It reads no decision of Foretell's.
+
+    Attributes:
+        required: The number of approvers of each stack.
+        deployed: The value that each stack's resources would have without hotfixes.
+        taken_over: The pull requests whose failed staging a later one has changed.
+    """
+
+    rollout: Rollout
+    required: dict[str, int]
+    deployed: dict[tuple[str, str], str | None]
+    log: list[str]
+    changes: list[Change] = field(default_factory=list)
+    taken_over: set[int] = field(default_factory=set)
+
+    def record_merge(self, number: int, stack: str, name: str, value: str | None) -> None:
+        if stack == STAGING:
+            failed = {change.number for change in self.changes if change.has_failed}
+            self.taken_over |= failed & {change.number for change in self.list_pending(STAGING)}
+
+        reviewers = {review[0] for review in self.rollout.get_pull(number).reviews}
+        last_comment = max(self.rollout.fake.comments, default=0)
+        self.changes.append(Change(number, stack, name, value, last_comment, reviewers))
+
+    def record_rocket(self, person: str, comment_id: int, stack: str) -> None:
+        for change in self.list_pending(stack):
+            author = self.rollout.get_pull(change.number).author
+            if comment_id > change.last_comment and person != author:
+                change.approvers.add(person)
+                change.has_failed = False
+
+    def record_failure(self) -> None:
+        numbers = {change.number for change in self.list_pending(STAGING)}
+        for change in self.list_pending(PROD):
+            change.has_failed |= change.number in numbers
+
+    def record_cancellation(self, number: int) -> None:
+        for change in self.changes:
+            if change.number == number:
+                change.approvers.clear()
+
+    def list_pending(self, stack: str) -> list[Change]:
+        return [one for one in self.changes if one.stack == stack and not one.is_applied]
+
+    def check_job(self, stack: str, before: dict[str, str], code: dict[str, str]) -> None:
+        """Check each resource of a stack that a job has changed. Staging has to come first."""
+        after = self.rollout.read(stack)
+        for name in NAMES:
+            value = after.get(name)
+            pending = [change for change in self.list_pending(stack) if change.name == name]
+            origins = [change for change in pending if change.value == value]
+            if value != before.get(name):
+                assert value == code.get(name), self.explain(f"{stack} {name} isn't the branch's")
+                if value != self.deployed[stack, name]:  # otherwise, a hotfix is undone
+                    self.check_origins(origins)
+
+            if value == code.get(name):
+                self.deployed[stack, name] = value
+                for change in origins:
+                    change.is_applied = True
+
+    def check_origins(self, origins: list[Change]) -> None:
+        """Check that a pull request justifies a value. After reverts, several have set it."""
+        approved = [one for one in origins if len(one.approvers) >= self.required[one.stack]]
+        assert approved, self.explain(f"too few approvers: {origins}")
+        released = [one for one in approved if not one.has_failed or self.is_released(one)]
+        assert released, self.explain(f"failed in staging: {approved}")
+
+    def is_released(self, change: Change) -> bool:
+        """Return whether staging has recovered in a way that needs no 🚀 for prod."""
+        if any(other.number == change.number for other in self.list_pending(STAGING)):
+            return False
+        has_new_review = any(
+            other.stack == PROD and other.number != change.number and other.approvers
+            for other in self.changes[self.changes.index(change) :]
+        )
+        return change.number not in self.taken_over or has_new_review
+
+    def explain(self, problem: str) -> str:
+        return "\n".join([problem, *self.log])
+
+
+class History:
+    """Random pull requests. Half of the resources exist at the start."""
+
+    def __init__(self, team: Team, seed: int) -> None:
+        self.rollout = rollout = Rollout(team)
+        self.random = random.Random(seed)
+        self.open_pulls: list[int] = []
+        rollout.fake.rate_limits.limits = Limits(writes_per_minute=10_000)
+
+        self.required = {STAGING: 1, PROD: 1 + seed % 2}
+        self.log = [f"prod needs {self.required[PROD]}"]
+        values = dict.fromkeys(NAMES[::2], "initial")
+        rollout.start("", *STACKS, approvers=self.required[PROD])
+        for stack in STACKS:
+            self.write_code(stack, values)
+            rollout.apply_by_hand(stack)
+        team.github.push()
+        deployed = {(stack, name): values.get(name) for stack in STACKS for name in NAMES}
+        self.oracle = Oracle(rollout, self.required, deployed, self.log)
+
+    def read_code(self, stack: str) -> dict[str, str]:
+        text = (self.rollout.root / "live" / stack / "main.tf").read_text()
+        return dict(re.findall(r'"(r\d+)" {\ninput = "(\w+)"', text))
+
+    def write_code(self, stack: str, values: dict[str, str]) -> None:
+        """Write the resources so far apart that edits of different ones don't conflict."""
+        fragile = self.rollout.make_fragile(stack)
+        text = ""
+        for name in NAMES:
+            text += f"# Start of {name}\n#\n"
+            if name in values:
+                text += resource(name, f'input = "{values[name]}"\n{fragile}')
+            text += f"#\n# End of {name}\n"
+        self.rollout.write(stack, "main.tf", text)
+
+    def edit(self, stacks: Sequence[str], name: str, value: str | None) -> None:
+        for stack in stacks:
+            values = self.read_code(stack)
+            values.pop(name, None)
+            self.write_code(stack, values | {name: value} if value else values)
+        self.log.append(f"{' and '.join(stacks)}: {name} = {value}")
+
+    def propose(self, reviews: int) -> int:
+        author, *others = self.random.sample(PEOPLE, len(PEOPLE))
+        number = self.rollout.propose(author, others[:reviews])
+        self.log.append(f"  is {number}, by {author}, reviewed by {others[:reviews]}")
+        self.open_pulls.append(number)
+        return number
+
+    def merge_any(self) -> None:
+        """Merge one of the open pull requests, or close it if it has a conflict."""
+        number = self.open_pulls.pop(self.random.randrange(len(self.open_pulls)))
+        command = ["git", "merge-tree", "--write-tree", "main", f"pull-{number}"]
+        if subprocess.run(command, cwd=self.rollout.root, capture_output=True).returncode:
+            return
+
+        old = {stack: self.read_code(stack) for stack in STACKS}
+        method = self.random.choice(MERGE_METHODS)
+        self.rollout.merge(number, method)
+        self.log.append(f"merge {number} {method}")
+        for stack in STACKS:
+            new = self.read_code(stack)
+            for name in NAMES:
+                if new.get(name) != old[stack].get(name):
+                    self.oracle.record_merge(number, stack, name, new.get(name))
+
+    def run_job(self, number: int | None = None) -> None:
+        before = {stack: self.rollout.read(stack) for stack in STACKS}
+        output = self.rollout.run_job(None, number)
+        self.log.append(f"job of {number or self.rollout.merged[-1]}")
+        self.log += re.findall(
+            r"^db / \w+: (?!Running|Plan |Applying)[A-Z].*", output, re.MULTILINE
+        )
+
+        for stack in STACKS:
+            self.oracle.check_job(stack, before[stack], self.read_code(stack))
+        if "db / staging: Failed:" in output:
+            self.oracle.record_failure()
+
+    def approve(self, *people: str) -> None:
+        """React with 🚀 to the requests that these people haven't reacted to."""
+        self.log.append(f"🚀 by {people}")
+        for comment in self.rollout.list_requests():
+            shown = [one for one in STACKS if f"**db / {one.partition('/')[0]}**" in comment.body]
+            for person in people:
+                if (person, "rocket") not in comment.reactions:
+                    comment.reactions.append((person, "rocket"))
+                    for stack in shown:
+                        self.oracle.record_rocket(person, comment.id, stack)
+
+    def is_deployed(self) -> bool:
+        return all(self.rollout.read(stack) == self.read_code(stack) for stack in STACKS)
+
+
+class CalmHistory(History):
+    """Each pull request has enough reviews and its own resource, and nothing goes wrong."""
+
+    def play(self) -> None:
+        for name in self.random.sample(NAMES, len(NAMES)):
+            stacks = self.random.choice([STACKS, STACKS, [STAGING], [PROD]])
+            if self.random.random() < 0.15:
+                self.rollout.write(stacks[-1], f"{name}.md", "Notes.\n")
+                self.log.append(f"{stacks[-1]}: notes")
+            else:
+                self.edit(stacks, name, f"pull{self.rollout.team.number + 1}")
+            self.propose(self.required[PROD])
+
+            # A job can be skipped, or run only after the next pull request is planned.
+            if self.rollout.merged and self.random.random() < 0.3:
+                self.run_job()
+            while self.open_pulls and self.random.random() < 0.5:
+                self.merge_and_maybe_run()
+
+        while self.open_pulls:
+            self.merge_and_maybe_run()
+        self.run_job()
+        assert self.is_deployed(), self.oracle.explain("not all changes are applied")
+
+    def merge_and_maybe_run(self) -> None:
+        self.merge_any()
+        if self.random.random() < 0.4:
+            self.run_job()
+
+    def run_job(self, number: int | None = None) -> None:
+        super().run_job(number)
+        asked = {
+            comment.number for comment in self.rollout.list_requests() if not comment.reactions
+        }
+        surprised = [number for number in asked if not self.rollout.announces_hold(number)]
+        assert not surprised, self.oracle.explain(f"unannounced 🚀 for {surprised}")
+        if asked:
+            self.approve(*PEOPLE)
+            self.run_job()
+
+
+class RoughHistory(History):
+    """Reviews are missing, staging fails, and people cancel, revert and fix things by hand."""
+
+    def play(self) -> None:
+        for _ in range(PULLS):
+            self.open()
+            while self.open_pulls and self.random.random() < 0.85:
+                self.merge_any()
+                if self.random.random() < 0.85:
+                    self.run_job_and_react()
+            if self.random.random() < 0.2:
+                self.hotfix()
+
+        while self.open_pulls:
+            self.merge_any()
+        self.recover()
+
+    def open(self) -> None:
+        """Propose a new value, or a revert, which is more likely while staging lags behind."""
+        pending = self.oracle.list_pending(STAGING)
+        candidates = pending or self.oracle.changes
+        if candidates and self.random.random() < (0.5 if pending else 0.2):
+            self.revert(self.random.choice(candidates))
+        else:
+            stacks = self.random.choice([STACKS, STACKS, STACKS, [STAGING], [PROD]])
+            self.edit(stacks, self.random.choice(NAMES[1:]), f"pull{self.rollout.team.number + 1}")
+        self.propose(self.random.choice([0, 1, 2, 2, 2, 2]))
+
+    def revert(self, change: Change) -> None:
+        """Restore a resource's value from before a change, in its stack or in both."""
+        values = ["initial" if change.name in NAMES[::2] else None]
+        for other in self.oracle.changes[: self.oracle.changes.index(change)]:
+            if (other.stack, other.name) == (change.stack, change.name):
+                values.append(other.value)
+        stacks = self.random.choice([[change.stack], [change.stack], STACKS])
+        self.edit(stacks, change.name, values[-1])
+
+    def hotfix(self) -> None:
+        stack = self.random.choice(STACKS)
+        name = self.random.choice(sorted(self.rollout.read(stack)))
+        self.rollout.hotfix(stack, name, '"hotfix"')
+        self.log.append(f"hotfix of {stack} {name}")
+
+    def run_job_and_react(self) -> None:
+        """Run a job, perhaps during an outage. Then cancel, resume, approve, or do nothing."""
+        has_failed = any(change.has_failed for change in self.oracle.changes)
+        if self.random.random() < (0.2 if has_failed else 0.7):
+            self.rollout.start_outage(STAGING)
+        self.run_job()
+        self.rollout.end_outage(STAGING)
+
+        failed = self.rollout.list_comments("❌ Failed")
+        choice = self.random.random()
+        if failed and choice < 0.4:
+            self.log.append(f"👎 on {failed[0].number}")
+            self.rollout.cancel(failed[0].number, self.random.choice(PEOPLE))
+            self.oracle.record_cancellation(failed[0].number)
+            self.run_job()
+        elif failed and choice < 0.55:
+            self.run_job(failed[0].number)
+        elif not failed and self.rollout.list_comments("✋") and choice < 0.7:
+            self.approve(*self.random.sample(PEOPLE, self.random.choice([1, 2])))
+            self.run_job()
+
+    def recover(self) -> None:
+        """Check that the team has a way forward: a reviewed pull request, and everybody's 🚀."""
+        self.edit(STACKS, NAMES[0], "last")
+        self.propose(reviews=2)
+        self.merge_any()
+        self.run_job()
+        for _ in STACKS:
+            if not self.is_deployed():
+                self.approve(*PEOPLE)
+                self.run_job()
+        assert self.is_deployed(), self.oracle.explain("the team is stuck")
+
+
+@pytest.mark.parametrize("seed", list_seeds(160, 255))
+def test_no_change_is_applied_without_its_approvals(team: Team, seed: int) -> None:
+    RoughHistory(team, seed).play()
+
+
+@pytest.mark.parametrize("seed", list_seeds(0))
+def test_ordinary_work_needs_no_unannounced_reaction(team: Team, seed: int) -> None:
+    CalmHistory(team, seed).play()
