@@ -107,6 +107,8 @@ runs:
         history=--unshallow
         # This is enough to recognize a revert. Gitea has no merge commit.
         if [[ $HAS_NEW_MERGE = true && $head = "$GITHUB_SHA" && -z ${GITEA_ACTIONS:-} ]]; then history=--depth=22; fi
+        # A plan of Terraform stacks reads the earlier merges, as their apply does.
+        if [[ -n ${FORETELL_PLAN_KEY:-} && -n $(git ls-files '*.tf' '*.tf.json' '*.tofu' '*terragrunt.hcl') ]]; then history=--unshallow; fi
         if [[ $COMMAND =~ drift|none || $(git rev-parse --is-shallow-repository) = false ]]; then history=; fi
         git fetch --quiet --no-tags $history origin "$head" "+refs/heads/$branch:refs/remotes/origin/$branch" ||
           fail "Cannot fetch the branch $branch. The job must run on a branch or a pull request, with the permission contents: read"

@@ -1,6 +1,6 @@
 """Run Terraform for one stack of a merged pull request, and describe the outcome.
 
-`StackApplier` passes the stack and its `ApplyPermit`, which lists the approved plans, to
+`StackApplier` passes the stack and its `ApplyPermit`, which recognizes an approved plan, to
 `apply_approved`. That plans the stack, and applies the plan only if the permit covers it and no
 policy denies it. Nothing here adds to a permit.
 
@@ -173,7 +173,7 @@ def _show_plan(unapproved: UnapprovedPlan, rules: MaskingRules, apply_command: s
     shown = add_stack_facts(make_plan_result(plan, rules=rules), plan, run, rules)
     findings = (str(finding.text) for finding in shown.result.findings)
     return ShownPlan(
-        unapproved.digests,
+        unapproved.current,
         shown.result.diff or "",
         (*findings, *shown.notes),
         changes_outputs=not all(output.is_no_op for output in plan.outputs),

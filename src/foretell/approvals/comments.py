@@ -8,6 +8,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from msgspec import structs
+
 from foretell.approvals.records import (
     ApplyRecord,
     Approval,
@@ -49,14 +51,13 @@ class WaitingPlan(Frozen):
     """A stack's plan that needs an approval.
 
     Attributes:
-        receipts: How often the stack's approvals have been used up so far (see `records`).
+        request: What a reaction to its comment approves.
         reason: Why no existing approval covers the plan.
         is_removed: Whether the plan destroys a stack that the pull request removed.
         repository: Such as `acme/shop`. Only used to shorten the stack's name.
     """
 
-    name: str
-    receipts: int
+    request: Approval
     reason: str
     plan: ShownPlan
     is_removed: bool = False
@@ -65,20 +66,23 @@ class WaitingPlan(Frozen):
     @property
     def label(self) -> str:
         """The stack's name for people."""
-        return format_stack_name(self.name, self.repository)
+        return format_stack_name(self.request.stack, self.repository)
 
     @property
     def code(self) -> str:
         """The short code with which comments refer to the plan."""
-        return make_code(self.name, self.plan.digests)
+        return make_code(self.request.stack, self.request.plan)
 
     @property
     def approval(self) -> Approval:
-        """What a reaction to its comment approves."""
-        digests = self.plan.digests
-        if len(digests.changes) > _MAX_RECORDED_CHANGES:
-            digests = PlanDigests(digests.approval, digests.scope)
-        return Approval(self.name, digests, self.receipts)
+        """The `request`, without those details that would take too much room in its comment."""
+        request = self.request
+        if len(request.parts) > _MAX_RECORDED_CHANGES:
+            request = structs.replace(request, parts=())
+        if len(request.plan.changes) > _MAX_RECORDED_CHANGES:
+            plan = PlanDigests(request.plan.approval, request.plan.scope)
+            request = structs.replace(request, plan=plan)
+        return request
 
 
 def make_code(name: str, plan: PlanDigests) -> str:
@@ -190,7 +194,7 @@ def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str
             "that list."
         )
     if states == {StackState.HELD}:
-        steps.append("If these stacks wait for the apply of another pull request, finish it first.")
+        steps.append("Finish the stacks that the table names first.")
     return [*steps, f"To continue, {_describe_rerun(job_url)}"]
 
 
@@ -254,9 +258,9 @@ def _list_approval_steps(plans: Sequence[WaitingPlan], job_url: str) -> list[str
     them = "all these plans" if len(plans) > 1 else "this plan"
     stacks = "the stacks as they are" if len(plans) > 1 else "the stack as it is"
     steps = [
-        "Somebody with write access, who didn't open this pull request or commit to it, reacts to "
-        f"this comment with {Vote.APPROVE} to apply {them}, or with {Vote.SKIP} to leave "
-        f"{stacks}. After that, {_describe_rerun(job_url)}"
+        f"Somebody with write access reacts to this comment with {Vote.APPROVE} to apply {them}, "
+        f"or with {Vote.SKIP} to leave {stacks}. Nobody counts for a pull request that they opened "
+        f"or committed to. After that, {_describe_rerun(job_url)}"
     ]
     if not plans[0].is_removed:  # the branch no longer has the files of a removed stack
         manual = format_manual_apply([waiting.plan.apply_command for waiting in plans])

@@ -1,24 +1,21 @@
-"""Decide who has approved which plans of a merged pull request. Start at `read_approvals`.
+"""Decide which reviews and reactions of a merged pull request count. Start at `read_approvals`.
 
 Only reviews and reactions approve, because people with write access can edit the comments of
 others. Each is tied to a signed comment that nobody has edited (see `discussion`):
 
-    review   Approves the plans in the plan job's comment, if it was submitted while they were
-             shown, the check passed, and no writer still requests changes. It never approves
-             an *unreviewable* plan, such as one that destroys a removed stack.
-    🚀       Approves the plans in the comment that it's on, which was posted after the merge.
+    review   Is for the plans in the plan job's comment, if it was submitted while they were
+             shown, the check passed, and no writer still requests changes.
+    🚀       Is for the plans in the comment that it's on, which was posted after the merge.
 
 Both expire. Who can do what:
 
-                                      approve   skip a plan (👎)   cancel the apply (👎)
-    bots, people who can't write      no        no                 no
-    the author                        no        no                 yes
-    writers with commits in it        no        yes                yes
-    writers barred from the stack     no        yes                yes
-    other writers                     yes       yes                yes
+                                      review   🚀    skip a plan (👎)   cancel the apply (👎)
+    bots, people who can't write      no       no    no                 no
+    the author                        no       yes   no                 yes
+    writers with commits in it        no       yes   yes                yes
+    other writers                     yes      yes   yes                yes
 
-One approval is enough, unless the inventory's `approvers` require more. Reviews and reactions for
-the same plan then add up. `permits` checks later whether an approval is still unused.
+`standing` decides for which changes they count, and whether they're enough.
 """
 
 import re
@@ -30,7 +27,7 @@ from msgspec import field, structs
 
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.records import Approval, PlanRecord
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.model.inputs.approvers import ApproverRule, TeamMembers
 from foretell.model.pull_request_history import (
     CommentReaction,
@@ -39,8 +36,6 @@ from foretell.model.pull_request_history import (
     ReviewState,
     Vote,
 )
-from foretell.terraform.plan.fingerprint import PlanDigests
-from foretell.text.wording import join_names
 
 _BOT: Final = re.compile(r"\[bot\]$|^(?:project|group)_\d++_bot|^service_account_")
 """Matches the names that GitHub gives to Apps, and GitLab to access tokens and service accounts."""
@@ -66,187 +61,98 @@ class Votes(Frozen):
 
 
 class Requirements(Frozen):
-    """The approver rules of each stack, all of which must be met, and the teams that they name."""
+    """The approver rules of a stack, and the teams that they name."""
 
-    rules: Mapping[str, Collection[ApproverRule]]
+    rules: Collection[ApproverRule] = ()
     teams: TeamMembers = field(default_factory=TeamMembers)
 
-    def list_shortfalls(self, name: str, people: Collection[str]) -> list[str]:
-        """Return an explanation for each rule of a stack that these people don't satisfy."""
-        rules = sorted(self.rules.get(name, ()))
-        shortfalls = [rule.explain_shortfall(people, self.teams) for rule in rules]
+    def are_met(self, people: Collection[str]) -> bool:
+        """Return whether these people satisfy all rules. Without any, one person is enough."""
+        return bool(people) and not self.list_shortfalls(people)
+
+    def list_shortfalls(self, people: Collection[str]) -> list[str]:
+        """Return an explanation for each rule that these people don't satisfy."""
+        shortfalls = [rule.explain_shortfall(people, self.teams) for rule in sorted(self.rules)]
         return [shortfall for shortfall in shortfalls if shortfall]
 
-
-class UnapprovedChanges(Frozen):
-    """The changes of other pull requests that a stack's plan would also apply (see `unapproved`).
-
-    Attributes:
-        pulls: Their numbers. If there are any, a review isn't enough.
-        barred: The authors of those changes that nobody else has reviewed or approved.
-        may_take_over: One of them has added the stack, or may have given it another state.
-    """
-
-    pulls: tuple[int, ...] = ()
-    barred: frozenset[str] = frozenset()
-    may_take_over: bool = False
-
-
-class Restriction(Frozen):
-    """Why a review isn't enough for a stack's plan, and whose 🚀 doesn't count for it either."""
-
-    reason: str
-    barred: Collection[str] = ()
+    def with_one_approver(self) -> "Requirements":
+        """Return the rules with the same people, of whom one is enough."""
+        return replace(self, rules={replace(rule, count=1) for rule in self.rules})
 
 
 class Approvals(Frozen):
-    """The valid decisions of people about the stacks of a pull request.
+    """The valid decisions of people about a pull request.
 
     Attributes:
         authors: The people who have opened it, or have commits in it.
-        is_reviewed: Whether a review counts. If there was no plan, whether somebody else has
-            approved its last commit.
-        objection: Why no review counts, or "" if one does.
-        reviewers: The people whose reviews count.
-        reviewed: The plans that the `reviewers` have approved, by stack.
-        unreviewable: The stacks for which a review isn't enough.
-        reaction_votes: The approvals that were given with 🚀.
+        reviewers: The people whose reviews count. If it had no plan, those of its last commit.
+        objection: Why no review counts for a plan, or "" if one does.
+        reaction_votes: The approvals that were given with 🚀, even by its `authors`.
         pending: The plans of each comment that can still get approvals.
         skipped: By stack, who chose not to apply it.
         canceled_by: Who chose not to apply any of the remaining stacks.
         overridden: The digests of each stack's overridden denials, unless they have expired.
-        requirements: The inventory's approver rules. Without any, one approval is enough.
     """
 
     authors: frozenset[str]
-    is_reviewed: bool
-    objection: str
     reviewers: Collection[str]
-    reviewed: Mapping[str, PlanDigests]
-    unreviewable: Mapping[str, Restriction]
+    objection: str
     reaction_votes: Sequence[PlanVote]
     pending: Sequence[Sequence[Approval]]
     skipped: Mapping[str, str]
     canceled_by: str | None
     overridden: Mapping[str, Sequence[str]]
-    requirements: Requirements
-
-    @property
-    def approved_by_reaction(self) -> list[Approval]:
-        """The plans that at least one reaction approves."""
-        return [vote.approval for vote in self.reaction_votes]
-
-    def select(self, name: str) -> list[Approval]:
-        """Return the plans of a stack that enough people have approved, whether used or not."""
-        votes = self._list_votes(name)
-        plans = dict.fromkeys(vote.approval for vote in votes)
-        return [plan for plan in plans if not self.list_shortfalls(plan)]
-
-    def list_shortfalls(self, plan: Approval) -> list[str]:
-        """Return an explanation for each approver rule that a plan doesn't meet yet."""
-        people = self.list_people(plan)
-        return self.requirements.list_shortfalls(plan.stack, people)
-
-    def list_people(self, plan: Approval) -> set[str]:
-        """Return the people who have approved exactly this plan."""
-        votes = self._list_votes(plan.stack)
-        return {vote.person for vote in votes if vote.approval.key == plan.key}
-
-    def _list_votes(self, name: str) -> list[PlanVote]:
-        """Return the votes for all plans of a stack, the oldest plan first."""
-        votes = []
-        if name in self.reviewed:
-            # A review counts only until the first receipt, which marks the approvals as used.
-            reviewed = Approval(name, self.reviewed[name], receipts=0)
-            votes += [PlanVote(reviewed, person) for person in self.reviewers]
-        votes += [vote for vote in self.reaction_votes if vote.approval.stack == name]
-        return votes
 
     def is_pending(self, plans: Iterable[Approval]) -> bool:
         """Return whether one comment already asks to approve exactly these plans."""
         keys = {plan.key for plan in plans}
         return any(keys == {plan.key for plan in posted} for posted in self.pending)
 
-    def differs_only_in_files(self, name: str, plan: PlanDigests) -> bool:
-        """Return whether a plan has the reviewed changes, backend, providers and modules."""
-        reviewed = self.reviewed.get(name)
-        return bool(reviewed and reviewed.content and reviewed.content == plan.content)
-
-    def explain_refusal(self, needed: Approval) -> str:
-        """Return why a plan that isn't among the approved ones needs an approval."""
-        votes = self._list_votes(needed.stack)
-        approvals = [vote.approval for vote in votes]
-        if unused := [approval for approval in approvals if approval.receipts == needed.receipts]:
-            return _describe_difference(unused[-1].plan, needed.plan)
-        if approvals:
-            return "an earlier run has used its approval"
-        if needed.stack in self.unreviewable:
-            return self.unreviewable[needed.stack].reason
-        return self.objection or "the pull request didn't show its whole plan"
+    def find_rejecter(self, name: str) -> str | None:
+        """Return who has chosen not to apply a stack."""
+        return self.canceled_by or self.skipped.get(name)
 
 
 def read_approvals(
-    discussion: Discussion,
-    votes: Votes,
-    requirements: Requirements,
-    *,
-    contributors: Collection[str],
-    cutoff: datetime,
-    unreviewable: Mapping[str, Restriction],
+    discussion: Discussion, votes: Votes, *, contributors: Collection[str], cutoff: datetime
 ) -> Approvals:
     """Return the decisions that count.
 
     Args:
         contributors: The people with commits in the pull request.
         cutoff: An approval or an override from before this time has expired.
-        unreviewable: The stacks for which a review isn't enough.
     """
     may_skip = set(votes.writers) - {discussion.pull.author}
-    may_approve = may_skip.difference(contributors)
+    may_review = may_skip.difference(contributors)
 
     writer_reviews = [review for review in votes.reviews if review.author in votes.writers]
-    by_review = _evaluate_reviews(discussion, writer_reviews, may_approve, cutoff)
+    by_review = _evaluate_reviews(discussion, writer_reviews, may_review, cutoff)
     by_reaction = _evaluate_reactions(
-        discussion, votes.reactions, may_approve=may_approve, may_skip=may_skip, cutoff=cutoff
+        discussion, votes.reactions, may_approve=votes.writers, may_skip=may_skip, cutoff=cutoff
     )
 
     record = discussion.head_record
-    reviewed = {}
-    if record and by_review.reviewers:
-        reviewed = {
-            name: plan for name, plan in record.stacks.items() if plan and name not in unreviewable
-        }
-
     overridden: Mapping[str, Sequence[str]] = {}
     if record and record.overridden_at and record.overridden_at >= cutoff:
         overridden = record.overridden
 
-    def is_barred(vote: PlanVote) -> bool:
-        restriction = unreviewable.get(vote.approval.stack)
-        return restriction is not None and vote.person in restriction.barred
-
     return Approvals(
         authors=frozenset({discussion.pull.author, *contributors}),
-        is_reviewed=by_review.is_reviewed,
-        objection=by_review.objection,
         reviewers=by_review.reviewers,
-        reviewed=reviewed,
-        unreviewable=unreviewable,
-        reaction_votes=[vote for vote in by_reaction.votes if not is_barred(vote)],
+        objection=by_review.objection,
+        reaction_votes=by_reaction.votes,
         pending=by_reaction.pending,
         skipped=by_reaction.skipped,
         canceled_by=_find_canceler(discussion, votes),
         overridden=overridden,
-        requirements=requirements,
     )
 
 
 class _ReviewResult(Frozen):
-    """Has either the `reviewers` whose reviews count, or the reason why none does."""
+    """`Approvals` describes the fields."""
 
     reviewers: list[str] = field(default_factory=list)
     objection: str = ""
-    is_reviewed: bool = False
 
 
 def _evaluate_reviews(
@@ -264,8 +170,8 @@ def _evaluate_reviews(
     record = discussion.head_record
     if record is None:
         return _ReviewResult(
+            [review.author for review in approving if review.commit == discussion.pull.head],
             objection="the pull request has no signed and unedited plan of its last commit",
-            is_reviewed=any(review.commit == discussion.pull.head for review in approving),
         )
     if not record.passed:
         return _ReviewResult(objection="the check of the pull request failed")
@@ -290,7 +196,7 @@ def _evaluate_reviews(
             reviewers.append(review.author)
     if not reviewers:
         return _ReviewResult(objection=objection)
-    return _ReviewResult(reviewers, is_reviewed=True)
+    return _ReviewResult(reviewers)
 
 
 class _ReactionResult(Frozen):
@@ -384,12 +290,3 @@ def explain_void_review(
     if review.submitted_at < cutoff:
         return "the approval of the pull request has expired"
     return None
-
-
-def _describe_difference(approved: PlanDigests, current: PlanDigests) -> str:
-    message = "its plan differs from the approved one"
-    if addresses := approved.list_differing_addresses(current):
-        return f"{message} in {join_names(addresses)}"
-    if approved.changes == current.changes:
-        return f"{message} only in its files, variables, state, providers or modules"
-    return message

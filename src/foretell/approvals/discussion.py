@@ -14,6 +14,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from foretell.approvals.records import (
+    NO_CHANGES,
     ApplyRecord,
     Approval,
     FailedApply,
@@ -137,6 +138,38 @@ class Discussion(Frozen):
         outcome = self.progress.finished.get(name) if self.progress else None
         return outcome is not None and outcome.state is not StackState.SKIPPED
 
+    def has_carried_out(self, name: str) -> bool:
+        """Return whether it has applied a plan of the stack, which therefore was approved."""
+        outcome = self.progress.finished.get(name) if self.progress else None
+        return outcome is not None and outcome.state is StackState.APPLIED
+
+    @property
+    def failures(self) -> dict[str, bool]:
+        """The `ApplyRecord.failures`, with the applies that were cut off."""
+        if self.progress is None:
+            return {}
+        started = (*self.progress.failed_applies, *self.progress.open_applies)
+        return {**self.progress.failures, **dict.fromkeys(started, True)}
+
+    def has_other_plan(self, name: str) -> bool:
+        """Return whether the first attempt to apply a stack lacked the reviewed changes."""
+        record = self.head_record
+        reviewed = record.stacks.get(name) if record else None
+        return any(
+            plan.stack == name and plan.receipts == 0 and not plan.has_reviewed_changes
+            for plans in self.posted_plans.values()
+            for plan in plans
+            if reviewed is None or plan.plan.approval != reviewed.approval
+        )
+
+    def has_empty_plan(self, name: str) -> bool:
+        """Return whether its change of a stack had an empty plan, and no run has found another."""
+        record = self.head_record
+        if record is None or record.stacks.get(name) != NO_CHANGES:
+            return False
+        posted = (plan for plans in self.posted_plans.values() for plan in plans)
+        return all(one.plan.approval == NO_CHANGES.approval for one in posted if one.stack == name)
+
 
 def select_unfinished(discussions: Sequence[Discussion]) -> list[Discussion]:
     """Return the pull requests that may have stacks left. In both lists, the newest comes first.
@@ -154,20 +187,3 @@ def select_unfinished(discussions: Sequence[Discussion]) -> list[Discussion]:
         if not discussion.is_complete
         if discussion.has_records or position <= min(newest_report, oldest_record)
     ]
-
-
-def find_overtakers(discussion: Discussion, discussions: Sequence[Discussion]) -> dict[str, int]:
-    """Return by stack the last earlier pull request that was applied after this one's plan.
-
-    This only explains why a plan has changed since its review. `discussions` are newest first.
-    """
-    if not discussion.plan_comments:
-        return {}
-
-    planned_at = max(plan.comment.created_at for plan in discussion.plan_comments)
-    merged_earlier = discussions[discussions.index(discussion) + 1 :]
-    overtakers: dict[str, int] = {}
-    for other in reversed(merged_earlier):
-        if other.progress and any(comment.created_at >= planned_at for comment in other.comments):
-            overtakers |= dict.fromkeys(other.progress.finished, other.pull.number)
-    return overtakers

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from foretell.approvals.applier import StackApplier
-from foretell.approvals.finder import Merge, MergeFinder
+from foretell.approvals.finder import Merge, MergeFinder, PendingMerges
 from foretell.approvals.records import RecordSigner
 from foretell.approvals.resume import identify_job
 from foretell.approvals.run import ApplyRun
@@ -16,7 +16,6 @@ from foretell.approvals.schedule import StackProgress, choose_apply_exit_code
 from foretell.approvals.stacks import MergedRepository
 from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import InvalidRequest
-from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger, RepositoryClient, retry_request
 from foretell.forges.registry import open_repository
 from foretell.frozen import Frozen, replace
@@ -26,13 +25,6 @@ from foretell.system.settings import Settings, make_agent_settings
 from foretell.terraform.execution.operations import RunControl
 from foretell.terraform.local.settings import TerraformSettings
 from foretell.terraform.local.side import read_repository_key
-
-
-class PendingMerges(Frozen):
-    """The unfinished pull requests, newest first, and the branch whose tip is applied."""
-
-    tip: BranchTip
-    merges: Sequence[Merge]
 
 
 class AppliedMerges(Frozen):
@@ -96,7 +88,7 @@ class ApplyPipeline(Frozen):
             log=self.log,
             deployment=deployment,
         )
-        return PendingMerges(tip, await finder.find())
+        return await finder.find()
 
     async def apply(
         self,
@@ -109,7 +101,7 @@ class ApplyPipeline(Frozen):
         """Apply the approved stacks, under the policies at the branch's tip."""
         applier = StackApplier(
             self.repository,
-            await self.repository.read_policies(pending.tip.commit),
+            await self.repository.read_policies(pending.window.tip.commit),
             control,
             lock_timeout=lock_timeout,
             allows_provisioners=allows_provisioners,
@@ -122,7 +114,7 @@ class ApplyPipeline(Frozen):
 
         run = ApplyRun(
             self.client,
-            pending.merges,
+            pending,
             apply_stack=applier.apply,
             log=self.log,
             stopping=control.stopping,

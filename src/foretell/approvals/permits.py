@@ -1,12 +1,12 @@
 """Apply one stack only with a plan that people have approved, and use each approval at most once.
 
-An `ApplyPermit` lists a stack's approved plans. `apply_stack` plans the stack again, and applies
-that plan only if the permit covers it.
+An `ApplyPermit` recognizes a stack's approved plans. `apply_stack` plans the stack again, and
+applies that plan only if the permit covers it.
 
 A *receipt* on the merge commit uses up all of a stack's current approvals (see `records`). So this
 order matters:
 
-1. `permit` selects the approvals that were given at the stack's current number of receipts.
+1. `judge` counts only the approvals that were given at the stack's current number of receipts.
 2. `_announce` adds the next receipt. If the forge fails here, nothing is applied.
 3. `_announce` reports the apply as *open*. If the job is killed, the next run finds that entry, and
    requires a new approval, because resources may exist that aren't in the state.
@@ -16,10 +16,11 @@ The only exception is the uncompleted rest of a failed apply, if a person reques
 `resume`).
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from secrets import token_hex
+from typing import Final
 
 from foretell.approvals.comments import make_code, shorten_error
 from foretell.approvals.finder import Merge
@@ -28,17 +29,23 @@ from foretell.approvals.reporter import ApplyReporter
 from foretell.approvals.resume import ApplyJob
 from foretell.approvals.schedule import ShownPlan, StackProgress, StackState
 from foretell.approvals.stacks import MergedTarget
+from foretell.approvals.standing import Objections, Standing
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import retry_request
 from foretell.frozen import replace
 from foretell.terraform.execution.apply_inputs import ApplyPermit
 from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.terraform.plan.parts import CurrentPlan
 
 ApplyStack = Callable[[MergedTarget, ApplyPermit], Awaitable[StackProgress | ShownPlan]]
 """Plans a stack, and applies it if the permit covers that. Doesn't raise.
 
 Returns a `ShownPlan` if the plan needs an approval.
 """
+_CUT_OFF: Final = (
+    "an earlier apply was cut off. If it created resources of this plan, import them and run the "
+    "job again"
+)
 
 
 @dataclass
@@ -47,10 +54,13 @@ class GuardedStack:
 
     name: str
     merge: Merge
+    standing: Standing
     job: ApplyJob
     _reporter: ApplyReporter
     _apply_stack: ApplyStack
     _started_plan: PlanDigests | None = field(default=None, init=False)
+    _started_parts: Collection[bytes] = field(default=(), init=False)
+    _is_reviewed: bool = field(default=False, init=False)
 
     @property
     def is_removed(self) -> bool:
@@ -61,25 +71,30 @@ class GuardedStack:
         """Whether `apply` has used up the approvals, and has let Terraform apply a plan."""
         return self._started_plan is not None
 
+    @property
+    def has_approvals(self) -> bool:
+        """Whether people may have approved a plan that no run has used yet."""
+        return _has_unused_approvals(self.name, self.merge)
+
     @cached_property
     def permit(self) -> ApplyPermit:
         """All that may be applied to the stack. No other code grants a permission."""
         name = self.name
         merge = self.merge
         permit = ApplyPermit(
-            approved=_list_unused_plans(name, merge),
+            find_approved=self._find_approved,
             begun=None,
             cut_off_apply=self._reporter.state.open_applies.get(name, ""),
             announce=self._announce,
+            unknown=self.standing.unknown_values,
+            is_new=self.standing.is_new,
         )
 
         # The approval of a failed apply is used up. To resume it, it must otherwise still be valid.
         failed = merge.find_failed_apply(name)
         if failed and self.may_resume(failed):
-            approvals = merge.approvals.select(name)
-            plans_by_digest = {approval.plan.approval: approval.plan for approval in approvals}
-            failed_plan = plans_by_digest.get(failed.approval)
-            permit = replace(permit, begun=failed_plan, begun_patterns=failed.patterns)
+            begun = self.standing.find_resumable(failed)
+            permit = replace(permit, begun=begun, begun_patterns=failed.patterns)
 
         # An override lifts a policy's denial only for the plan that it was given for.
         record = merge.discussion.head_record
@@ -92,9 +107,29 @@ class GuardedStack:
     def may_resume(self, failed: FailedApply) -> bool:
         return self.job.may_resume(failed, self.merge.discussion.pull)
 
+    def judge(self, current: CurrentPlan) -> Objections:
+        """Return why a plan isn't approved."""
+        permit = self.permit
+        cause = ""
+        if permit.cut_off_apply:
+            cause = _CUT_OFF
+        elif permit.begun and not permit.begun_patterns:
+            cause = "it's unknown which changes the failed apply has completed"
+        elif permit.begun:
+            cause = "its plan has changes that aren't left over from the failed apply"
+        return self.standing.judge(current, self.merge.receipts[self.name], cause)
+
+    def _find_approved(self, current: CurrentPlan) -> PlanDigests | None:
+        if self.judge(current):
+            return None
+        own = self.standing.own
+        plans = (*(vote.approval.plan for vote in own.votes), *filter(None, [own.plan]))
+        self._is_reviewed = self.standing.has_reviewed_plan(current, self.merge.receipts[self.name])
+        return next(filter(current.equals, plans), current.digests)
+
     async def plan(self) -> StackProgress | ShownPlan:
         """Plan the stack with a permit that covers no plan, so that nothing is applied."""
-        empty_permit = replace(self.permit, approved=(), begun=None)
+        empty_permit = replace(self.permit, find_approved=lambda _: None, begun=None)
         return await self._apply_stack(self.merge.targets[self.name], empty_permit)
 
     async def apply(self) -> StackProgress | ShownPlan:
@@ -104,12 +139,19 @@ class GuardedStack:
             return result
 
         self._record_result(result)
-        return replace(result, plan=self._label_started_plan())
+        return replace(result, plan=self._label_started_plan(), carried=self._list_carried())
 
-    async def _announce(self, plan: PlanDigests) -> None:
+    def _list_carried(self) -> tuple[int, ...]:
+        """Return the other pull requests whose changes were in the plan, or in the resumed one."""
+        failed = self.merge.find_failed_apply(self.name)
+        earlier = failed.carried if failed else ()
+        return tuple(sorted({*earlier, *self.standing.list_included(self._started_parts)}))
+
+    async def _announce(self, plan: PlanDigests, current: CurrentPlan) -> None:
         """Record that an apply starts. `apply_stack` calls this just before Terraform applies."""
         await _add_receipt(self.name, self.merge, self._reporter.client.history)
         self._started_plan = plan
+        self._started_parts = current.parts
 
         state = self._reporter.state
         running = StackProgress(StackState.RUNNING, plan=self._label_started_plan())
@@ -122,9 +164,7 @@ class GuardedStack:
         plan = self._started_plan
         if plan is None:
             return ""
-        is_posted = any(
-            approval.plan == plan for approval in self.merge.approvals.approved_by_reaction
-        )
+        is_posted = any(vote.approval.plan == plan for vote in self.standing.own.votes)
         return make_code(self.name, plan) if is_posted else "as reviewed"
 
     def _record_result(self, result: StackProgress) -> None:
@@ -148,20 +188,44 @@ class GuardedStack:
                 job_url=self._reporter.client.job_url,
                 report_id=self._reporter.get_report_id(self.merge),
                 error=shorten_error(result.detail),
+                reviewed=self._find_reviewed_plan(self._started_plan),
+                carried=self._list_carried(),
             )
+
+    def _find_reviewed_plan(self, started: PlanDigests) -> PlanDigests | None:
+        """Return the `FailedApply.reviewed` for the plan whose apply has started."""
+        failed = self.merge.find_failed_apply(self.name)
+        is_resumed = failed is not None and failed.reviewed == started
+        return (
+            PlanDigests(started.approval, started.scope)
+            if self._is_reviewed or is_resumed
+            else None
+        )
 
 
 async def discard_approvals(name: str, merge: Merge, history: MergeHistory) -> None:
     """Use up approvals that weren't needed, so that deleting the report can't revive them."""
-    has_unused = any(plan != NO_CHANGES for plan in _list_unused_plans(name, merge))
-    if has_unused or merge.find_failed_apply(name):
+    if _has_unused_approvals(name, merge) or merge.find_failed_apply(name):
         await _add_receipt(name, merge, history)
 
+    is_rejected = merge.approvals.find_rejecter(name) and not merge.discussion.has_applied(name)
+    if is_rejected and name not in merge.canceled:
+        receipt = merge.signer.make_cancellation(name)
+        await retry_request(partial(history.add_receipt, merge.discussion.pull.commit, receipt))
 
-def _list_unused_plans(name: str, merge: Merge) -> list[PlanDigests]:
-    """Return a stack's approved plans whose approval no earlier run has used up."""
-    approvals = merge.approvals.select(name)
-    return [approval.plan for approval in approvals if approval.receipts == merge.receipts[name]]
+
+def _has_unused_approvals(name: str, merge: Merge) -> bool:
+    """Return whether a stack has a review or a 🚀 that no earlier run has used up."""
+    approvals = merge.approvals
+    receipts = merge.receipts[name]
+    record = merge.discussion.head_record
+    is_reviewed = (
+        record and approvals.reviewers and record.stacks.get(name) not in (None, NO_CHANGES)
+    )
+    return bool(is_reviewed and not receipts) or any(
+        (vote.approval.stack, vote.approval.receipts) == (name, receipts)
+        for vote in approvals.reaction_votes
+    )
 
 
 async def _add_receipt(name: str, merge: Merge, history: MergeHistory) -> None:

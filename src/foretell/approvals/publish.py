@@ -2,7 +2,7 @@
 
 With the plan key, the steps run in this order:
 
-1. Apply people's overrides to the report. They decide whether the check passes.
+1. Read the earlier merges, and apply people's overrides. Those decide whether the check passes.
 2. Print the report, even if step 1 failed because the forge is down.
 3. Delete outdated override offers. Nobody may react to the offer for one change while the report
    shows another.
@@ -20,8 +20,7 @@ import tempfile
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from foretell.errors import Forbidden, ForetellError, RateLimited, Unavailable
 from foretell.forges.github.workflow_commands import format_annotation_commands, format_output_value
@@ -34,12 +33,13 @@ from foretell.forges.pipeline import (
     retry_request,
 )
 from foretell.forges.registry import open_pull_request
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.conclusion import EXIT_CHANGES, EXIT_OK
 from foretell.planning.job import make_failed_report
 from foretell.planning.local import describe_scope, locate_inventory
 from foretell.planning.options import LocalPlanOptions
+from foretell.report.changes.target_status import is_stack
 from foretell.report.document.encoding import encode, make_commit_document
 from foretell.report.layout import ReportLayout
 from foretell.report.markdown.annotations import make_annotations
@@ -52,11 +52,19 @@ from foretell.system.settings import Settings, make_agent_settings
 from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES
 from foretell.terraform.local.settings import TerraformSettings
 
+if TYPE_CHECKING:
+    from foretell.approvals.conversation import Conversation
+    from foretell.approvals.outlook import Outlook
+
 ShowReport = Callable[[CommitReport], int]
 """Prints the final report, and returns the job's exit code."""
 
 _PASSING_CODES: Final = (EXIT_OK, EXIT_CHANGES)
 _NEEDS_KEY: Final = "Fix this and push. An override needs a key, which this job doesn't have."
+_UNSIGNED_PLANS: Final = (
+    "A review doesn't approve these Terraform plans, because this job doesn't have the plan key. "
+    "If your pipeline has the apply job, it asks for a 🚀 after the merge."
+)
 _SET_UP_KEY: Final = (
     "To allow overrides, create a key with `openssl rand -hex 32`, and save it as the repository's "
     "secret `PLAN_KEY`. Pass it to this job as `FORETELL_PLAN_KEY`, in a workflow with "
@@ -89,8 +97,7 @@ async def publish_pull_request(
         if not publisher.terraform.plan_key:
             return await publisher.publish_unsigned(report, show)
 
-        clone, _ = locate_inventory(options.inventory)
-        return await publisher.publish_signed(report, show, clone)
+        return await publisher.publish_signed(report, show, options)
 
 
 class Publisher(Frozen):
@@ -135,17 +142,28 @@ class Publisher(Frozen):
             advice = self.client.job.missing_secrets or self._explain_key_in_log()
             steps.append(f"{_NEEDS_KEY} {advice}")
 
+        # A workflow passes the key as an empty text if the job doesn't get that secret.
+        missing_secrets = self.client.job.missing_secrets
+        stacks = [rollup for rollup in report.targets if is_stack(rollup)]
+        if missing_secrets or "FORETELL_PLAN_KEY" in os.environ:
+            report = replace(report, waiting=frozenset(rollup.target.id for rollup in stacks))
+            if not steps and any(rollup.has_changes for rollup in stacks):
+                steps.append(f"{_UNSIGNED_PLANS} {missing_secrets}".rstrip())
+
         exit_code = show(report)
         await self._write(report, steps, passed=exit_code in _PASSING_CODES)
         return exit_code
 
-    async def publish_signed(self, report: CommitReport, show: ShowReport, clone: Path) -> int:
+    async def publish_signed(
+        self, report: CommitReport, show: ShowReport, options: LocalPlanOptions
+    ) -> int:
         """Publish the report in the steps that the module's docstring lists."""
         # These are slow to import.
         from foretell.approvals import overrides
         from foretell.approvals.conversation import Conversation
         from foretell.approvals.plan_record import sign_plans
 
+        clone, _ = locate_inventory(options.inventory)
         cutoff = SystemClock().now() - self.terraform.approval_ttl
         required_fixes = self._list_required_fixes(report)
         decision = overrides.OverrideDecision(report, required_fixes)
@@ -154,6 +172,7 @@ class Publisher(Frozen):
                 conversation = await Conversation.read(
                     self.client, self._read_key(), scope=self.scope, cutoff=cutoff, clone=clone
                 )
+                report, outlook = await self._read_outlook(report, conversation, options)
                 decision = await overrides.read_overrides(report, conversation, required_fixes)
             finally:
                 exit_code = show(decision.report)
@@ -161,8 +180,7 @@ class Publisher(Frozen):
             await overrides.delete_offers(decision.outdated_offers, self.client)
 
             passed = exit_code in _PASSING_CODES
-            cache_dir = self.settings.cache_dir
-            signed = await sign_plans(decision.report, conversation, cache_dir, passed=passed)
+            signed = await sign_plans(decision.report, conversation, outlook, passed=passed)
 
         steps = [*decision.next_steps, *(signed.next_steps if signed else ())]
         is_written = await self._write(
@@ -172,6 +190,28 @@ class Publisher(Frozen):
         if is_written and decision.new_offer and not self.client.job.is_queued:
             await retry_request(partial(self.client.comments.create, decision.new_offer))
         return exit_code
+
+    async def _read_outlook(
+        self, report: CommitReport, conversation: "Conversation", options: LocalPlanOptions
+    ) -> tuple[CommitReport, "Outlook"]:
+        """Read the earlier merges. Return the report with the stacks that they keep waiting."""
+        from foretell.approvals.outlook import Outlook, read_outlook  # slow to import
+        from foretell.approvals.planned_stacks import find_stacks
+
+        stacks = find_stacks(report)
+        if not stacks:
+            return report, Outlook({}, {})
+
+        outlook = await read_outlook(
+            {name: stack for name, stack in stacks.items() if stack.is_affected},
+            conversation,
+            self.settings,
+            base=report.base,
+            options=options,
+            log=self.log,
+        )
+        names = stacks.keys() & (stacks if outlook.waiting is None else outlook.waiting)
+        return replace(report, waiting=frozenset(stacks[one].target.id for one in names)), outlook
 
     @asynccontextmanager
     async def _publish_errors(self) -> AsyncIterator[None]:

@@ -10,26 +10,26 @@ merge method, so both are inferred. With the commits `a` and `b`:
     fast-forward    base ─ a ─ b      the newest ancestor that isn't the pull request's own
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from typing import Any, Final, TypeVar
 
 from foretell.approvals.contributors import find_contributors
 from foretell.approvals.decisions import (
     Approvals,
     Requirements,
-    Restriction,
-    UnapprovedChanges,
     Votes,
     read_approvals,
     select_people,
 )
 from foretell.approvals.discussion import Discussion
-from foretell.approvals.protection import Protection
-from foretell.approvals.records import PlanRecord
-from foretell.approvals.stacks import MergedRepository, MergedTarget
+from foretell.approvals.protection import Protection, StackIdentity
+from foretell.approvals.records import RecordSigner
+from foretell.approvals.stacks import ComparedStacks, MergedRepository
+from foretell.approvals.window import Window
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import retry_request
@@ -41,63 +41,116 @@ from foretell.model.pull_request_history import (
 )
 from foretell.planning.approvers import check_environments
 from foretell.system.git.changes import list_ancestors, read_author_time, read_parents
-from foretell.text.wording import join_names
+
+T = TypeVar("T")
+
+NO_EXPIRY: Final = datetime.min.replace(tzinfo=UTC)
+"""An approval that has only expired still counts for the change of an earlier pull request."""
 
 
 @dataclass(frozen=True)
 class MergeReader:
-    """Reads the `pulls` that were merged up to the commit `tip`. Raises ForetellError.
+    """Reads the pull requests of a `window`, and remembers the answers. Raises ForetellError.
 
     Attributes:
-        pulls: The last merged comes first.
+        make_signer: Returns the signer for a pull request number.
+        deployment: The slug of the only deployment that this job is for, or "" for all.
     """
 
     history: MergeHistory
     repository: MergedRepository
-    tip: str
-    pulls: Sequence[MergedPullRequest]
+    window: Window
+    make_signer: Callable[[int], RecordSigner]
     log: Callable[[str], None]
-    _commits: dict[int, Sequence[PullRequestCommit]] = field(default_factory=dict)
-    _protections: dict[str, Protection] = field(default_factory=dict)
+    deployment: str = ""
+    _answers: dict[str, Any] = field(default_factory=dict)
 
     async def find_base(self, pull: MergedPullRequest) -> str:
         """Return the branch's tip just before a pull request's merge."""
-        return await infer_base(
-            pull, await self._list_commits(pull), self.pulls, self.repository.root
-        )
-
-    async def read_approvals(
-        self,
-        discussion: Discussion,
-        targets: Mapping[str, MergedTarget],
-        unapproved: Mapping[str, UnapprovedChanges],
-        cutoff: datetime,
-    ) -> Approvals:
-        """Return the decisions that count for the targets. Those before `cutoff` have expired."""
-        unreviewable = {}
-        for name, target in targets.items():
-            if reason := _explain_unreviewable(
-                name, target, discussion.head_record, unapproved[name]
-            ):
-                unreviewable[name] = Restriction(reason, unapproved[name].barred)
-
-        pull = discussion.pull
         commits = await self._list_commits(pull)
-        before = await list_commits_before_merge(pull, commits, self.pulls, self.repository.root)
+        find = partial(infer_base, pull, commits, self.window.pulls, self.repository.root)
+        return await self._remember(f"base {pull.number}", find)
+
+    async def compare(self, base: str, head: str) -> ComparedStacks:
+        """Return the stacks of two commits. Comparing a commit with itself lists its stacks."""
+        compare = partial(self.repository.compare, base, head)
+        return await self._remember(f"stacks {base} {head}", compare)
+
+    def select_affected(self, stacks: ComparedStacks, listed: Collection[str]) -> set[str]:
+        """Return the `list_affected` stacks of the deployments that this job is for."""
+        prefix = f"{self.deployment} / " if self.deployment else ""
+        return {name for name in stacks.list_affected(listed) if name.startswith(prefix)}
+
+    async def read_approvals(self, discussion: Discussion, cutoff: datetime) -> Approvals:
+        """Return the decisions that count. Those before `cutoff` have expired."""
+        pull = discussion.pull
+        read_votes = partial(self._read_votes, discussion)
+        find = partial(find_contributors, await self._list_commits(pull), self.repository.root)
         return read_approvals(
             discussion,
-            await self._read_votes(discussion),
-            await self._read_requirements(targets, before),
-            contributors=await find_contributors(commits, self.repository.root),
+            await self._remember(f"votes {pull.number}", read_votes),
+            contributors=await self._remember(f"contributors {pull.number}", find),
             cutoff=cutoff,
-            unreviewable=unreviewable,
         )
 
+    async def list_receipts(self, pull: MergedPullRequest) -> Collection[str]:
+        """Return the receipts that a pull request had when the job started."""
+        request = partial(retry_request, partial(self.history.list_receipts, pull.commit))
+        return await self._remember(f"receipts {pull.commit}", request)
+
+    async def is_canceled(self, discussion: Discussion, name: str) -> bool:
+        """Return whether a stack of a pull request has ever got a 👎 in place of its apply."""
+        if discussion.has_applied(name):
+            return False
+        outcome = discussion.progress.finished.get(name) if discussion.progress else None
+        receipt = self.make_signer(discussion.pull.number).make_cancellation(name)
+        return (
+            (outcome is not None and outcome.is_rejected)
+            or receipt in await self.list_receipts(discussion.pull)
+            or bool((await self.read_approvals(discussion, NO_EXPIRY)).find_rejecter(name))
+        )
+
+    async def read_requirements(
+        self, pull: MergedPullRequest | None, stacks: Iterable[tuple[str, StackIdentity]]
+    ) -> Requirements:
+        """Combine the approver rules at the tip with those of the commits before a merge.
+
+        A pull request could weaken the inventory's `approvers` along with the change that they
+        guard, so an apply must satisfy both.
+
+        Args:
+            stacks: One stack, under each name that it has had.
+
+        Raises:
+            InvalidRequest: A rule at the tip matches no stack.
+        """
+        at_tip = await self._read_protection(self.window.tip.commit)
+        check_environments(at_tip.rules, {stack.environment for stack in at_tip.stacks.values()})
+
+        protections = [at_tip]
+        if pull:
+            read = partial(self._read_earlier_protections, pull)
+            protections += await self._remember(f"protections {pull.number}", read)
+
+        rules = {
+            rule
+            for name, identity in stacks
+            for protection in protections
+            for rule in protection.select_rules(name, identity)
+        }
+        teams = sorted({team for rule in rules for team in rule.teams})
+        read_teams = partial(self._read_teams, teams)
+        return Requirements(rules, await self._remember(f"teams {teams}", read_teams))
+
+    async def _remember(self, question: str, read: Callable[[], Awaitable[T]]) -> T:
+        if question not in self._answers:
+            self._answers[question] = await read()
+        answer: T = self._answers[question]
+        return answer
+
     async def _list_commits(self, pull: MergedPullRequest) -> Sequence[PullRequestCommit]:
-        if pull.number not in self._commits:
-            request = partial(self.history.list_commits, pull.number)
-            self._commits[pull.number] = await retry_request(request)
-        return self._commits[pull.number]
+        request = partial(retry_request, partial(self.history.list_commits, pull.number))
+        return await self._remember(f"commits {pull.number}", request)
 
     async def _read_votes(self, discussion: Discussion) -> Votes:
         pull = discussion.pull
@@ -115,29 +168,11 @@ class MergeReader:
         ]
         return Votes(reviews, reactions, writers)
 
-    async def _read_requirements(
-        self, targets: Mapping[str, MergedTarget], before_merge: Sequence[str]
-    ) -> Requirements:
-        """Combine the approver rules at the tip with those of the commits before a merge.
-
-        A pull request could weaken the inventory's `approvers` along with the change that they
-        guard, so an apply must satisfy both.
-
-        Raises:
-            InvalidRequest: A rule at the tip matches no stack.
-        """
-        at_tip = await self._read_protection(self.tip)
-        check_environments(at_tip.rules, {stack.environment for stack in at_tip.stacks.values()})
-
-        earlier = [await self._read_earlier_protection(commit) for commit in before_merge]
-
-        rules: dict[str, set[ApproverRule]] = {name: set() for name in targets}
-        for name, target in targets.items():
-            for protection in (at_tip, *earlier):
-                rules[name].update(protection.select_rules(name, target.identity))
-
-        all_rules = set[ApproverRule]().union(*rules.values())
-        return Requirements(rules, await self._read_teams(all_rules))
+    async def _read_earlier_protections(self, pull: MergedPullRequest) -> list[Protection]:
+        commits = await self._list_commits(pull)
+        root = self.repository.root
+        before = await list_commits_before_merge(pull, commits, self.window.pulls, root)
+        return [await self._read_earlier_protection(commit) for commit in before]
 
     async def _read_earlier_protection(self, commit: str) -> Protection:
         """Return a commit's protection. If only its stacks are unreadable, its rules still count.
@@ -153,21 +188,18 @@ class MergeReader:
             return Protection(rules)
 
     async def _read_protection(self, commit: str) -> Protection:
-        if commit not in self._protections:
+        async def read() -> Protection:
             rules = await self.repository.read_approvers(commit)
-            stacks = {}
-            if rules:
-                # Comparing a commit with itself lists its stacks.
-                compared = await self.repository.compare(commit, commit)
-                stacks = {name: target.identity for name, target in compared.targets.items()}
-            self._protections[commit] = Protection(rules, stacks)
-        return self._protections[commit]
+            targets = (await self.compare(commit, commit)).targets if rules else {}
+            return Protection(rules, {name: target.identity for name, target in targets.items()})
 
-    async def _read_teams(self, rules: Iterable[ApproverRule]) -> TeamMembers:
-        """Return the members of the rules' teams. A team that the token can't read has none."""
+        return await self._remember(f"protection {commit}", read)
+
+    async def _read_teams(self, teams: Iterable[str]) -> TeamMembers:
+        """Return the members of the teams. A team that the token can't read has none."""
         members = {}
         errors = {}
-        for team in sorted({team for rule in rules for team in rule.teams}):
+        for team in teams:
             try:
                 users = await retry_request(partial(self.history.list_team_members, team))
             except Forbidden as error:
@@ -175,27 +207,6 @@ class MergeReader:
             else:
                 members[team] = {user.lower() for user in users}
         return TeamMembers(members, errors)
-
-
-def _explain_unreviewable(
-    name: str, target: MergedTarget, record: PlanRecord | None, unapproved: UnapprovedChanges
-) -> str | None:
-    """Return why a review isn't enough for a stack, or None if it is."""
-    if target.destroys:
-        return "it was removed with a request in `destroy`, so this plan destroys it"
-
-    deletes = record is not None and name in record.deleting
-    has_twin = target.twins is not None and (target.twins.is_certain or deletes)
-    if has_twin or (record and name in record.shared_states):
-        cause = "its state may be another stack's"
-    elif numbers := [str(number) for number in unapproved.pulls]:
-        pulls = "pull requests" if numbers[1:] else "pull request"
-        cause = f"it has unapproved changes from {pulls} {join_names(numbers)}"
-    elif record and name in record.unproven_deletions:
-        cause = "the pull request may not be the reason for a deletion"
-    else:
-        return None
-    return f"a review isn't enough, because {cause}"
 
 
 async def infer_base(

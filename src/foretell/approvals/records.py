@@ -35,6 +35,7 @@ from foretell.model.pull_request_history import PullRequestComment
 from foretell.report.markdown.escape import normalize_body
 from foretell.terraform.plan.fingerprint import PlanDigests, digest_plan
 from foretell.terraform.plan.hash import EMPTY_HASH
+from foretell.terraform.plan.parts import PlanParts
 from foretell.terraform.plan.remainder import ChangePattern
 
 NO_CHANGES: Final = digest_plan(EMPTY_HASH, None)
@@ -53,7 +54,8 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
         head: The commit that was planned.
         passed: Whether the pull request's check passed.
         stacks: The plan of each affected stack, or None if it has no complete plan.
-        base, removals: No longer used. They keep the positions of the other fields.
+        base: The tip of the target branch for which the `parts` were planned.
+        removals: No longer used. It keeps the positions of the other fields.
         overridden: By stack, the digests of the policy denials that people have overridden.
         overridden_at: The time of the oldest of those overrides.
         shown_since: If earlier comments showed the same plans without interruption, the time at
@@ -64,6 +66,8 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
         unproven_deletions: Nor these stacks, which have a deletion that the change may not cause.
         deleting: All stacks that delete or replace an object. That matters if another stack, which
             may have the same state, is merged after this plan.
+        parts: By stack, the origins of its changes. Without them, a review covers only its plan.
+        known_failures: The pull request and stack of each apply that had failed before these plans.
     """
 
     head: str
@@ -79,6 +83,8 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     shared_states: tuple[str, ...] = ()
     unproven_deletions: tuple[str, ...] = ()
     deleting: tuple[str, ...] = ()
+    parts: Mapping[str, PlanParts] = {}
+    known_failures: tuple[tuple[int, str], ...] = ()
 
 
 class Approval(msgspec.Struct, frozen=True, array_like=True):
@@ -87,16 +93,22 @@ class Approval(msgspec.Struct, frozen=True, array_like=True):
     Attributes:
         plan: Its field `approval` is the keyed digest that identifies the plan.
         receipts: The approval is unused while the stack has exactly this many receipts.
+        withdrawals: The digests of the reasons why earlier approvals were void (see `standing`).
+        parts: The `CurrentPlan.parts`, unless there are too many.
+        has_reviewed_changes: Whether it has all changes that the pull request had at its review.
     """
 
     stack: str
     plan: PlanDigests
     receipts: int
+    withdrawals: tuple[bytes, ...] = ()
+    parts: tuple[bytes, ...] = ()
+    has_reviewed_changes: bool = False
 
     @property
-    def key(self) -> tuple[str, bytes, int]:
+    def key(self) -> tuple[object, ...]:
         """Identifies the approval, even if a record had no room for the details of its plan."""
-        return self.stack, self.plan.approval, self.receipts
+        return self.stack, self.plan.approval, self.receipts, self.withdrawals
 
 
 class PostedPlans(msgspec.Struct, frozen=True, array_like=True):
@@ -127,6 +139,8 @@ class FailedApply(msgspec.Struct, frozen=True, array_like=True):
         report_id: The comment in which this record is valid. Otherwise, a writer could get rid of
             a 👎 by moving the record to another comment.
         error: The masked error, which later reports keep showing.
+        reviewed: The plan, without its changes, if the pull request's review has covered it.
+        carried: The other pull requests whose changes the plan had.
     """
 
     approval: bytes
@@ -136,6 +150,8 @@ class FailedApply(msgspec.Struct, frozen=True, array_like=True):
     job_url: str = ""
     report_id: int | None = None
     error: str = ""
+    reviewed: PlanDigests | None = None
+    carried: tuple[int, ...] = ()
 
     def concerns(self, posted: Approval) -> bool:
         """Return whether a posted plan is the one that failed, or was made after the failure."""
@@ -152,12 +168,15 @@ class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
             saved its state. Later plans include the id in their digests, so no earlier approval
             matches them.
         failed_applies: The last failed apply of each stack.
+        failures: Each stack that has failed in any run, even if it's finished since, and whether
+            Terraform had started to apply.
     """
 
     finished: Mapping[str, StackProgress]
     is_complete: bool
     open_applies: Mapping[str, str]
     failed_applies: Mapping[str, FailedApply]
+    failures: Mapping[str, bool] = {}
 
 
 R = TypeVar("R", PlanRecord, PostedPlans, OverrideOffer, ApplyRecord)
@@ -216,6 +235,10 @@ class RecordSigner(Frozen):
         """Return the receipt that uses up a stack's approvals, after `earlier` other receipts."""
         return f"foretell / approval used ({self._sign('receipt', stack, earlier)[:16]})"
 
+    def make_cancellation(self, stack: str) -> str:
+        """Return the receipt that keeps a 👎, even if its comment is deleted."""
+        return f"foretell / approval withdrawn ({self._sign('cancellation', stack)[:16]})"
+
     def count_receipts(self, stack: str, receipts: Collection[str]) -> int:
         """Return how many of `receipts` are for this stack, up to the first missing one."""
         return next(n for n in count() if self.make_receipt(stack, n) not in receipts)
@@ -235,7 +258,7 @@ def shrink_record(record: PlanRecord, limit: int) -> PlanRecord:
 
     Such a plan can still be applied. The result exceeds `limit` if dropping all isn't enough.
     """
-    plans = {name: plan for name, plan in record.stacks.items() if plan and plan.changes}
+    plans = {name: plan for name, plan in record.stacks.items() if plan}
     largest_first = sorted(plans, key=lambda name: -len(plans[name].changes))
 
     def shrink_largest(number: int) -> PlanRecord:
@@ -243,7 +266,8 @@ def shrink_record(record: PlanRecord, limit: int) -> PlanRecord:
             name: PlanDigests(plans[name].approval, plans[name].scope)
             for name in largest_first[:number]
         }
-        return msgspec.structs.replace(record, stacks={**record.stacks, **shrunk})
+        parts = {name: parts for name, parts in record.parts.items() if name not in shrunk}
+        return msgspec.structs.replace(record, stacks={**record.stacks, **shrunk}, parts=parts)
 
     def is_enough(number: int) -> bool:
         return measure_record(shrink_largest(number)) <= limit

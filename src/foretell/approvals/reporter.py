@@ -17,7 +17,8 @@ from foretell.approvals.comments import (
     format_progress_comment,
     group_plans,
 )
-from foretell.approvals.finder import Merge
+from foretell.approvals.finder import Merge, PendingMerges
+from foretell.approvals.promotion import BranchProgress, PullProgress
 from foretell.approvals.records import ApplyRecord, FailedApply, shrink_progress
 from foretell.approvals.schedule import StackProgress
 from foretell.errors import ForetellError
@@ -57,6 +58,30 @@ class RunState:
         """Return the outcome of each stack of a pull request, also of those finished earlier."""
         return {**merge.finished, **_select_targets(self.outcomes, merge)}
 
+    def list_failures(self, merge: Merge) -> dict[str, bool]:
+        """Return the `ApplyRecord.failures` of a pull request."""
+        outcomes = self.list_outcomes(merge)
+        failed = (name for name, outcome in outcomes.items() if outcome.has_failed)
+        # A failed stack has a plan only if its apply has started.
+        failures = {name: bool(outcomes[name].plan) for name in failed}
+        for name, has_started in merge.discussion.failures.items():
+            failures[name] = has_started or failures.get(name, False)
+        return failures
+
+    def summarize(self, pending: PendingMerges) -> BranchProgress:
+        """Return the progress of all pull requests, with the outcomes of this run."""
+        pulls = {
+            discussion.pull.number: PullProgress.from_discussion(discussion)
+            for discussion in reversed(pending.window.discussions)
+        }
+        for merge in pending.merges:
+            number = merge.discussion.pull.number
+            pulls[number] = PullProgress(
+                number, self.list_outcomes(merge), self.list_failures(merge)
+            )
+        unfinished = {name for name, outcome in self.outcomes.items() if not outcome.is_finished}
+        return BranchProgress(list(pulls.values()), unfinished)
+
     def make_record(self, merge: Merge) -> ApplyRecord:
         """Return the record for the report of a pull request."""
         outcomes = self.list_outcomes(merge)
@@ -66,6 +91,7 @@ class RunState:
             is_complete=len(finished) == len(outcomes),
             open_applies=_select_targets(self.open_applies, merge),
             failed_applies=_select_targets(self.failed_applies, merge),
+            failures=self.list_failures(merge),
         )
 
 

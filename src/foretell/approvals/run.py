@@ -12,14 +12,13 @@ A stack is *held* until the stacks before it are finished. If those only wait fo
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
 
 from foretell.approvals.comments import WaitingPlan
-from foretell.approvals.finder import Merge
+from foretell.approvals.finder import Merge, PendingMerges
 from foretell.approvals.permits import ApplyStack, GuardedStack, discard_approvals
-from foretell.approvals.records import Approval
+from foretell.approvals.promotion import BranchProgress
 from foretell.approvals.reporter import ApplyReporter, RunState
 from foretell.approvals.resume import ApplyJob
 from foretell.approvals.schedule import (
@@ -37,12 +36,7 @@ from foretell.forges.pipeline import RepositoryClient
 from foretell.frozen import Frozen
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.plan.fingerprint import PlanDigests
-from foretell.text.wording import join_names, join_with_and
-
-_CUT_OFF: Final = (
-    "an earlier apply was cut off. If it created resources of this plan, import them and run the "
-    "job again"
-)
+from foretell.text.wording import join_names
 
 
 class _StackResult(Frozen):
@@ -57,13 +51,13 @@ class ApplyRun:
     """One run of the apply job.
 
     Attributes:
-        merges: The unfinished pull requests, newest first. No two have the same target.
+        pending: No two of its pull requests have the same target.
         stopping: Once this is set, no further stack starts.
         concurrency: How many stacks may run at once.
     """
 
     client: RepositoryClient
-    merges: Sequence[Merge]
+    pending: PendingMerges
     apply_stack: ApplyStack
     log: Callable[[str], None]
     stopping: asyncio.Event
@@ -77,6 +71,10 @@ class ApplyRun:
     def __post_init__(self) -> None:
         self._reporter = ApplyReporter(self.client, self._state, self.log)
 
+    @property
+    def merges(self) -> Sequence[Merge]:
+        return self.pending.merges
+
     async def execute(self) -> dict[int, Mapping[str, StackProgress]]:
         """Return the outcome of each stack, by pull request number.
 
@@ -84,11 +82,13 @@ class ApplyRun:
             ForetellError: The forge fails, or the stacks depend on each other in a cycle.
         """
         merge_by_stack = {name: merge for merge in self.merges for name in merge.targets}
-        graph = _combine_graphs(self.merges, merge_by_stack.keys())
+        not_started = StackProgress(StackState.PENDING)
+        self._state.outcomes = dict.fromkeys(merge_by_stack, not_started)
+        graph = _combine_graphs(self.merges, self._state.summarize(self.pending))
         in_order = {
             name: merge_by_stack[name] for name in sort_stacks(graph) if name in merge_by_stack
         }
-        self._state.outcomes = dict.fromkeys(in_order, StackProgress(StackState.PENDING))
+        self._state.outcomes = dict.fromkeys(in_order, not_started)
         self._state.restore(self.merges)
 
         await self._start_reports()
@@ -177,7 +177,9 @@ class ApplyRun:
 
     async def _process(self, name: str, merge: Merge, blocking_stacks: Sequence[str]) -> None:
         """Handle one stack, and record its outcome. `blocking_stacks` must be finished first."""
-        stack = GuardedStack(name, merge, self.job, self._reporter, self.apply_stack)
+        progress = self._state.summarize(self.pending)
+        standing = merge.standings[name].update(progress, merge.format_name)
+        stack = GuardedStack(name, merge, standing, self.job, self._reporter, self.apply_stack)
         result = await self._skip_hold_or_apply(stack, blocking_stacks)
         outcome = result.outcome
         if outcome.is_finished and not stack.has_started:
@@ -197,23 +199,23 @@ class ApplyRun:
         self, stack: GuardedStack, blocking_stacks: Sequence[str]
     ) -> _StackResult:
         merge = stack.merge
-        skipped_by = merge.approvals.canceled_by or merge.approvals.skipped.get(stack.name)
-        if skipped_by:
+        if skipped_by := merge.approvals.find_rejecter(stack.name):
             return _StackResult(StackProgress(StackState.SKIPPED, f"by {skipped_by}"))
 
         if held_for := merge.targets[stack.name].held_for:
             detail = f"for {held_for}. Remove that dependency, or the entry in `destroy`"
             return _StackResult(StackProgress(StackState.HELD, detail), keeps_outputs=True)
 
-        permit = stack.permit
         failed = merge.find_failed_apply(stack.name)
-        # A failed apply has used up the earlier approvals, so any in the permit are newer than it.
-        if failed and not permit.approved and not stack.may_resume(failed):
+        # A failed apply has used up the earlier approvals, so any unused ones are newer than it.
+        if failed and not stack.has_approvals and not stack.may_resume(failed):
             return _StackResult(StackProgress(StackState.FAILED_EARLIER, failed.error))
 
         # Without an approval, `apply` only plans. The plan of a destroy doesn't depend on the
         # order, so all destroys can be posted and approved at once.
-        is_unapproved_destroy = stack.is_removed and not (permit.approved or permit.begun)
+        is_unapproved_destroy = stack.is_removed and not (
+            stack.standing.own.votes or stack.permit.begun
+        )
         if blocking_stacks and not is_unapproved_destroy:
             return await self._hold_or_plan_ahead(stack, blocking_stacks)
 
@@ -227,7 +229,7 @@ class ApplyRun:
         self, stack: GuardedStack, blocking_stacks: Sequence[str]
     ) -> _StackResult:
         """Hold a stack. Ask to approve its plan, if applying the earlier stacks won't change it."""
-        labels = [stack.merge.format_name(other) for other in blocking_stacks]
+        labels = [self._describe_blocker(other, stack.merge) for other in blocking_stacks]
         held = StackProgress(StackState.HELD, f"for {join_names(labels)}")
         blocking_states = {self._state.outcomes[other].state for other in blocking_stacks}
         if stack.permit.begun or blocking_states != {StackState.NEEDS_APPROVAL}:
@@ -238,13 +240,19 @@ class ApplyRun:
         if isinstance(result, StackProgress):
             is_up_to_date = result.state is StackState.UP_TO_DATE
             return _StackResult(held, keeps_outputs=has_final_inputs and is_up_to_date)
-        if not (has_final_inputs or _is_plan_from_before_merge(stack, result.digests)):
+        if not (has_final_inputs or _is_plan_from_before_merge(stack, result.current.digests)):
             return _StackResult(held)
 
-        approved_digests = {plan.approval for plan in stack.permit.approved}
-        is_approved = result.digests.approval in approved_digests
-        outcome = held if is_approved else self._ask_for_approval(stack, result)
+        outcome = self._ask_for_approval(stack, result) if stack.judge(result.current) else held
         return _StackResult(outcome, keeps_outputs=not result.changes_outputs)
+
+    def _describe_blocker(self, name: str, waiting: Merge) -> str:
+        """Return a stack's name, and its pull request if that isn't the waiting one."""
+        merge = next(merge for merge in self.merges if name in merge.targets)
+        label = merge.format_name(name)
+        return (
+            label if merge is waiting else f"{label} in pull request {merge.discussion.pull.number}"
+        )
 
     def _has_final_inputs(self, stack: GuardedStack) -> bool:
         """Return whether the outputs of all stacks that this one depends on stay as they are."""
@@ -259,12 +267,11 @@ class ApplyRun:
         """Log a plan, and queue it to be posted at the end of the run."""
         name = stack.name
         merge = stack.merge
-        reason = _explain_refusal(stack, plan.digests)
+        reason = str(stack.judge(plan.current))
 
         self.log(f"\n{merge.format_name(name)}\n{plan.text}")
         waiting = WaitingPlan(
-            name,
-            merge.receipts[name],
+            stack.standing.make_request(name, plan.current, merge.receipts[name]),
             reason,
             plan,
             is_removed=stack.is_removed,
@@ -274,12 +281,22 @@ class ApplyRun:
         return StackProgress(StackState.NEEDS_APPROVAL, reason, plan=waiting.code)
 
 
-def _combine_graphs(merges: Sequence[Merge], targets: Collection[str]) -> Graph:
-    """Return the order of all stacks: by their dependencies, and by environment in each merge."""
-    graph = merge_graphs([merge.graph for merge in merges])
+def _combine_graphs(merges: Sequence[Merge], progress: BranchProgress) -> Graph:
+    """Return the order of all stacks: by their dependencies, and by environment in each change."""
+    all_ranks = [merge.ranks for merge in merges]
+    # A stack also waits for the earlier environments of the older changes in its plan.
     for merge in merges:
-        ranks = {name: rank for name, rank in merge.ranks.items() if name in targets}
-        graph = merge_graphs([graph, order_by_rank(graph, ranks)])
+        for name, standing in merge.standings.items():
+            all_ranks += (
+                {name: change.rank, earlier: change.earlier[earlier]}
+                for change, earlier in standing.list_awaited(progress)
+                if change.number != standing.own.number
+            )
+
+    graph = merge_graphs([merge.graph for merge in merges])
+    for ranks in all_ranks:
+        unfinished = {name: rank for name, rank in ranks.items() if name in progress.unfinished}
+        graph = merge_graphs([graph, order_by_rank(graph, unfinished)])
     return graph
 
 
@@ -291,37 +308,3 @@ def _is_plan_from_before_merge(stack: GuardedStack, plan: PlanDigests) -> bool:
     record = stack.merge.discussion.head_record
     before_merge = record.stacks.get(stack.name) if record else None
     return before_merge is not None and before_merge.approval == plan.approval
-
-
-def _explain_refusal(stack: GuardedStack, plan: PlanDigests) -> str:
-    """Return why a stack's current plan can't be applied yet."""
-    approvals = stack.merge.approvals
-    needed = Approval(stack.name, plan, stack.merge.receipts[stack.name])
-    reasons = approvals.list_shortfalls(needed)
-    if not approvals.list_people(needed):
-        reasons.insert(0, _explain_missing_approval(stack, needed))
-    restriction = approvals.unreviewable.get(stack.name)
-    if restriction and (barred := sorted(restriction.barred)):
-        reasons.append(
-            f"{join_with_and(barred)} can't approve it, because their earlier change has no "
-            "approval that counts. If nobody can approve, apply the stack by its hash"
-        )
-    return "; ".join(reasons)
-
-
-def _explain_missing_approval(stack: GuardedStack, needed: Approval) -> str:
-    """Return why no earlier approval covers a plan."""
-    permit = stack.permit
-    if permit.cut_off_apply:
-        return _CUT_OFF
-    if permit.begun and not permit.begun_patterns:
-        return "it's unknown which changes the failed apply has completed"
-    if permit.begun:
-        return "its plan has changes that aren't left over from the failed apply"
-
-    approvals = stack.merge.approvals
-    overtaker = stack.merge.overtaken_by.get(stack.name)
-    is_unused = needed.receipts == 0
-    if overtaker and is_unused and approvals.differs_only_in_files(stack.name, needed.plan):
-        return f"its changes are the reviewed ones, but pull request {overtaker} changed its files"
-    return approvals.explain_refusal(needed)

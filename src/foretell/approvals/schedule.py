@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
-from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.terraform.plan.parts import CurrentPlan
 from foretell.terraform.plan.remainder import ChangePattern
 
 Graph = Mapping[str, Collection[str]]
@@ -50,6 +50,7 @@ class StackProgress(Frozen):
         remaining: After a failure, the changes that are known not to have completed.
         is_claimed: False if the stack was already gone when the pull request was merged. An older
             pull request then still decides about it.
+        carried: The other pull requests whose changes the stack has got with this outcome.
     """
 
     state: StackState
@@ -58,11 +59,17 @@ class StackProgress(Frozen):
     plan: str = ""
     remaining: tuple[ChangePattern, ...] = ()
     is_claimed: bool = True
+    carried: tuple[int, ...] = ()
 
     @property
     def has_failed(self) -> bool:
         """Whether `detail` is an error, of this run or an earlier one."""
         return self.state in (StackState.FAILED, StackState.FAILED_EARLIER)
+
+    @property
+    def is_rejected(self) -> bool:
+        """Whether a person has skipped it with 👎."""
+        return self.state is StackState.SKIPPED and self.detail.startswith("by ")
 
     @property
     def is_finished(self) -> bool:
@@ -73,7 +80,7 @@ class StackProgress(Frozen):
 class ShownPlan(Frozen):
     """A plan that needs an approval. `text` and `notes` are masked."""
 
-    digests: PlanDigests
+    current: CurrentPlan
     text: str
     notes: tuple[str, ...] = ()
     changes_outputs: bool = False

@@ -4,7 +4,8 @@ Start at `MergedRepository.compare`. A stack is identified by its name, such as 
 which the plan job derives in the same way (`name_stacks`).
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+import asyncio
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -20,8 +21,8 @@ from foretell.discovery.inventory_pair import RevisionInventories, rank_environm
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, load_revision, read_inventories
 from foretell.engine.in_memory import PlanRunner
-from foretell.errors import InvalidRequest
-from foretell.frozen import Frozen
+from foretell.errors import AgentRejected, InvalidRequest
+from foretell.frozen import Frozen, replace
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
 from foretell.model.inputs.approvers import ApproverRule
@@ -29,6 +30,7 @@ from foretell.model.inputs.context import Checkout, DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.plan import PlanRequest, PlanStatus
 from foretell.planning.destroy import match_destroy_requests
+from foretell.system.git.local import LocalRepository
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.graph.outputs import DeclaredOutputs
 from foretell.terraform.graph.states import StateLocation
@@ -37,6 +39,8 @@ from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.stacks import RepositoryStacks, read_stacks
 from foretell.terraform.local.state_warnings import Twins
 from foretell.terraform.local.target_stack import StateUser
+from foretell.terraform.local.version import StackVersion, read_backend_code, read_version
+from foretell.terraform.stack_search import read_stack
 from foretell.text.wording import join_names
 
 
@@ -65,6 +69,7 @@ class MergedTarget(Frozen):
     held_for: str | None = None
     twins: Twins | None = None
     may_take_over: bool = False
+    changed_files: Collection[str] = ()
 
     @property
     def is_removed(self) -> bool:
@@ -103,6 +108,14 @@ class ComparedStacks(Frozen):
         """For each removed stack, whether the head asks to destroy it."""
         return {name: target.destroys for name, target in self.targets.items() if target.is_removed}
 
+    def rank(self, names: Iterable[str]) -> dict[str, int]:
+        """Return the ranks of those of the stacks that the head has, and that have one."""
+        ranks = {name: self.targets[name].rank for name in sorted(names) if self._has(name)}
+        return {name: rank for name, rank in ranks.items() if rank is not None}
+
+    def _has(self, name: str) -> bool:
+        return name in self.targets and not self.targets[name].is_removed
+
     def list_affected(self, listed: Collection[str]) -> set[str]:
         """Return the stacks that a record has `listed`, plus other changed ones and their readers.
 
@@ -137,6 +150,44 @@ class MergedRepository(Frozen):
     async def read_approvers(self, commit: str) -> Sequence[ApproverRule]:
         """Return the approver rules of a commit. Raises ForetellError."""
         return load_revision(await self._check_out(commit)).approvers
+
+    async def read_version(self, target: MergedTarget) -> StackVersion | None:
+        """Return a target's stack, or None if it can't be read."""
+        try:
+            return await read_version(target.context, self.stack_runner.tools)
+        except AgentRejected:
+            return None
+
+    async def read_backend_code(self, commit: str, directory: str) -> str | None:
+        """Return the `StackVersion.backend_code` of a directory, even if it's no target."""
+        tree = await self._checkouts.check_out(self.locate(commit))
+        return await asyncio.to_thread(read_backend_code, tree, directory)
+
+    async def read_files(self, checkout: Checkout, version: StackVersion) -> Mapping[str, str]:
+        """Return the digests of the files that an approval covers. Raises ForetellError."""
+        tree = await self._checkouts.check_out(checkout)
+        directory = version.directory or "."
+        return (await asyncio.to_thread(read_stack, tree, directory, version.var_files)).files
+
+    async def list_changed(self, commit: str, other: Checkout) -> set[str]:
+        """Return the paths that differ between two commits. Raises ForetellError."""
+        repository = LocalRepository.at(Path(other.repository).absolute())
+        return set(await repository.list_changes(commit, other.revision))
+
+    async def rebase(self, commit: str, *, base: str, onto: str) -> Checkout:
+        """Return `onto` with the changes between `base` and `commit`. Raises ForetellError."""
+        if base == onto:
+            return self.locate(commit)
+        checkout = replace(self.locate(commit), merges_into=(base, onto))
+        return await self._checkouts.merge(checkout)
+
+    def locate(self, commit: str) -> Checkout:
+        """Return a commit of the clone."""
+        return Checkout(str(self.root), commit)
+
+    @property
+    def _checkouts(self) -> PlannedCheckouts:
+        return PlannedCheckouts(self.stack_runner.tools.settings)
 
     async def compare(self, base: str, head: str, deleted: Collection[str] = ()) -> ComparedStacks:
         """Return the stacks of both commits, without running Terraform. Raises ForetellError.
@@ -202,7 +253,7 @@ class MergedRepository(Frozen):
     async def _list_terraform_contexts(
         self, inventories: RevisionInventories, base: str, head: str
     ) -> list[DispatchContext]:
-        checkouts = Checkout(str(self.root), base), Checkout(str(self.root), head)
+        checkouts = self.locate(base), self.locate(head)
         all_inputs = inventories.make_plan_inputs(*checkouts, authority="trusted")
         requests = match_destroy_requests(all_inputs, inventories.base, inventories.head)
 
@@ -215,8 +266,7 @@ class MergedRepository(Frozen):
         return [context for context in contexts if context.agent.type == TerraformAgent.type]
 
     async def _check_out(self, commit: str) -> RepositoryRevision:
-        checkouts = PlannedCheckouts(self.stack_runner.tools.settings)
-        directory = await checkouts.check_out(Checkout(str(self.root), commit))
+        directory = await self._checkouts.check_out(self.locate(commit))
         return RepositoryRevision(commit[:12], directory, self.locator.find(directory))
 
 
@@ -252,6 +302,7 @@ def _make_target(
         held_for=_describe_readers(readers, label) if readers else None,
         twins=stacks.find_twins(key),
         may_take_over=stack.has_new_address and not stacks.is_moved(key),
+        changed_files=stack.changed_files or (),
     )
 
 

@@ -135,6 +135,7 @@ async def conclude_commit(
         inventory_changes=change.inventory_review.changes,
         is_whole=is_whole,
         approvals=approvals,
+        plan_facts={id: one.plan_facts for id, one in planner.results.items() if one.plan_facts},
         lists_files=True,
         has_guessed_stacks=change.is_discovered and not change.discovery.stacks,
         to_destroy=frozenset(planner.to_destroy),

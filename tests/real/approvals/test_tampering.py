@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from foretell.approvals.comments import WaitingPlan, format_plan_comment, make_code
-from foretell.approvals.decisions import Approvals, Requirements, read_approvals
+from foretell.approvals.decisions import Approvals, read_approvals
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.reader import MergeReader
 from foretell.approvals.records import Approval, PlanRecord, RecordSigner
@@ -21,6 +21,7 @@ from foretell.forges.pipeline import RepositoryClient
 from foretell.model.pull_request_history import MergedPullRequest
 from foretell.system.settings import Settings
 from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.terraform.plan.parts import CurrentPlan
 from tests.support.forges.gitea_server import (
     OWNER,
     REVIEWER,
@@ -54,10 +55,8 @@ class Attack:
         return read_approvals(
             discussion,
             votes,
-            Requirements(rules={}),
             contributors=(),
             cutoff=datetime.min.replace(tzinfo=UTC),
-            unreviewable={},
         )
 
 
@@ -91,12 +90,14 @@ async def test_an_edit_voids_the_plan_even_if_it_is_invisible_or_undone(attack: 
     assert "approved before its plan" in (await attack.decide()).objection
     attack.pull.approve(REVIEWER)
     assert await post() == second
-    assert (await attack.decide()).reviewed == {"db": PLAN}
+    assert (await attack.decide()).reviewers == [REVIEWER]
 
 
 async def test_a_writer_can_neither_make_an_approval_nor_erase_its_receipt(attack: Attack) -> None:
     def format_comment(name: str) -> str:
-        waiting = WaitingPlan(name, 0, "it differs", ShownPlan(PLAN, "+ a\n"))
+        waiting = WaitingPlan(
+            Approval(name, PLAN, 0), "it differs", ShownPlan(CurrentPlan(PLAN), "+ a\n")
+        )
         return format_plan_comment([waiting], SIGNER, "", 10_000)
 
     posted = await attack.client.get_comments(1).create(format_comment("db"))
@@ -104,17 +105,17 @@ async def test_a_writer_can_neither_make_an_approval_nor_erase_its_receipt(attac
     attack.call(
         "PATCH", f"issues/comments/{stop}", body=f"foretell approve {make_code('db', PLAN)}"
     )
-    assert (await attack.decide()).approved_by_reaction == []
+    assert (await attack.decide()).reaction_votes == []
     attack.call("PATCH", f"issues/comments/{stop}", body=format_comment("db"))
     attack.call("POST", f"issues/comments/{stop}/reactions", REVIEWER, content="rocket")
-    assert (await attack.decide()).approved_by_reaction == []
+    assert (await attack.decide()).reaction_votes == []
 
     attack.call("POST", f"issues/comments/{posted}/reactions", REVIEWER, content="rocket")
     attack.call("DELETE", f"issues/comments/{posted}/reactions", content="rocket")
-    assert (await attack.decide()).approved_by_reaction == [Approval("db", PLAN, 0)]
+    assert (await attack.decide()).reaction_votes == [(Approval("db", PLAN, 0), REVIEWER)]
     wait_for_next_second()
     attack.call("PATCH", f"issues/comments/{posted}", body=format_comment("dns"))
-    assert (await attack.decide()).approved_by_reaction == []
+    assert (await attack.decide()).reaction_votes == []
 
     receipt = SIGNER.make_receipt("db", 0)
     attack.call("POST", "tags", tag_name=attack.head, target="main")

@@ -15,19 +15,17 @@ from foretell.approvals.comments import (
 )
 from foretell.approvals.decisions import (
     Approvals,
-    Requirements,
-    Restriction,
     Votes,
     read_approvals,
     select_people,
 )
 from foretell.approvals.discussion import Discussion, select_unfinished
 from foretell.approvals.plan_record import (
-    _find_stacks,
     attach_plan_record,
     continue_record,
     find_same_plans,
 )
+from foretell.approvals.planned_stacks import find_stacks
 from foretell.approvals.records import (
     ApplyRecord,
     Approval,
@@ -45,7 +43,6 @@ from foretell.approvals.schedule import (
 )
 from foretell.forges.pipeline import FitComment
 from foretell.frozen import replace
-from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.plan import TargetId
 from foretell.model.pull_request_history import (
     CommentReaction,
@@ -57,18 +54,10 @@ from foretell.model.pull_request_history import (
 )
 from foretell.model.status.commit_report import CommitReport
 from foretell.report.markdown.commit import CommitComment
-from foretell.terraform.plan.approval import LINEAGE
 from foretell.terraform.plan.fingerprint import (
-    ChangeFingerprint,
-    Fingerprint,
     PlanDigests,
-    digest_plan,
-    digest_scope,
-    find_covering_plan,
-    make_fingerprint,
 )
-from foretell.terraform.plan.parse import parse
-from foretell.terraform.plan.plan import Change
+from foretell.terraform.plan.parts import CurrentPlan
 from foretell.terraform.plan.remainder import ChangePattern
 from tests.support.report.golden_plans import ARGO, Scenario, make_invocation, make_target
 
@@ -103,19 +92,32 @@ def decide(
     reviews: Sequence[PullRequestReview] = (review(),),
     reactions: Sequence[CommentReaction] = (),
     cutoff: int = 0,
-    unreviewable: Sequence[str] = (),
 ) -> Approvals:
     discussion = Discussion.read(PULL, comments, SIGNER, "main")
     writers = select_people([*reviews, *reactions], discussion.comments) - {"reader"}
     votes = Votes(reviews, reactions, writers)
-    return read_approvals(
-        discussion,
-        votes,
-        Requirements(rules={}),
-        contributors={"pusher"},
-        cutoff=at(cutoff),
-        unreviewable=dict.fromkeys(unreviewable, Restriction("it's destroyed")),
-    )
+    return read_approvals(discussion, votes, contributors={"pusher"}, cutoff=at(cutoff))
+
+
+def list_reviewed(
+    comments: Sequence[PullRequestComment],
+    reviews: Sequence[PullRequestReview] = (review(),),
+    cutoff: int = 0,
+) -> dict[str, PlanDigests]:
+    """Return the plans for which a review counts."""
+    record = Discussion.read(PULL, comments, SIGNER, "main").head_record
+    if record is None or decide(comments, reviews, cutoff=cutoff).objection:
+        return {}
+    return {name: plan for name, plan in record.stacks.items() if plan}
+
+
+def list_approved(approvals: Approvals) -> list[Approval]:
+    return [vote.approval for vote in approvals.reaction_votes]
+
+
+def wait(name: str, plan: PlanDigests, text: str, notes: tuple[str, ...] = ()) -> WaitingPlan:
+    shown = ShownPlan(CurrentPlan(plan), text, notes)
+    return WaitingPlan(Approval(name, plan, 2), "it differs", shown)
 
 
 def report(state: StackState) -> str:
@@ -123,16 +125,13 @@ def report(state: StackState) -> str:
 
 
 SIGNED = SIGNER.attach(RECORD, "<!-- foretell 1a 2b -->\nthe plan\n```\n--> @\u200bkim <!--\n```\n")
-WAITING = WaitingPlan("app", 2, "it differs", ShownPlan(OTHER_PLAN, "+ a\n"))
+WAITING = wait("app", OTHER_PLAN, "+ a\n")
 POSTED = comment(format_plan_comment([WAITING], SIGNER, "", 65_536), minute=5)
 
 
-def test_a_review_approves_the_complete_plans_but_no_destroy() -> None:
+def test_a_review_approves_the_complete_plans() -> None:
     reviews = [review("lee", REQUESTED), review("reader", REQUESTED), review("lee", DISMISSED)]
-    approvals = decide([comment(SIGNED)], [*reviews, review()])
-    assert approvals.select("db") == [Approval("db", PLAN, 0)]
-    assert approvals.select("app") == []
-    assert decide([comment(SIGNED)], unreviewable=["db"]).select("db") == []
+    assert list_reviewed([comment(SIGNED)], [*reviews, review()]) == {"db": PLAN}
 
 
 @pytest.mark.parametrize("text", ["", *"\u200b\r\n \t\xa0\u2028\ufeff\0x", "\n\n"], ids=ascii)
@@ -161,12 +160,11 @@ def test_a_forged_or_replayed_record_approves_nothing(body: str) -> None:
     assert (
         approvals.objection == "the pull request has no signed and unedited plan of its last commit"
     )
-    assert not approvals.reviewed
 
 
 def test_an_earlier_plan_of_the_same_head_cannot_be_slipped_in() -> None:
     earlier = SIGNER.attach(PlanRecord("head", True, {"db": OTHER_PLAN}), "another plan")
-    assert not decide([comment(earlier), comment(SIGNED)]).reviewed
+    assert not list_reviewed([comment(earlier), comment(SIGNED)])
 
 
 @pytest.mark.parametrize(
@@ -186,35 +184,35 @@ def test_an_earlier_plan_of_the_same_head_cannot_be_slipped_in() -> None:
 )
 def test_reviews_that_do_not_approve(reviews: list[PullRequestReview], objection: str) -> None:
     approvals = decide([comment(SIGNED)], reviews)
-    assert objection in approvals.explain_refusal(Approval("db", PLAN, 0))
-    assert not approvals.reviewed
+    assert objection in approvals.objection
+    assert not approvals.reviewers
 
 
 def test_a_failed_check_or_a_later_plan_voids_the_review() -> None:
     failed = SIGNER.attach(PlanRecord("head", False, RECORD.stacks), "denied")
-    assert not decide([comment(failed)]).reviewed
-    assert not decide([comment(SIGNED, minute=3)]).reviewed
+    assert not list_reviewed([comment(failed)])
+    assert not list_reviewed([comment(SIGNED, minute=3)])
 
 
 def test_a_comment_that_was_edited_and_restored_approves_nothing() -> None:
-    approvals = decide([replace(item, is_edited=True) for item in (comment(SIGNED), POSTED)])
-    assert (approvals.reviewed, approvals.pending) == ({}, [])
+    comments = [replace(item, is_edited=True) for item in (comment(SIGNED), POSTED)]
+    assert (list_reviewed(comments), decide(comments).pending) == ({}, [])
 
 
 def test_a_reaction_approves_or_skips_the_posted_plan() -> None:
-    assert decide([POSTED], [], [react()]).approved_by_reaction == [Approval("app", OTHER_PLAN, 2)]
+    assert list_approved(decide([POSTED], [], [react()])) == [Approval("app", OTHER_PLAN, 2)]
     approvals = decide([POSTED], [], [react(vote=Vote.SKIP)])
-    assert (approvals.skipped, approvals.approved_by_reaction) == ({"app": "kim"}, [])
-    others = [react(author, vote) for author in ("author", "reader", "bot") for vote in Vote]
-    approvals = decide([POSTED], [], others)
-    assert (approvals.skipped, approvals.approved_by_reaction) == ({}, [])
+    assert (approvals.skipped, list_approved(approvals)) == ({"app": "kim"}, [])
+    others = [react(author, vote) for author in ("reader", "bot") for vote in Vote]
+    approvals = decide([POSTED], [], [*others, react("author", Vote.SKIP)])
+    assert (approvals.skipped, list_approved(approvals)) == ({}, [])
     assert approvals.is_pending([WAITING.approval])
 
 
 def test_approvals_expire_and_the_plan_is_posted_again() -> None:
     assert "has expired" in decide([comment(SIGNED)], cutoff=3).objection
     approvals = decide([comment(SIGNED), POSTED], [review()], [react()], cutoff=7)
-    assert (approvals.reviewed, approvals.approved_by_reaction, approvals.pending) == ({}, [], [])
+    assert (approvals.reviewers, approvals.reaction_votes, approvals.pending) == ([], [], [])
 
 
 def attach(record: PlanRecord, fit: FitComment, limit: int) -> str:
@@ -228,7 +226,7 @@ def test_a_review_approves_only_the_plans_that_the_comment_shows_whole() -> None
 
     body = attach(PlanRecord("head", True, stacks), lambda _: shown, 65_000)
 
-    assert list(decide([comment(body)]).reviewed) == ["whole"]
+    assert list(list_reviewed([comment(body)])) == ["whole"]
 
 
 def test_the_record_of_hundreds_of_stacks_fits_and_the_text_is_cut() -> None:
@@ -241,7 +239,7 @@ def test_the_record_of_hundreds_of_stacks_fits_and_the_text_is_cut() -> None:
     }
     body = attach(PlanRecord("head", True, stacks), lambda room: CommitComment("x" * room), 65_000)
     assert 64_900 < len(body) <= 65_000
-    reviewed = decide([comment(body)]).reviewed
+    reviewed = list_reviewed([comment(body)])
     assert [plan.approval for plan in reviewed.values()] == [p.approval for p in stacks.values()]
     assert {len(plan.changes) for plan in reviewed.values()} == {0, 2}
 
@@ -250,44 +248,8 @@ def test_a_stack_whose_config_changes_is_recorded_once() -> None:
     target = make_target("prod", "eu", make_invocation(agent=replace(ARGO, type="terraform")))
     target = replace(target, resource_name="eu (base config)")  # the name decides nothing
     plan = Scenario([target, replace(target, is_base_config=True)]).report()
-    names = list(_find_stacks(CommitReport("", (plan,), lists_files=True)))
+    names = list(find_stacks(CommitReport("", (plan,), lists_files=True)))
     assert names == [f"{plan.deployment_slug} / prod / eu"]
-
-
-def test_a_part_of_a_plan_is_covered_only_as_the_remainder_of_an_apply() -> None:
-    def make(changes: str, resources: str = "ab", **scope: str) -> Fingerprint:
-        digests = {name.lower(): ChangeFingerprint(name, "create", name, {}) for name in changes}
-        scope = digest_scope({"file a": "1", LINEAGE: "one", **scope}, KEY)
-        return Fingerprint(digests, scope, resources)
-
-    def remains(begun: PlanDigests, rest: Fingerprint) -> bool:
-        return find_covering_plan([], begun, "new", rest, hmac_key=KEY) == begun
-
-    approved = digest_plan("approved", make("ab"))
-    assert find_covering_plan([approved], None, "approved", make("ab"), hmac_key=KEY) == approved
-    assert not find_covering_plan([approved], None, "new", make("b"), hmac_key=KEY)
-    assert not find_covering_plan([approved], OTHER_PLAN, "new", make("b"), hmac_key=KEY)
-    assert remains(approved, make("b"))
-    assert not remains(approved, make("b", "b"))
-    assert not remains(approved, make("b", "ab", **{"file a": "2"}))
-    assert not remains(approved, make("b", "ab", **{LINEAGE: "two"}))
-    assert remains(digest_plan("first", make("ab", "ab", **{LINEAGE: ""})), make("b"))
-    assert not remains(digest_plan("approved", None), make("b"))
-
-
-def test_a_resource_that_drops_out_of_a_plan_does_not_count_as_applied() -> None:
-    def make(**actions: str) -> Fingerprint:
-        changes = (
-            Change(name, (action,), after=None if action == "delete" else {})
-            for name, action in actions.items()
-        )
-        plan = parse(b'{"format_version": "1.2", "planned_values": {}}')
-        return make_fingerprint(replace(plan, changes=tuple(changes)), KEY)
-
-    begun = digest_plan("approved", make(old="delete", new="create"))
-    assert find_covering_plan([], begun, "rest", make(new="create"), hmac_key=KEY)
-    assert find_covering_plan([], begun, "rest", make(old="delete", new="no-op"), hmac_key=KEY)
-    assert not find_covering_plan([], begun, "rest", make(old="delete"), hmac_key=KEY)
 
 
 def test_old_pull_requests_without_a_record_are_left_alone() -> None:
@@ -343,10 +305,10 @@ def push(
 def test_a_review_lasts_while_the_plans_stay_the_same(commit: str) -> None:
     comments = push(push(push([], "first", 1), "second", 3), "head", 5)
     approval = review(commit=commit)
-    assert decide(comments, [approval]).reviewed == {"db": PLAN}
-    assert not decide(comments, [approval, review(state=DISMISSED)]).reviewed
-    assert not decide(comments, [approval], cutoff=3).reviewed
-    assert not decide(comments, [review(commit=commit, minute=1)]).reviewed
+    assert list_reviewed(comments, [approval]) == {"db": PLAN}
+    assert not list_reviewed(comments, [approval, review(state=DISMISSED)])
+    assert not list_reviewed(comments, [approval], cutoff=3)
+    assert not list_reviewed(comments, [review(commit=commit, minute=1)])
 
 
 FIRST = push([], "first", 0)
@@ -363,25 +325,27 @@ ABUSES = {
 @pytest.mark.parametrize("abuse", ABUSES)
 @pytest.mark.parametrize("commit", ["first", "decoy", "head"])
 def test_an_author_cannot_move_a_review_to_another_plan(abuse: str, commit: str) -> None:
-    assert not decide(push(ABUSES[abuse], "head", 5), [review(commit=commit)]).reviewed
+    assert not list_reviewed(push(ABUSES[abuse], "head", 5), [review(commit=commit)])
 
 
 def test_the_review_of_a_commit_whose_job_was_canceled_does_not_count() -> None:
-    assert not decide(push(FIRST, "head", 5), [review(commit="decoy")]).reviewed
+    assert not list_reviewed(push(FIRST, "head", 5), [review(commit="decoy")])
 
 
 def test_plans_share_a_comment_only_if_it_shows_them_whole() -> None:
     sizes = [10, 4_000, 4_000, 20_000, 4_000, 10]
-    plans = [
-        replace(WAITING, name=str(n), plan=ShownPlan(PLAN, "+ line\n" * size + f"+ end {n}\n"))
-        for n, size in enumerate(sizes)
-    ]
-    plans.append(replace(WAITING, name="6", is_removed=True))
+    plans = [wait(str(n), PLAN, "+ line\n" * size + f"+ end {n}\n") for n, size in enumerate(sizes)]
+    plans.append(replace(wait("6", PLAN, "- a\n"), is_removed=True))
     groups = group_plans(plans, 65_536)
-    assert ["".join(plan.name for plan in group) for group in groups] == ["012", "45", "3", "6"]
+    assert ["".join(plan.request.stack for plan in group) for group in groups] == [
+        "012",
+        "45",
+        "3",
+        "6",
+    ]
     body = format_plan_comment(groups[0], SIGNER, "", 65_536)
     assert all(plan.plan.text in body for plan in groups[0])
-    assert len(decide([comment(body, 5)], [], [react()]).approved_by_reaction) == 3
+    assert len(list_approved(decide([comment(body, 5)], [], [react()]))) == 3
 
 
 @pytest.mark.parametrize(
@@ -417,36 +381,8 @@ def test_an_override_counts_only_after_a_merge_into_its_branch(branch: str) -> N
     record = structs.replace(
         RECORD, overridden={"db": ("denial",)}, overridden_at=at(1), override_branch=branch
     )
-    approvals = decide([comment(SIGNER.attach(record, "the plan"))])
-    assert bool(approvals.overridden) == bool(approvals.reviewed) == (branch == "main")
-
-
-@pytest.mark.parametrize(
-    ("plan", "receipts", "is_removed", "is_enough"),
-    [
-        (PLAN, 0, False, True),
-        (OTHER_PLAN, 0, False, False),
-        (PLAN, 1, False, False),
-        (PLAN, 0, True, False),
-    ],
-    ids=["same plan", "another plan", "used review", "destroy"],
-)
-def test_a_review_and_a_reaction_add_up_only_for_the_same_plan(
-    plan: PlanDigests, receipts: int, is_removed: bool, is_enough: bool
-) -> None:
-    waiting = WaitingPlan("db", receipts, "", ShownPlan(plan, "+ a\n"))
-    posted = comment(format_plan_comment([waiting], SIGNER, "", 65_536), minute=5)
-    requirements = Requirements({"db": [ApproverRule("prod", ("kim", "lee"), count=2)]})
-
-    approvals = decide(
-        [comment(SIGNED), posted],
-        [review("kim")],
-        [react("lee")],
-        unreviewable=["db"] if is_removed else [],
-    )
-
-    approved = replace(approvals, requirements=requirements).select("db")
-    assert bool(approved) == is_enough
+    comments = [comment(SIGNER.attach(record, "the plan"))]
+    assert bool(decide(comments).overridden) == bool(list_reviewed(comments)) == (branch == "main")
 
 
 def test_an_outdated_review_does_not_count_beside_a_valid_one() -> None:
@@ -454,28 +390,8 @@ def test_an_outdated_review_does_not_count_beside_a_valid_one() -> None:
     assert decide([comment(SIGNED)], reviews).reviewers == ["kim"]
 
 
-@pytest.mark.parametrize(
-    ("current", "ending"),
-    [
-        ({"same": "1", "edited": "2", "new": "1"}, "one in edited, gone, new"),
-        ({"same": "1", "edited": "1", "gone": "1"}, "providers or modules"),
-    ],
-)
-def test_a_refusal_names_the_resources_that_differ(current: dict[str, str], ending: str) -> None:
-    def make(approval: str, values: dict[str, str]) -> PlanDigests:
-        changes = {name: ChangeFingerprint(name, "create", values[name], {}) for name in values}
-        return digest_plan(approval, Fingerprint(changes, {}, ""))
-
-    reviewed = make("old", dict.fromkeys(("same", "edited", "gone"), "1"))
-    approvals = decide([comment(SIGNER.attach(PlanRecord("head", True, {"db": reviewed}), ""))])
-
-    needed = Approval("db", make("new", current), 0)
-    assert approvals.explain_refusal(needed).endswith(ending)
-
-
-def test_a_contributor_can_reject_a_posted_plan_but_not_approve_it() -> None:
-    approvals = decide([POSTED], [], [react("pusher", vote) for vote in Vote])
-    assert (approvals.skipped, approvals.approved_by_reaction) == ({"app": "pusher"}, [])
+def test_a_contributor_can_reject_a_posted_plan() -> None:
+    assert decide([POSTED], [], [react("pusher", Vote.SKIP)]).skipped == {"app": "pusher"}
 
 
 def test_with_two_plan_comments_only_a_review_after_both_counts() -> None:
@@ -483,17 +399,9 @@ def test_with_two_plan_comments_only_a_review_after_both_counts() -> None:
     first = comment(body, minute=3)
     second = comment(body, minute=5)
 
-    assert decide([first], [review(minute=4)]).reviewed
-    assert not decide([first, second], [review(minute=4)]).reviewed
-    assert decide([first, second], [review(minute=6)]).reviewed
-
-
-def test_a_refusal_does_not_blame_the_files_if_unnamed_changes_differ() -> None:
-    needed = Approval("db", PlanDigests(b"other", changes=(b"change",)), 0)
-
-    refusal = decide([comment(SIGNED)]).explain_refusal(needed)
-
-    assert refusal == "its plan differs from the approved one"
+    assert list_reviewed([first], [review(minute=4)])
+    assert not list_reviewed([first, second], [review(minute=4)])
+    assert list_reviewed([first, second], [review(minute=6)])
 
 
 def make_digests(count: int) -> tuple[bytes, ...]:
@@ -504,14 +412,14 @@ def make_digests(count: int) -> tuple[bytes, ...]:
 
 def test_a_plan_with_thousands_of_changes_and_notes_can_be_approved() -> None:
     notes = tuple(f"note {number}" for number in range(5_000))
-    plan = ShownPlan(PlanDigests(b"large", changes=make_digests(5_000)), "+ a\n", notes)
+    plan = wait("app", PlanDigests(b"large", changes=make_digests(5_000)), "+ a\n", notes)
 
-    body = format_plan_comment([replace(WAITING, plan=plan)], SIGNER, "", 65_536)
+    body = format_plan_comment([plan], SIGNER, "", 65_536)
 
     assert len(body) <= 65_536
     assert "4990 more" in body
     approvals = decide([replace(POSTED, body=body)], [], [react()])
-    assert approvals.approved_by_reaction == [Approval("app", PlanDigests(b"large"), 2)]
+    assert list_approved(approvals) == [Approval("app", PlanDigests(b"large"), 2)]
 
 
 def test_a_record_that_does_not_fit_is_left_out() -> None:

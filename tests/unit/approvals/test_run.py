@@ -1,6 +1,7 @@
 """Which pull requests a run finds, and what it remembers for the next one. No Terraform runs."""
 
 import asyncio
+import json
 import re
 import subprocess
 from collections.abc import Collection
@@ -9,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -33,6 +35,7 @@ from foretell.forges.history import BranchTip
 from foretell.forges.pipeline import JobTrigger
 from foretell.frozen import replace
 from foretell.model.inputs.approvers import ApproverRule
+from foretell.model.inputs.context import Checkout
 from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
@@ -45,7 +48,10 @@ from foretell.model.pull_request_history import (
 from foretell.terraform.execution.apply_inputs import ApplyPermit
 from foretell.terraform.execution.operations import Operation
 from foretell.terraform.execution.result import ErrorKind, RunError, RunnerStep, make_result
+from foretell.terraform.graph.states import StateLocation
+from foretell.terraform.local.version import StackVersion
 from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.terraform.plan.parts import CurrentPlan
 from foretell.terraform.terragrunt.copy import EXCLUDED
 from foretell.text.stages import rank_stage
 from tests.support.git import run_git
@@ -108,6 +114,12 @@ class Target:
     held_for: str | None = None
     twins: None = None
     may_take_over: bool = False
+    changed_files: tuple[str, ...] = ()
+    context = SimpleNamespace(current=None, proposed=None)
+
+    @property
+    def state(self) -> StateLocation:
+        return StateLocation(self.identity.address)
 
     @property
     def identity(self) -> StackIdentity:
@@ -169,9 +181,10 @@ class Project:
             if result and result.state is StackState.UP_TO_DATE:
                 return result
             plan = PlanDigests(permit.cut_off_apply.encode())
-            if plan not in (*permit.approved, permit.begun):
-                return ShownPlan(plan, f"+ {target.name}")
-            await permit.announce(plan)
+            current = CurrentPlan(plan)
+            if not permit.find_approved(current) and plan != permit.begun:
+                return ShownPlan(current, f"+ {target.name}")
+            await permit.announce(plan, current)
             if result is None:
                 raise Killed
             return result
@@ -198,6 +211,21 @@ class Project:
         graph = dict.fromkeys(targets, ())
         order = graph | self.upstreams
         return ComparedStacks(targets, order, graph, frozenset[str]().union(*changes), {})
+
+    async def read_version(self, target: Target) -> StackVersion:
+        return StackVersion(target.name, (), {}, target.state)
+
+    async def read_files(self, checkout: Checkout, version: StackVersion) -> dict[str, str]:
+        return {}
+
+    async def read_backend_code(self, commit: str, directory: str) -> None:
+        return None
+
+    async def list_changed(self, commit: str, other: Checkout) -> set[str]:
+        return set()
+
+    def locate(self, commit: str) -> Checkout:
+        return Checkout(str(self.root), commit)
 
     async def read_approvers(self, commit: str) -> list[ApproverRule]:
         rule = self.approvers.get(self.commits.index(commit))
@@ -665,8 +693,8 @@ async def test_a_failed_progress_report_does_not_stop_the_run(project: Project) 
     assert "2 applied" in thread.find("Foretell Apply").body
 
 
-REVIEWED_PLAN = ShownPlan(PlanDigests(b""), "+ reviewed")
-NEW_PLAN = ShownPlan(PlanDigests(b"new"), "+ new")
+REVIEWED_PLAN = ShownPlan(CurrentPlan(PLAN), "+ reviewed")
+NEW_PLAN = ShownPlan(CurrentPlan(PlanDigests(b"new")), "+ new")
 
 
 @pytest.mark.parametrize(
@@ -723,7 +751,7 @@ async def test_stacks_with_the_same_state_never_run_at_once(project: Project) ->
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fate", ["no job", "waits", "declined", "records deleted"])
-async def test_an_unreviewed_change_bars_its_author(project: Project, fate: str) -> None:
+async def test_an_unreviewed_change_needs_somebody_else(project: Project, fate: str) -> None:
     await project.merge("dns")
     unreviewed = await project.merge("db", author="kim", reviewer="")
     if fate != "no job":
@@ -738,7 +766,8 @@ async def test_an_unreviewed_change_bars_its_author(project: Project, fate: str)
     thread = await project.merge("db", "web")
     assert (await project.apply())[4] == ["Needs approval", "Applied"]
     request = thread.find("reacts").body
-    assert "unapproved changes from pull request 2; kim can't approve it" in request
+    assert ("canceled" if fate == "declined" else "unapproved changes from") in request
+    assert "pull request 2 needs an approver, and kim can't approve it" in request
     assert "by its hash" in request
 
     thread.confirm("kim")
@@ -751,7 +780,7 @@ async def test_an_unreviewed_change_bars_its_author(project: Project, fate: str)
 
 
 @pytest.mark.slow
-async def test_a_committer_is_barred_too_but_only_from_that_stack(project: Project) -> None:
+async def test_a_committer_does_not_count_for_that_change_either(project: Project) -> None:
     project.pull_commits = [PullRequestCommit("head", (project.commits[0],), "kim", "kim", NOW)]
     await project.merge("db")
     thread = await project.merge("db", "web", is_planned=False)
@@ -768,13 +797,13 @@ async def test_a_committer_is_barred_too_but_only_from_that_stack(project: Proje
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cause", ["no plan", "another plan", "too few approvers"])
-async def test_a_reviewed_change_that_the_review_does_not_cover_bars_nobody(
+async def test_a_reviewed_change_that_the_review_does_not_cover_needs_a_reaction(
     project: Project, cause: str
 ) -> None:
     await project.merge("prod")
     await project.apply()
     if cause == "too few approvers":
-        project.approvers = {1: TWO_OF_SRE}
+        project.approvers = {1: replace(TWO_OF_SRE, users=("eve",))}
     plan = PlanDigests(b"outdated") if cause == "another plan" else PLAN
     await project.merge(
         "prod", author="kim", reviewer="lee", is_planned=cause != "no plan", plan=plan
@@ -784,6 +813,8 @@ async def test_a_reviewed_change_that_the_review_does_not_cover_bars_nobody(
     thread = await project.merge("prod")
     assert (await project.apply())[3] == ["Needs approval"]
     thread.confirm("kim")
+    assert await project.apply() == {3: ["Needs approval"]}
+    thread.confirm("eve")
     assert await project.apply() == {3: ["Applied"]}
 
 
@@ -833,7 +864,7 @@ async def test_a_reaction_covers_the_earlier_changes_too(project: Project) -> No
 
 
 @pytest.mark.slow
-async def test_a_hidden_newer_change_bars_its_author(project: Project) -> None:
+async def test_a_hidden_newer_change_needs_somebody_else(project: Project) -> None:
     older = await project.merge("db", is_planned=False)
     await project.apply()
     hidden = await project.merge("db", author="kim", reviewer="")
@@ -864,7 +895,9 @@ async def test_the_search_for_unapproved_changes_compares_few_commits(project: P
 
 
 @pytest.mark.slow
-async def test_a_newer_change_with_an_invalid_inventory_bars_its_author(project: Project) -> None:
+async def test_a_newer_change_with_an_invalid_inventory_needs_somebody_else(
+    project: Project,
+) -> None:
     older = await project.merge("db", is_planned=False)
     await project.apply()
     broken = await project.merge("db", author="kim", reviewer="", is_planned=False)
@@ -888,3 +921,74 @@ async def test_the_repair_of_an_inventory_changes_no_stack(project: Project) -> 
     await project.merge("db")
 
     assert await project.apply() == {4: ["Applied"]}
+
+
+@pytest.mark.slow
+async def test_a_cancellation_outlasts_its_report(project: Project) -> None:
+    thread = await project.merge("db")
+    await project.apply(FAILED)
+    thread.reject("Foretell Apply")
+    await project.apply()
+    thread.reactions.clear()
+    thread.delete_report()
+
+    newer = await project.merge("db")
+
+    assert await project.apply() == {1: ["Skipped"], 2: ["Needs approval"]}
+    assert "pull request 1 was canceled" in newer.find("reacts").body
+
+
+async def test_a_waiting_stack_names_the_other_pull_request(project: Project) -> None:
+    await project.merge("staging", "prod")
+    await project.apply(FAILED)
+    project.trigger = JobTrigger(run_id="2")
+    thread = await project.merge("prod")
+
+    for _ in range(2):
+        assert (await project.apply())[2] == ["Waiting"]
+    assert "for staging in pull request 1" in thread.find("Foretell Apply").body
+
+
+# Comments that commit 0f7568eb3 has signed
+
+RELEASED = json.loads(Path(__file__).with_name("released_comments.json").read_text())
+
+
+async def merge_with_released(project: Project, *comments: str, reviewer: str = "kim") -> Thread:
+    thread = await project.merge("staging", "prod", is_planned=False, reviewer=reviewer)
+    for name in comments:
+        await thread.create(RELEASED[name])
+    return thread
+
+
+async def test_a_released_plan_is_approved_by_its_review(project: Project) -> None:
+    await merge_with_released(project, "plan")
+    assert await project.apply() == {1: ["Applied", "Applied"]}
+
+
+async def test_a_released_request_is_approved_by_its_reaction(project: Project) -> None:
+    thread = await merge_with_released(project, "plan", "staging applied", "request", reviewer="")
+    assert await project.apply() == {1: ["Applied", "Needs approval"]}
+    assert sum("reacts" in comment.body for comment in thread.comments.values()) == 1
+
+    thread.confirm()
+    assert await project.apply() == {1: ["Applied", "Applied"]}
+
+
+async def test_a_released_receipt_uses_up_the_review(project: Project) -> None:
+    await merge_with_released(project, "plan")
+    project.receipts.add((project.commits[1], RELEASED["receipt"]))
+    assert (await project.apply())[1] == ["Needs approval", "Waiting"]
+
+
+async def test_a_released_report_keeps_its_cancellation(project: Project) -> None:
+    await merge_with_released(project, "plan", "prod skipped")
+    await project.merge("prod")
+    assert await project.apply() == {2: ["Needs approval"]}
+
+
+async def test_a_released_report_keeps_its_failure(project: Project) -> None:
+    thread = await merge_with_released(project, "plan", "staging failed")
+    await project.merge("staging")
+    assert await project.apply() == {1: ["Skipped", "Needs approval"], 2: ["Applied"]}
+    assert "failed in staging, and wasn't resumed" in thread.find("reacts").body

@@ -38,7 +38,8 @@ async def apply_merged(options: MergedApplyOptions) -> int:
         branch=options.branch,
     ) as (pipeline, pending):
         if not pending.merges:
-            typer.echo(f"No pull request of {pending.tip.branch} has a stack left to apply.")
+            branch = pending.window.tip.branch
+            typer.echo(f"No pull request of {branch} has a stack left to apply.")
             return 0
 
         result = await pipeline.apply(

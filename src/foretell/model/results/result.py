@@ -145,6 +145,7 @@ class KindResult(KindChanges):
             line diff of the two texts.
         policy: The masked policy input, which users can view. Defaults to the two texts, parsed.
         unmasked: The input that rules evaluate, dropped afterwards. Defaults to the masked input.
+        plan_facts: In CI, what `approvals/` needs to sign a Terraform plan. Never stored or shown.
     """
 
     kind: Kind
@@ -153,6 +154,7 @@ class KindResult(KindChanges):
     has_changes: bool | None
     policy: PolicySides | None = field(default=None, repr=False, kw_only=True)
     unmasked: Unmasked | None = field(default=None, repr=False, compare=False, kw_only=True)
+    plan_facts: object = field(default=None, repr=False, compare=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,14 @@ from foretell.model.finding import Check
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.inputs.context import Revisions
 from foretell.model.inputs.inventory import RepositorySettings
-from foretell.model.plan import CommitRef, InvocationId, PlanStatus, ResultId, UnusedPolicy
+from foretell.model.plan import (
+    CommitRef,
+    InvocationId,
+    PlanStatus,
+    ResultId,
+    TargetId,
+    UnusedPolicy,
+)
 from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.model.status.conclusion import (
     EXIT_BLOCKED,
@@ -84,6 +91,8 @@ class CommitReport:
             tied to it instead of the commit id, so they survive a squash.
         approvals: The hash that authorizes applying each Terraform result. Never show these: they
             include the hashes that are withheld from the results of blocked targets.
+        plan_facts: The `KindResult.plan_facts` of each result that has them.
+        waiting: In CI, the unaffected stacks that an earlier merge may have yet to change.
         has_guessed_stacks: Whether auto-detection has chosen the Terraform stacks.
         approvers: In CI, the approval rules of both the base and the head.
         to_destroy: The removed Terraform stacks that the change asks to destroy.
@@ -103,6 +112,8 @@ class CommitReport:
     is_whole: bool = field(default=False, compare=False)
     change_digest: str = field(default="", compare=False, repr=False)
     approvals: Mapping[ResultId, str] = field(default_factory=dict, compare=False, repr=False)
+    plan_facts: Mapping[ResultId, object] = field(default_factory=dict, compare=False, repr=False)
+    waiting: frozenset[TargetId] = field(default=frozenset(), compare=False)
     approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)
     entry_problems: tuple[EntryProblem, ...] = ()
     has_guessed_stacks: bool = field(default=False, compare=False)

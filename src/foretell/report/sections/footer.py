@@ -58,7 +58,7 @@ def _list_unchanged(report: CommitReport, destinations: Destinations) -> list[Ta
         return []
 
     def is_unchanged(rollup: TargetRollup) -> bool:
-        if is_stack(rollup) and report.has_guessed_stacks:
+        if is_stack(rollup) and (report.has_guessed_stacks or rollup.target.id in report.waiting):
             return False
         is_declared = not rollup.names or (rollup.names.is_listed and rollup.names.destination)
         return bool(is_declared) and rollup.has_changes is False and not rollup.findings

@@ -209,6 +209,12 @@ async def list_ancestors(repository: Path, sha: str, count: int) -> list[str]:
     return (await _run_git(repository, "rev-list", *options, sha, "--")).decode().split()
 
 
+async def list_commits_between(repository: Path, base: str, head: str) -> set[str]:
+    """Return the commits that `head` contains, and `base` doesn't. Raises InvalidRequest."""
+    output = await _run_git(repository, "rev-list", "--end-of-options", f"{base}..{head}", "--")
+    return set(output.decode().split())
+
+
 async def list_states_before_changes(
     repository: Path, sha: str, paths: Set[str], count: int
 ) -> list[str]:

@@ -8,7 +8,7 @@ There are two ways to approve an apply:
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +18,7 @@ from foretell.terraform.cli import TerraformCli
 from foretell.terraform.execution.operations import RunOptions
 from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.terraform.plan.parts import CurrentPlan, UnknownValues
 from foretell.terraform.plan.remainder import ChangePattern
 from foretell.terraform.stack import Stack
 
@@ -30,21 +31,25 @@ class ApplyPermit:
     """The plans that may be applied to a stack after a merge.
 
     Attributes:
-        approved: The approved plans. Each one may be applied only as a whole.
+        find_approved: Returns the approved plan that covers the current one, or None.
         begun: An approved plan whose apply has failed. Its remaining changes may be applied too.
         cut_off_apply: Identifies an earlier apply that may have created resources without saving
             them, or "" if there is none. It becomes part of the new plan's scope, so that only an
             approval of a plan from after that apply matches.
-        announce: Awaited with the matching approved plan, just before the apply starts.
+        announce: Awaited with the approved and the current plan, just before the apply starts.
+        unknown: The values that were unknown when people approved the changes.
+        is_new: Whether even an empty plan needs an approval, if the state has resources.
         begun_patterns: The changes of `begun` that didn't complete.
         overridden_plan: The plan for which people have overridden denials of the rules.
         overridden_denials: The digests of those denials. They count for `overridden_plan` only.
     """
 
-    approved: Sequence[PlanDigests]
+    find_approved: Callable[[CurrentPlan], PlanDigests | None]
     begun: PlanDigests | None
     cut_off_apply: str
-    announce: Callable[[PlanDigests], Awaitable[None]]
+    announce: Callable[[PlanDigests, CurrentPlan], Awaitable[None]]
+    unknown: UnknownValues = field(default_factory=dict)
+    is_new: bool = False
     begun_patterns: Sequence[ChangePattern] = ()
     overridden_plan: PlanDigests | None = None
     overridden_denials: Collection[str] = ()

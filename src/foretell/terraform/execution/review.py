@@ -13,7 +13,7 @@ Terms:
 - A *fingerprint* has a digest for each change and each part of the scope, so two of them show what
   differs between two plans.
 - A plan is approved either *by hash*, which the user passes, or by pull request. In that case the
-  stack is *merged*, and its *permit* lists the approved plans (see `apply_inputs.py`).
+  stack is *merged*, and its *permit* recognizes an approved plan (see `apply_inputs.py`).
 """
 
 import hmac
@@ -40,6 +40,7 @@ from foretell.terraform.plan.approval import (
     StackSetup,
     builds_from_nothing,
     compute_approval,
+    has_resources,
     make_scope,
     select_file_scope,
 )
@@ -49,12 +50,11 @@ from foretell.terraform.plan.fingerprint import (
     PlanDigests,
     compare_fingerprints,
     compare_scopes,
-    digest_plan,
     digest_scope,
-    find_covering_plan,
     make_fingerprint,
 )
 from foretell.terraform.plan.hash import EMPTY_HASH, hash_plan, select_hashed_changes
+from foretell.terraform.plan.parts import CurrentPlan, describe_current_plan
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.remainder import matches_patterns
 from foretell.terraform.plan.result import make_plan_result
@@ -74,7 +74,7 @@ _OVERRIDE_AGAIN: Final = (
 class UnapprovedPlan:
     """A plan of a merged stack that only lacks an approval. Nothing is masked."""
 
-    digests: PlanDigests
+    current: CurrentPlan
     plan: ParsedPlan
     installation: StackSetup
 
@@ -94,14 +94,6 @@ class HashMismatch(RunFailed):
         super().__init__(ErrorKind.PLAN_CHANGED, "the plan differs from the approved one")
         self.plan = plan
         self.differences = differences
-
-
-@dataclass(frozen=True, slots=True, repr=False)
-class _PermitMatch:
-    """The digests of the `current` plan, and of the permit's plan that covers it, if any."""
-
-    current: PlanDigests
-    covering: PlanDigests | None
 
 
 def list_changed_files(apply: ApprovedApply, cache_dir: Path) -> list[str]:
@@ -218,50 +210,34 @@ class ApprovalReview:
     # Approval by pull request
 
     async def _check_merged(self, merged: MergedStack, plan: ParsedPlan, plan_file: Path) -> None:
-        if not any(select_hashed_changes(plan)):
-            return  # The plan has EMPTY_HASH, so `Runner` doesn't run `apply`.
+        permit = merged.permit
+        is_empty = not any(select_hashed_changes(plan))  # then `Runner` doesn't run `apply`
+        if is_empty and not (permit.is_new and has_resources(plan)):
+            return
         if merged.ambiguity_if_no_state and builds_from_nothing(plan):
             raise RunFailed(ErrorKind.BLOCKED, merged.ambiguity_if_no_state, state.NO_STATE)
 
-        await self._check_rules(plan, self._list_overridden_denials(merged.permit, plan, plan_file))
-        self._check_provisioners(plan)
-
-        # The approval comes last, so that nobody is asked to approve a plan that is blocked anyway.
-        match = self._match_permit(merged.permit, plan, plan_file)
-        if match.covering is None:
-            raise ApprovalMissing(UnapprovedPlan(match.current, plan, self.installation))
-        await merged.permit.announce(match.covering)
-
-    def _list_overridden_denials(
-        self, permit: ApplyPermit, plan: ParsedPlan, plan_file: Path
-    ) -> Collection[str]:
-        """Return the permit's overridden denials if they count for `plan`.
-
-        They count for the plan that people overrode, and for its remainder after a failed apply.
-        """
-        overridden = permit.overridden_plan
-        if overridden is None:
-            return ()
-
-        has_begun = permit.begun is not None and permit.begun.approval == overridden.approval
-        narrowed = replace(permit, approved=[overridden], begun=permit.begun if has_begun else None)
-        if self._match_permit(narrowed, plan, plan_file).covering is None:
-            return ()
-        return permit.overridden_denials
-
-    def _match_permit(self, permit: ApplyPermit, plan: ParsedPlan, plan_file: Path) -> _PermitMatch:
         key = self.apply.plan_key
         scope = self._make_scope(plan, plan_file)
         if permit.cut_off_apply:
             scope = {**scope, "apply that was cut off": permit.cut_off_apply}
-        approval = compute_approval(plan, key, scope)
-        fingerprint = make_fingerprint(plan, key, self.masker.rules, scope)
+        current = describe_current_plan(plan, scope, permit.unknown, key, rules=self.masker.rules)
 
         # A failed apply may be resumed only with changes that it didn't complete. Otherwise its
         # approval would repeat a change that somebody has rolled back.
         begun = permit.begun if matches_patterns(plan, permit.begun_patterns, key) else None
-        covering = find_covering_plan(permit.approved, begun, approval, fingerprint, hmac_key=key)
-        return _PermitMatch(current=digest_plan(approval, fingerprint), covering=covering)
+        resumed = begun if begun and current.has_scope_of(begun) else None
+
+        if not is_empty:
+            await self._check_rules(plan, _list_overridden_denials(permit, current, resumed))
+            self._check_provisioners(plan)
+
+        # The approval comes last, so that nobody is asked to approve a plan that is blocked anyway.
+        approved = permit.find_approved(current) or resumed
+        if approved is None:
+            raise ApprovalMissing(UnapprovedPlan(current, plan, self.installation))
+        if not is_empty:
+            await permit.announce(approved, current)
 
     # For both ways to approve
 
@@ -313,6 +289,19 @@ class ApprovalReview:
                 map(self.masker.mask_address, addresses),
                 _ALLOW_PROVISIONERS,
             )
+
+
+def _list_overridden_denials(
+    permit: ApplyPermit, current: CurrentPlan, resumed: PlanDigests | None
+) -> Collection[str]:
+    """Return the permit's overridden denials if they count for the current plan.
+
+    They count for the plan that people overrode, and for its remainder after a failed apply.
+    """
+    plan = permit.overridden_plan
+    if plan and (current.equals(plan) or (resumed and resumed.approval == plan.approval)):
+        return permit.overridden_denials
+    return ()
 
 
 def _make_refusal(heading: str, entries: Iterable[str], advice: str) -> RunFailed:

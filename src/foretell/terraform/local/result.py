@@ -30,10 +30,13 @@ from foretell.terraform.local.side import (
     check_out_tree,
     prepare_side,
 )
-from foretell.terraform.plan.approval import Scope, compute_approval, make_scope
-from foretell.terraform.plan.fingerprint import Fingerprint, make_fingerprint
+from foretell.terraform.local.version import PlanFacts, read_version
+from foretell.terraform.plan.approval import Scope, compute_approval, has_resources, make_scope
+from foretell.terraform.plan.configuration import find_provisioned_changes
+from foretell.terraform.plan.fingerprint import Fingerprint, digest_plan, make_fingerprint
 from foretell.terraform.plan.hash import EMPTY_HASH, choose_plan_key
 from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.parts import PlanParts, split_by_origin
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import PlanResult, make_plan_result
 from foretell.terraform.plan.stack_result import (
@@ -113,25 +116,55 @@ async def _make_result(
     file_scope = None if plan_key is None else stack.scope
     # A server never compares revisions for Terraform, so this mode means a local plan.
     is_local = context.mode is ComparisonMode.REVISIONS
+    is_signed = tools.settings.in_pipeline
     masked = await tools.isolation.run(
-        _read_run, run, key, rules, file_scope=file_scope, is_local=is_local
+        _read_run, run, key, rules, file_scope=file_scope, is_local=is_local, is_signed=is_signed
     )
 
+    facts = await _collect_facts(context, run, masked, tools)
+    result = replace(masked.plan_result.result, plan_facts=facts)
+    plan_result = replace(masked.plan_result, result=result)
     if masked.fingerprint:
-        approval = masked.plan_result.result.approval
+        approval = result.approval
         await asyncio.to_thread(
             save_fingerprint, tools.settings.cache_dir, approval, masked.fingerprint, key.secret
         )
-    return masked.plan_result.with_severities(context.compare)
+    return plan_result.with_severities(context.compare)
 
 
 class _MaskedRun(Frozen):
     plan_result: PlanResult
     fingerprint: Fingerprint | None = None
+    parts: PlanParts | None = None
+    has_resources: bool = False
+    has_provisioners: bool = False
+    has_actions: bool = False
+
+
+async def _collect_facts(
+    context: DispatchContext, run: StackRun, masked: _MaskedRun, tools: AgentTools
+) -> PlanFacts | None:
+    if masked.parts is None:
+        return None
+    approval = masked.plan_result.result.approval
+    return PlanFacts(
+        await read_version(context, tools),
+        masked.parts,
+        digest_plan(approval, masked.fingerprint) if approval else None,
+        has_resources=masked.has_resources,
+        runs_programs=masked.has_provisioners or bool(run.installation.apply_hooks),
+        is_refused=masked.has_actions or bool(run.installation.backend.relative_state_path),
+    )
 
 
 def _read_run(
-    run: StackRun, key: Key, rules: MaskingRules, file_scope: Scope | None, *, is_local: bool
+    run: StackRun,
+    key: Key,
+    rules: MaskingRules,
+    file_scope: Scope | None,
+    *,
+    is_local: bool,
+    is_signed: bool,
 ) -> _MaskedRun:
     """Parse, mask and sign a plan.
 
@@ -139,6 +172,7 @@ def _read_run(
         file_scope: The stack's inputs that the approval covers, or None for no approval.
         is_local: Also make a fingerprint, and use the approval as the content hash. A script then
             can't pick up a hash that covers less than the approval.
+        is_signed: Also return what a pull request's signed comment needs.
 
     Raises:
         AgentRejected: The plan is invalid, or it failed.
@@ -160,12 +194,27 @@ def _read_run(
     secrets = rules.secrets | (result.unmasked.secrets if result.unmasked else frozenset())
     warnings = format_warnings(run.warnings, Secrets(rules.names, secrets).mask_text, rules.names)
     plan_result = replace(plan_result, notes=(*plan_result.notes, *warnings))
-    if file_scope is None or result.content_hash in ("", EMPTY_HASH):
-        return _MaskedRun(plan_result)
+    masked = _MaskedRun(plan_result)
+    if file_scope is None or not result.content_hash:
+        return masked
 
     scope = make_scope(plan, file_scope, run.installation, run.lineage)
+    if is_signed:
+        provisioned = find_provisioned_changes(
+            plan, has_removed_provisioner=run.installation.has_removed_provisioner
+        )
+        masked = replace(
+            masked,
+            parts=split_by_origin(plan, scope, run.base.pending, key.secret),
+            has_resources=has_resources(plan),
+            has_provisioners=bool(provisioned),
+            has_actions=bool(plan.action_invocations),
+        )
+    if result.content_hash == EMPTY_HASH:
+        return masked
+
     approval = compute_approval(plan, key.secret, scope)
     content_hash = approval if is_local else result.content_hash
     result = replace(result, approval=approval, content_hash=content_hash)
     fingerprint = make_fingerprint(plan, key.secret, rules, scope) if is_local else None
-    return _MaskedRun(replace(plan_result, result=result), fingerprint)
+    return replace(masked, plan_result=replace(plan_result, result=result), fingerprint=fingerprint)

@@ -142,7 +142,7 @@ class TargetStack(Frozen):
         return self.is_removed or self.has_new_address or self.loses_files
 
 
-class _SideStack(Frozen):
+class SideStack(Frozen):
     """The stack at one revision. In `inputs`, a secret that this job lacks is UNKNOWN."""
 
     stack: Stack
@@ -153,7 +153,7 @@ class _SideStack(Frozen):
 async def read_target_stack(context: DispatchContext, tools: AgentTools) -> TargetStack:
     """Return one stack, compared with the base's. If it can't be read, it counts as changed."""
     try:
-        planned = await _read_side(context, context.side, tools)
+        planned = await read_side(context, context.side, tools)
     except AgentRejected:  # its plan reports the error
         return TargetStack(context)
 
@@ -163,7 +163,7 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
         context,
         directory=stack.module,
         interface=interface,
-        state=_locate_state(planned, interface, str(context.side.environment.get("name"))),
+        state=locate_state(planned, interface, str(context.side.environment.get("name"))),
         depends_on=tuple(planned.config.depends_on),
         unit=stack.unit,
         inputs=planned.inputs,
@@ -186,7 +186,8 @@ async def read_target_stack(context: DispatchContext, tools: AgentTools) -> Targ
     return replace(target, changed_files=changed, has_new_address=context.current is None)
 
 
-def _locate_state(side: _SideStack, interface: StackInterface, environment: str) -> StateLocation:
+def locate_state(side: SideStack, interface: StackInterface, environment: str) -> StateLocation:
+    """Return where a stack keeps its state in an environment."""
     entries = side.config.list_variables(environment)
     values = side.config.list_written_variables(environment)
     sources = {entry.name: entry.source_name for entry in entries if entry.value is None}
@@ -206,8 +207,8 @@ async def compare_inputs(context: DispatchContext, tools: AgentTools) -> Done | 
     if context.current is None:
         return None
 
-    base = await _read_side(context, context.current, tools)
-    head = await _read_side(context, context.side, tools)
+    base = await read_side(context, context.current, tools)
+    head = await read_side(context, context.side, tools)
     isolation = tools.isolation
     await isolation.run(require_content, head.stack)
     interface = await isolation.run(read_interface, head.stack, head.inputs)
@@ -222,12 +223,12 @@ async def compare_inputs(context: DispatchContext, tools: AgentTools) -> Done | 
 
 
 async def _compare_with_base(
-    target: TargetStack, head: _SideStack, base_side: Side, tools: AgentTools
+    target: TargetStack, head: SideStack, base_side: Side, tools: AgentTools
 ) -> TargetStack:
     """Return a target that both revisions have, with the fields that describe its change."""
     context = target.context
     try:
-        base = await _read_side(context, base_side, tools)
+        base = await read_side(context, base_side, tools)
     except AgentRejected:
         return replace(target, has_new_address=True)
 
@@ -269,7 +270,8 @@ def add_base_outputs(interface: StackInterface, base: StackInterface) -> StackIn
     return replace(interface, outputs=outputs, sensitive=sensitive, public=public)
 
 
-async def _read_side(context: DispatchContext, side: Side, tools: AgentTools) -> _SideStack:
+async def read_side(context: DispatchContext, side: Side, tools: AgentTools) -> SideStack:
+    """Return the stack of one side, with the secrets that this job has. Raises AgentError."""
     prepared = await _prepare_with_available_secrets(context, side, tools)
     config = prepared.config
     stack = await check_out_stack(context, side, config, tools, is_standalone=True)
@@ -290,7 +292,7 @@ async def _read_side(context: DispatchContext, side: Side, tools: AgentTools) ->
         variables=variables_from_env,
         overrides=config.vars,
     )
-    return _SideStack(stack, inputs, config)
+    return SideStack(stack, inputs, config)
 
 
 async def _prepare_with_available_secrets(

@@ -22,6 +22,7 @@ Decide whether it is the approved plan. These need the unmasked plan:
     hash             A keyed hash of the changes.
     approval         A hash that also covers the stack's files, backend and providers.
     fingerprint      A digest of each change, to match approvals and to explain mismatches.
+    parts            A digest of each changed value, by origin, to keep a review across merges.
     remainder        Recognizes the changes that a failed apply didn't complete.
     compare          Lists the differences between two plans.
 

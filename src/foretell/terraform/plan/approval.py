@@ -26,7 +26,8 @@ DEFAULT_WORKSPACE: Final = "default"
 LOCAL_BACKEND: Final = "local"
 LINEAGE: Final = "lineage of the state"
 """The name of the scope's entry for the unique id that Terraform gives to a new state."""
-_FILE_SCOPE_PREFIXES: Final = ("root module", "list of variables files", "file ", "variable ")
+FILE_PREFIX: Final = "file "
+_FILE_SCOPE_PREFIXES: Final = ("root module", "list of variables files", FILE_PREFIX, "variable ")
 """The beginnings of all names in `make_file_scope`."""
 _LOCATION_SETTINGS: Final = frozenset(
     {"path", "workspace_dir", "address", "bucket", "key", "prefix", "workspace_key_prefix"}
@@ -112,7 +113,7 @@ def make_file_scope(
     return {
         "root module": module,
         "list of variables files": var_files,
-        **{f"file {path}": content for path, content in files.items()},
+        **{f"{FILE_PREFIX}{path}": content for path, content in files.items()},
         **{f"variable {name}": value for name, value in inputs.items()},
     }
 
@@ -156,7 +157,11 @@ def builds_from_nothing(plan: ParsedPlan) -> bool:
         for change in plan.changes
         if change.mode == "managed"
     )
+    return adds_resources and not has_resources(plan)
 
+
+def has_resources(plan: ParsedPlan) -> bool:
+    """Return whether the state has managed resources before the plan's imports."""
     # The prior state already has the objects that the plan imports, so `is_state_empty` won't do.
     imported = {change.address for change in plan.changes if change.is_imported}
     in_state = {
@@ -164,4 +169,4 @@ def builds_from_nothing(plan: ParsedPlan) -> bool:
         for resource in list_prior_resources(plan)
         if resource.get("mode") != "data"
     }
-    return adds_resources and in_state <= imported
+    return not in_state <= imported

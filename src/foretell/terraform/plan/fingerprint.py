@@ -6,15 +6,15 @@ has two more detailed records:
 
 - A `Fingerprint` has a digest of each change, attribute and scope entry. `compare_fingerprints`
   uses them for messages such as "aws_instance.web: different values for ami".
-- `PlanDigests` condenses a fingerprint to fit in a pull request comment. `find_covering_plan` uses
-  them to decide whether a new plan may be applied.
+- `PlanDigests` condenses a fingerprint to fit in a pull request comment. The apply job compares
+  them with its own plan (see `parts.CurrentPlan`).
 
 Both are stored, so they must not reveal values. Every digest is an HMAC or is computed from HMACs,
 and addresses are masked. The digests of a change include its address, so they don't reveal that
 two resources have equal values. Changing the input or length of a digest voids stored approvals.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 import msgspec
@@ -26,7 +26,7 @@ from foretell.secrets.sensitivity import (
     normalize_flags,
     truncate_sensitive_path,
 )
-from foretell.terraform.plan.approval import LINEAGE, Scope, select_file_scope
+from foretell.terraform.plan.approval import Scope, select_file_scope
 from foretell.terraform.plan.compare import VALUES_DIFFER, Difference, format_path
 from foretell.terraform.plan.hash import (
     find_changed_leaves,
@@ -179,44 +179,7 @@ def _digest(hmac_key: bytes, *parts: object) -> str:
     return digest_with_key("fingerprint1", hmac_key, *parts)[-_DIGEST_HEX_DIGITS:]
 
 
-# Decide whether a plan is approved
-
-
-def find_covering_plan(
-    approved: Iterable[PlanDigests],
-    begun: PlanDigests | None,
-    approval: str,
-    fingerprint: Fingerprint,
-    *,
-    hmac_key: bytes,
-) -> PlanDigests | None:
-    """Return the approved plan that permits applying the current plan, or None if none does.
-
-    Args:
-        approved: The approved plans. One of them matches if it has the same approval, or the same
-            changes, scope and resulting resources.
-        begun: A plan whose apply has failed. It matches if it has the same approval, or the same
-            scope and resulting resources. Its changes are NOT compared here: pass None unless
-            `remainder.matches_patterns` has accepted the current plan.
-        approval: The approval of the current plan.
-        fingerprint: The fingerprint of the current plan, made with `hmac_key`.
-    """
-    current = digest_plan(approval, fingerprint)
-
-    # A plan for an empty state is approved without a lineage, and the state gets one with the
-    # first applied change. So also accept the current scope with its lineage cleared.
-    scope_without_lineage = fingerprint.scope | digest_scope({LINEAGE: ""}, hmac_key)
-    without_lineage = digest_plan(approval, replace(fingerprint, scope=scope_without_lineage))
-    accepted_scopes = (current.scope, without_lineage.scope)
-
-    for plan in approved:
-        has_same_effect = plan.scope in accepted_scopes and plan.changes == current.changes
-        if plan.approval == current.approval or has_same_effect:
-            return plan
-
-    if begun is not None and (begun.approval == current.approval or begun.scope in accepted_scopes):
-        return begun
-    return None
+# Condense a plan for a comment
 
 
 def digest_plan(approval: str, fingerprint: Fingerprint | None) -> PlanDigests:

@@ -17,7 +17,7 @@ These rules keep the approval from covering more than the reviewer saw:
   example by restoring a deleted database, and repeating it needs a new approval.
 - A deletion matches only if the object still has the same values, unless it is deposed.
 
-A match isn't enough to apply: `fingerprint.find_covering_plan` checks the other conditions.
+A match isn't enough to apply: the plan must also have the scope of the approved one.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -71,7 +71,7 @@ def make_patterns(
         for remainder in _list_possible_remainders(change):
             if any((remainder.address, action) in completed for action in remainder.actions):
                 continue
-            unknown_paths = _list_unknown_paths(remainder.after_unknown)
+            unknown_paths = list_unknown_paths(remainder.after_unknown)
             path_digests = sorted({_digest(key, path) for path in unknown_paths})
             patterns.append(_make_pattern(remainder, tuple(path_digests), key))
     return tuple(patterns)
@@ -103,34 +103,35 @@ def _list_possible_remainders(change: Change) -> Iterator[Change]:
         yield Change(change.address, ("delete",), deposed=_ANY_DEPOSED_KEY)
 
 
-def _list_unknown_paths(flags: Any, path: Path = ()) -> Iterator[Path]:
+def list_unknown_paths(flags: Any, path: Path = ()) -> Iterator[Path]:
     """Yield the path of each True in a change's `after_unknown`."""
     if flags is True:
         yield path
     elif isinstance(flags, dict):
         for name, child in flags.items():
-            yield from _list_unknown_paths(child, (*path, name))
+            yield from list_unknown_paths(child, (*path, name))
     elif isinstance(flags, list):
         for index, child in enumerate(flags):
-            yield from _list_unknown_paths(child, (*path, index))
+            yield from list_unknown_paths(child, (*path, index))
 
 
 def _make_pattern(change: Change, unknown_paths: tuple[bytes, ...], key: bytes) -> ChangePattern:
     """Return the pattern of a change, ignoring its values at the digests in `unknown_paths`."""
     path_digests = frozenset(unknown_paths)
-
-    def was_unknown(path: Path) -> bool:
-        return _digest(key, path) in path_digests
-
-    planned = _PlannedValue(change.after, change.after_unknown, change.after_sensitive)
-    after, unknown, sensitive = _make_unknown(planned, (), was_unknown)
-    generalized = replace(change, after=after, after_unknown=unknown, after_sensitive=sensitive)
+    generalized = make_unknown(change, lambda path: _digest(key, path) in path_digests)
 
     # `serialize_change` omits the values of a deleted object. Add them, so that only the planned
     # object may be destroyed, and not one that was restored at its address.
     destroyed = change.before if "delete" in change.actions and not change.deposed else None
     values = (change.address, serialize_change(generalized), dump_canonical(destroyed))
     return ChangePattern(_digest_subject(change, key), unknown_paths, _digest(key, values))
+
+
+def make_unknown(change: Change, was_unknown: Callable[[Path], bool]) -> Change:
+    """Return the change as it was planned while some of its values were unknown."""
+    planned = _PlannedValue(change.after, change.after_unknown, change.after_sensitive)
+    after, unknown, sensitive = _make_unknown(planned, (), was_unknown)
+    return replace(change, after=after, after_unknown=unknown, after_sensitive=sensitive)
 
 
 def _make_unknown(

@@ -1,0 +1,91 @@
+"""Explain how a stack's files have come to differ from those that a reviewer saw.
+
+A merge *crosses* a pull request if it changes the stack's files after that one's plan:
+
+    plan's base ── #11 ── base ── #12 ── tip        #11 crosses #12
+         └── reviewed files
+
+The clone may lack the reviewed commit, as after a squash. So the reviewed files are rebuilt, by
+taking the commits between the two bases out of the merged commit. Their signed digest then proves
+that the merge added no edit of its own. Each other difference must come from a pull request.
+"""
+
+from collections.abc import Collection
+
+from foretell.approvals.discussion import Discussion
+from foretell.approvals.reader import MergeReader
+from foretell.errors import ForetellError
+from foretell.frozen import Frozen
+from foretell.system.git.changes import list_commits_between
+from foretell.terraform.local.version import StackVersion
+from foretell.terraform.plan.parts import digest_files
+from foretell.text.wording import join_names
+
+
+class Crossings(Frozen):
+    """The pull requests that cross another, or else the `problem` that voids its review."""
+
+    discussions: tuple[Discussion, ...] = ()
+    problem: str = ""
+
+
+async def find_crossings(
+    reader: MergeReader, discussion: Discussion, name: str, version: StackVersion, *, end: str
+) -> Crossings:
+    """Compare the stack's reviewed files with those of `end`: its merged commit, or a later one."""
+    record = discussion.head_record
+    if record is None or name not in record.parts:
+        return Crossings()
+
+    repository = reader.repository
+    pull = discussion.pull
+    reviewed_digest = record.parts[name].files
+    try:
+        files = await repository.read_files(repository.locate(end), version)
+        if digest_files(files) == reviewed_digest:
+            return Crossings()
+        base = await reader.find_base(pull)
+        rebuilt = await repository.rebase(pull.commit, base=base, onto=record.base)
+        reviewed = await repository.read_files(rebuilt, version)
+    except ForetellError:  # for example a conflict, or a base that the clone lacks
+        return Crossings(problem="its files differ from the reviewed ones")
+    if digest_files(reviewed) != reviewed_digest:
+        return Crossings(problem="it was merged with other files than the reviewed ones")
+
+    paths = {path for path, _ in files.items() ^ reviewed.items()}
+    return await _attribute(reader, discussion, paths, (record.base, end))
+
+
+async def _attribute(
+    reader: MergeReader, own: Discussion, paths: Collection[str], span: tuple[str, str]
+) -> Crossings:
+    """Return the other pull requests that change any of the paths between two commits."""
+    repository = reader.repository
+    cursor, end = span
+    commits = await list_commits_between(repository.root, cursor, end)
+
+    async def select_changed(old: str, new: str) -> set[str]:
+        return await repository.list_changed(old, repository.locate(new)) & set(paths)
+
+    crossing = []
+    explained: set[str] = set()
+    pushed: set[str] = set()
+    for discussion in reversed(reader.window.discussions):
+        pull = discussion.pull
+        is_part_of_own = pull.commit == own.pull.commit and pull != own.pull
+        if pull.commit not in commits or is_part_of_own:
+            continue
+
+        base = await reader.find_base(pull)
+        if pull.commit != cursor:  # two can have the same commit
+            pushed |= await select_changed(cursor, base)
+        cursor = pull.commit
+        if pull != own.pull and (changed := await select_changed(base, cursor)):
+            crossing.append(discussion)
+            explained |= changed
+
+    pushed |= await select_changed(cursor, end)
+    if unexplained := pushed | set(paths).difference(explained):
+        names = join_names(sorted(unexplained))
+        return Crossings(problem=f"a commit without a pull request changed {names} after the plan")
+    return Crossings(tuple(crossing))

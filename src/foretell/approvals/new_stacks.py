@@ -1,0 +1,91 @@
+"""Find the pull request that gave a stack its state.
+
+Foretell can't recognize a state that another repository uses, or that has a second address. So if
+the state of a *new* stack already has resources, a person has to confirm that they're its own.
+
+A stack is new from the pull request that adds it, its directory or its backend, until Foretell
+starts an apply for it, or finds it up to date. Stacks are compared by their states, so a rename
+changes nothing, and neither does restoring a stack.
+"""
+
+from collections.abc import Sequence
+
+from foretell.approvals.discussion import Discussion
+from foretell.approvals.earlier import StackEdit
+from foretell.approvals.reader import MergeReader
+from foretell.errors import InvalidRequest
+from foretell.frozen import Frozen
+from foretell.terraform.local.version import StackVersion
+
+
+class Addition(Frozen):
+    """The pull request that has added a stack, or None for one that is still open."""
+
+    discussion: Discussion | None
+
+
+async def find_addition(
+    reader: MergeReader,
+    name: str,
+    version: StackVersion,
+    edits: Sequence[StackEdit],
+    *,
+    own: Discussion | None,
+) -> Addition | None:
+    """Return who has added a stack, or None if it isn't new. `own` is None before the merge."""
+    window = reader.window
+    old_names = {edit.discussion.pull.number: edit.name for edit in edits}
+
+    async def has_stack(commit: str) -> bool:
+        return await _has_stack(reader, commit, name, version)
+
+    # The first comment may be the one that this run is about to write.
+    count = max(
+        len(window.list_since_first_record()), window.discussions.index(own) + 1 if own else 0
+    )
+    candidates: list[Discussion] = []  # the oldest first
+    start = None
+    for discussion in window.discussions[:count]:
+        old_name = old_names.get(discussion.pull.number, name)
+        if discussion.has_applied(old_name) or discussion.failures.get(old_name):
+            start = discussion.pull.commit
+            break
+        candidates.insert(0, discussion)
+
+    tip = window.tip.commit
+    if await has_stack(
+        start or (await reader.find_base(candidates[0].pull) if candidates else tip)
+    ):
+        return None
+    if own is None and not await has_stack(tip):
+        return Addition(None)
+
+    low, high = 0, len(candidates)
+    while low < high:
+        middle = (low + high) // 2
+        if await has_stack(candidates[middle].pull.commit):
+            high = middle
+        else:
+            low = middle + 1
+
+    is_pushed = low == len(candidates) or await has_stack(
+        await reader.find_base(candidates[low].pull)
+    )
+    return None if is_pushed else Addition(candidates[low])
+
+
+async def _has_stack(reader: MergeReader, commit: str, name: str, version: StackVersion) -> bool:
+    """Return whether a commit has a stack with this state, or its unlisted root module."""
+    try:
+        targets = (await reader.compare(commit, commit)).targets
+    except InvalidRequest:  # an invalid inventory lists nothing
+        targets = {}
+
+    for other, target in targets.items():
+        settings = target.identity.backend_settings
+        if version.has_state(target.state, settings, is_namesake=other == name):
+            return True
+    if any(target.directory == version.directory for target in targets.values()):
+        return False
+    code = await reader.repository.read_backend_code(commit, version.directory)
+    return code is not None and code == version.backend_code

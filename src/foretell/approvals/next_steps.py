@@ -1,0 +1,159 @@
+"""Tell a pull request what its merge will apply, and which approvals that needs.
+
+The comment promises an apply only if `outlook` has found that a review is enough.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from functools import partial
+from typing import Final
+
+from foretell.approvals.conversation import Conversation
+from foretell.approvals.decisions import explain_void_review, list_effective_reviews
+from foretell.approvals.outlook import Outlook
+from foretell.approvals.planned_stacks import PlannedStack
+from foretell.approvals.records import NO_CHANGES, PlanRecord
+from foretell.approvals.schedule import format_stack_name
+from foretell.forges.pipeline import retry_request
+from foretell.model.pull_request_history import ReviewState, Vote
+from foretell.reasons import Reason
+from foretell.report.markdown.escape import escape_inline
+from foretell.text.wording import join_names
+
+_MAX_NAMES: Final = 3
+_STACKS: Final = "\0"
+"""Stands for the names of the stacks in a step."""
+
+_ASKS: Final = f"After the merge, a new comment shows the plan, and asks for a {Vote.APPROVE}."
+_DESTROY_STEP: Final = f"A review isn't enough to destroy {_STACKS}. {_ASKS}"
+_REPLANNED_STEP: Final = (
+    f"There is no plan to approve for {_STACKS} yet. If the apply job can plan changes there after "
+    f"the merge, a new comment shows them, and asks for a {Vote.APPROVE}."
+)
+_UNKNOWN_STEP: Final = (
+    f"The apply job will refuse {_STACKS} and fail, unless the cause of the Unknown result is "
+    "resolved by then. Once there is a plan, it needs a new approval."
+)
+_REFUSED_STEP: Final = (
+    f"The apply job will refuse {_STACKS} and fail, because it applies neither provider actions "
+    "nor a state file in the checkout."
+)
+_PROGRAMS_STEP: Final = (
+    f"The apply job will refuse {_STACKS} and fail unless it has `--allow-provisioners`, because "
+    "provisioners or hooks may run."
+)
+_SKIPPED_STEP: Final = (
+    f"The apply job will skip {_STACKS}. If anything should change there, apply it yourself."
+)
+_UNREAD_STEP: Final = (
+    f"This job can't read the earlier merges, so only the apply job can tell whether a review is "
+    f"enough for {_STACKS}. This job's log says why."
+)
+_APPROVER: Final = (
+    "the approval of somebody with write access, who didn't open this pull request or commit to it."
+)
+
+
+async def list_next_steps(
+    record: PlanRecord,
+    stacks: Mapping[str, PlannedStack],
+    outlook: Outlook,
+    conversation: Conversation,
+    *,
+    cut: Collection[str],
+) -> list[str]:
+    """Explain what the apply job will do. The comment has too little room for the `cut` stacks."""
+
+    def describe(names: Iterable[str]) -> str:
+        labels = [format_stack_name(name, conversation.signer.repository) for name in names]
+        return escape_inline(join_names(labels, _MAX_NAMES))
+
+    obstacles = {}
+    for name, stack in stacks.items():
+        too_long = ["this comment has too little room"] if name in cut else []
+        if step := _choose_step(stack, [*outlook.holds.get(name, ()), *too_long]):
+            obstacles[name] = step
+    reviewable = [
+        name for name in stacks if name not in obstacles and stacks[name].plan != NO_CHANGES
+    ]
+
+    # The pull request of each stack that may hold up others. It takes over those that it affects.
+    waiting = {name: pull for name, pull in (outlook.waiting or {}).items() if name not in stacks}
+    held = {name for name in obstacles if not stacks[name].is_skipped}
+    for name in reviewable:
+        facts = stacks[name].facts
+        if facts and facts.runs_programs:
+            obstacles[name] = _PROGRAMS_STEP
+            held.add(name)
+    for name in reviewable:
+        blockers = sorted({*held, *waiting}.intersection(outlook.predecessors.get(name, ())))
+        if outlook.waiting is None:
+            obstacles.setdefault(name, _UNREAD_STEP)
+        elif blockers:
+            step = f"The apply of {_STACKS} waits for that of {describe(blockers)}."
+            obstacles.setdefault(name, step)
+
+    steps = []
+    if reviewable:
+        promised = [name for name in reviewable if name not in obstacles]
+        which = f"of {describe(promised)}" if obstacles else "above"
+        step = (
+            f"The merge applies the Terraform changes {which}, if your pipeline has the apply job. "
+            f"That needs {_APPROVER}"
+        )
+        step = step if promised else f"An apply needs {_APPROVER}"
+        steps.append(f"{step} {await _describe_reviews(record, conversation)}".rstrip())
+
+    names_by_step = defaultdict[str, list[str]](list)
+    for name, step in obstacles.items():
+        names_by_step[step].append(name)
+    for name, pull in waiting.items():
+        names_by_step[f"Pull request {pull} has yet to be applied to {_STACKS}."].append(name)
+    return steps + [step.replace(_STACKS, describe(names)) for step, names in names_by_step.items()]
+
+
+def _choose_step(stack: PlannedStack, holds: Collection[str]) -> str | None:
+    """Return the step for a stack that a review doesn't get applied, or None."""
+    if stack.is_skipped:
+        return _SKIPPED_STEP
+    if stack.plan is None and Reason.MISSING_SETTING in stack.reasons:
+        return _UNKNOWN_STEP
+    if stack.destroys and stack.plan != NO_CHANGES:
+        return _DESTROY_STEP
+    if stack.plan is None:
+        return _REPLANNED_STEP
+    if stack.facts and stack.facts.is_refused:
+        return _REFUSED_STEP
+    if not holds:
+        return None
+
+    step = f"A review doesn't approve {_STACKS}, because {escape_inline(', and '.join(holds))}."
+    has_programs = stack.facts and stack.facts.runs_programs and stack.plan != NO_CHANGES
+    return f"{step} {_ASKS} {_PROGRAMS_STEP}" if has_programs else f"{step} {_ASKS}"
+
+
+async def _describe_reviews(record: PlanRecord, conversation: Conversation) -> str:
+    """Return a warning if none of the reviews so far counts, or say that older ones still do."""
+    history = conversation.client.history
+    number = conversation.signer.number
+    reviews = await retry_request(partial(history.list_reviews, number, record.head))
+
+    text = ""
+    if record.earlier_heads:
+        first = record.earlier_heads[0][:7]
+        text = f"The plans are the same as for {first}, so a review of those still counts."
+
+    warning = ""
+    for review in list_effective_reviews(reviews, ReviewState.APPROVED):
+        if reason := await conversation.explain_why_no_vote(review):
+            advice = "Ask somebody else to approve."
+        elif reason := explain_void_review(
+            review, record, posted_at=None, cutoff=conversation.cutoff
+        ):
+            advice = "Approve again before the merge."
+        else:
+            return text
+        warning = (
+            f"**The review of {escape_inline(review.author)} doesn't count**: {reason}. {advice}"
+        )
+    return warning or text

@@ -1,0 +1,242 @@
+"""Predict in the plan job whether a review will be enough, by reading the earlier merges.
+
+This asks `standing` the same question as the apply job does, as if the pull request were merged
+now, with all the reviews that it needs. The answer is only advice.
+
+Only merged commits are read here. The pull request's own files are untrusted, so all that is known
+about them comes from its plans, and from git.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+
+from msgspec import field
+
+from foretell.approvals.conversation import Conversation
+from foretell.approvals.discussion import select_unfinished
+from foretell.approvals.origins import (
+    OriginReader,
+    Subject,
+    add_earlier_stacks,
+    explain_restriction,
+)
+from foretell.approvals.planned_stacks import PlannedStack
+from foretell.approvals.promotion import BranchProgress, PullProgress
+from foretell.approvals.protection import StackIdentity
+from foretell.approvals.reader import MergeReader
+from foretell.approvals.records import NO_CHANGES, RecordSigner
+from foretell.approvals.schedule import StackProgress, StackState, format_stack_name, list_reachable
+from foretell.approvals.stacks import MergedRepository, MergedTarget
+from foretell.approvals.standing import PullChange, Standing
+from foretell.approvals.window import MAX_COMMITS, read_window
+from foretell.engine.local import TrustedFiles, open_runner
+from foretell.errors import ForetellError, InvalidRequest
+from foretell.forges.history import BranchTip
+from foretell.frozen import Frozen, replace
+from foretell.model.inputs.context import Checkout
+from foretell.planning.local import locate_inventory, read_origin
+from foretell.planning.options import LocalPlanOptions
+from foretell.reasons import Reason
+from foretell.system.git.changes import find_merge_base, is_shallow, list_ancestors
+from foretell.system.settings import Settings
+from foretell.terraform.local.version import list_settings
+
+
+class Outlook(Frozen):
+    """What the apply job would do. All keys are stack names.
+
+    Attributes:
+        waiting: The stacks that earlier merges have yet to apply, each with its pull request. None
+            if the job can't read those merges.
+        holds: Why a review won't be enough.
+        predecessors: The stacks that have to be applied first, if they have changes.
+        failures: The `PlanRecord.known_failures`.
+    """
+
+    waiting: Mapping[str, int] | None
+    holds: Mapping[str, Collection[str]]
+    predecessors: Mapping[str, Collection[str]] = field(default_factory=dict)
+    failures: tuple[tuple[int, str], ...] = ()
+
+
+async def read_outlook(
+    stacks: Mapping[str, PlannedStack],
+    conversation: Conversation,
+    settings: Settings,
+    *,
+    base: str,
+    options: LocalPlanOptions,
+    log: Callable[[str], None],
+) -> Outlook:
+    """Return the outlook for a pull request's affected `stacks`, which were planned for `base`."""
+    number = conversation.signer.number
+    changes = {name: _describe_change(number, stack) for name, stack in stacks.items()}
+    root, locator = locate_inventory(options.inventory)
+    history = conversation.client.history
+
+    def make_signer(number: int) -> RecordSigner:
+        return replace(conversation.signer, number=number)
+
+    try:
+        if await is_shallow(root, base):
+            raise InvalidRequest("the clone is shallow: set `fetch-depth: 0`, or `GIT_DEPTH: 0`")
+        tip = BranchTip(conversation.signer.repository, conversation.target_branch, base)
+        commits = await list_ancestors(root, base, MAX_COMMITS)
+        window = await read_window(history, tip, commits, make_signer)
+
+        async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
+            repository = MergedRepository(root, await read_origin(root), locator, runner)
+            reader = MergeReader(history, repository, window, make_signer, log, options.deployment)
+            return await _predict(reader, stacks, changes, conversation)
+    except ForetellError as error:
+        log(f"warning: cannot tell what earlier merges have left to apply: {error.message}")
+
+    alone = {name: Standing([change], change) for name, change in changes.items()}
+    return Outlook(
+        None, {name: one.predict(has_resources=False).holds for name, one in alone.items()}
+    )
+
+
+def _describe_change(number: int, stack: PlannedStack) -> PullChange:
+    restriction = explain_restriction(
+        destroys=stack.destroys,
+        shares_state=Reason.SHARED_STATE in stack.reasons,
+        has_unproven_deletion=Reason.UNPROVEN_DELETION in stack.reasons,
+    )
+    parts = stack.facts.parts if stack.facts else None
+    return PullChange(number, reviewers=None, restriction=restriction, plan=stack.plan, parts=parts)
+
+
+async def _predict(
+    reader: MergeReader,
+    stacks: Mapping[str, PlannedStack],
+    changes: Mapping[str, PullChange],
+    conversation: Conversation,
+) -> Outlook:
+    waiting = await _list_waiting(reader)
+    if not any(stack.facts for stack in stacks.values()):
+        return Outlook(waiting, {})
+
+    tip = reader.window.tip.commit
+    at_tip = await reader.compare(tip, tip)
+    rank_by_environment = {one.identity.environment: one.rank for one in at_tip.targets.values()}
+    ranks = {
+        name: rank
+        for name, stack in stacks.items()
+        if (rank := rank_by_environment.get(stack.target.environment_name)) is not None
+        if not stack.is_removed
+    }
+
+    failures = tuple(
+        (discussion.pull.number, name)
+        for discussion in reader.window.discussions
+        for name in sorted(discussion.failures.keys() & stacks.keys())
+        if not discussion.has_applied(name)
+    )
+    files = {
+        name: _list_edited_files(stack, at_tip.targets.get(name)) for name, stack in stacks.items()
+    }
+
+    own = []
+    for name, stack in stacks.items():
+        if stack.facts is None:
+            continue
+        version = stack.facts.version
+        environment = stack.target.environment_name
+        identity = StackIdentity(environment, version.state.address, version.backend_settings)
+        changing = {
+            one: ranks[one] for one in ranks if one == name or stacks[one].plan != NO_CHANGES
+        }
+        change = replace(
+            add_earlier_stacks(changes[name], name, at_tip.order, changing, files=files),
+            known_failures=failures,
+            requirements=await reader.read_requirements(None, [(name, identity)]),
+        )
+        if _is_cut_off(reader, name):
+            change = replace(change, restriction=change.restriction or "an apply was cut off")
+        own.append((Subject(name, identity, version.state, version), change))
+
+    merged = await _merge(reader.repository, conversation.client.job.ref.sha, tip)
+    standings = await OriginReader(reader, merged).read_open(own)
+    progress = _assume_applied(
+        reader, conversation.signer.number, stacks, standings, waiting=waiting
+    )
+
+    holds = {}
+    predecessors = {}
+    label = partial(format_stack_name, repository=conversation.signer.repository)
+    for name, standing in standings.items():
+        facts = stacks[name].facts
+        has_resources = facts is not None and facts.has_resources
+        holds[name] = standing.update(progress, label).predict(has_resources=has_resources).holds
+        awaited = (stack for _, stack in standing.list_awaited(progress))
+        predecessors[name] = {
+            *standing.own.earlier,
+            *awaited,
+            *list_reachable([name], at_tip.order),
+        }
+    return Outlook(waiting, holds, predecessors, failures)
+
+
+def _list_edited_files(stack: PlannedStack, at_tip: MergedTarget | None) -> Collection[str]:
+    settings = list_settings(at_tip.context.proposed) if at_tip else None
+    has_same_settings = stack.facts is not None and stack.facts.version.settings == settings
+    return (stack.invocation.evidence.changed_files or ()) if has_same_settings else ()
+
+
+async def _list_waiting(reader: MergeReader) -> dict[str, int]:
+    """Return the stacks that a merged pull request has yet to apply, with the newest of those."""
+    waiting: dict[str, int] = {}
+    for discussion in reversed(select_unfinished(reader.window.discussions)):
+        pull = discussion.pull
+        if discussion.head_record:
+            recorded = discussion.list_recorded_stacks()
+            names = {name for name in recorded if not discussion.has_empty_plan(name)}
+        elif discussion.has_records:
+            compared = await reader.compare(await reader.find_base(pull), pull.commit)
+            names = reader.select_affected(compared, listed=())
+        else:
+            continue  # no job has seen it yet
+        finished = discussion.progress.finished if discussion.progress else {}
+        waiting |= dict.fromkeys(names - finished.keys(), pull.number)
+    return waiting
+
+
+def _is_cut_off(reader: MergeReader, name: str) -> bool:
+    reports = (one.progress for one in select_unfinished(reader.window.discussions))
+    return any(report and name in report.open_applies for report in reports)
+
+
+async def _merge(repository: MergedRepository, head: str, tip: str) -> Checkout:
+    merge_base = await find_merge_base(repository.root, tip, head)
+    return await repository.rebase(head, base=merge_base, onto=tip)
+
+
+def _assume_applied(
+    reader: MergeReader,
+    number: int,
+    stacks: Mapping[str, PlannedStack],
+    standings: Mapping[str, Standing],
+    *,
+    waiting: Mapping[str, int],
+) -> BranchProgress:
+    """Return the progress once the open pull request has taken over its stacks, and is applied."""
+    skipped = StackProgress(StackState.SKIPPED)
+    pulls = []
+    for discussion in reversed(reader.window.discussions):
+        pull = PullProgress.from_discussion(discussion)
+        pulls.append(replace(pull, outcomes={**dict.fromkeys(stacks, skipped), **pull.outcomes}))
+
+    outcomes = {}
+    for name, stack in stacks.items():
+        carried: tuple[int, ...] = ()
+        if stack.facts:
+            parts = stack.facts.parts
+            carried = standings[name].list_included({*parts.own, *parts.pending})
+        is_skipped = stack.is_skipped or stack.is_removed
+        outcomes[name] = (
+            skipped if is_skipped else StackProgress(StackState.APPLIED, carried=carried)
+        )
+    return BranchProgress(
+        [*pulls, PullProgress(number, outcomes, ())], waiting.keys() - stacks.keys()
+    )
