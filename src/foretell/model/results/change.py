@@ -29,6 +29,8 @@ NON_DETERMINISTIC = "non-deterministic"
 MOVED_FROM = "moved from"
 IMPORTED_FROM = "imported from"
 """These two start the notes of a Terraform resource that is moved or imported."""
+PENDING = "also planned on the base"
+"""The note of a Terraform change that the pull request doesn't cause. With `: NAMES`, of parts."""
 
 _CHECKSUM_PATH = re.compile(r'\.template\.metadata\.annotations\["checksum/[\w.-]+"\]\Z')
 _CHECKSUM = re.compile(r"[0-9a-f]{32,64}")  # from MD5 to SHA-256
@@ -183,6 +185,19 @@ class ResourceChange:
     @property
     def is_imported(self) -> bool:
         return any(note.startswith(IMPORTED_FROM) for note in self.notes)
+
+    @property
+    def pending_note(self) -> str:
+        """The note that all or part of the change is `PENDING`, or ""."""
+        return next((note for note in self.notes if note.startswith(PENDING)), "")
+
+    @property
+    def is_pending(self) -> bool:
+        return self.pending_note == PENDING
+
+    @property
+    def is_partly_pending(self) -> bool:
+        return self.pending_note not in ("", PENDING)
 
     @property
     def key(self) -> ObjectKey:

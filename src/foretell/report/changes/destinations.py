@@ -95,6 +95,10 @@ class Destinations:
 
         affected = select_affected(targets)
         self._has_one_application = len(set(map(self.name_application, affected))) <= 1
+        self._stacks_by_environment = defaultdict[str, set[str]](set)
+        for rollup in filter(is_stack, targets):
+            stacks = self._stacks_by_environment[rollup.target.environment_name]
+            stacks.add(self.name_application(rollup))
         self._affected_ids = defaultdict[str, set[TargetId]](set)
         for rollup in affected:
             self._affected_ids[self._by_target_id[rollup.target.id]].add(rollup.target.id)
@@ -386,7 +390,7 @@ class Destinations:
 
     def locate_applications(self, targets: Sequence[TargetRollup], width: int = _WIDTH) -> str:
         """Return " in orders on prod", or " on prod" if the application is obvious."""
-        if self._has_one_application or self._are_alone(targets):
+        if self._is_application_obvious(targets) or self._are_alone(targets):
             return self.locate(targets, width=width)
 
         statements = self.group_applications(targets)
@@ -408,6 +412,13 @@ class Destinations:
                 phrases.append(f" in {join_with_and(names)}{where}" if names else where)
         phrases.append(self.locate(self_named, width=width))
         return ", and".join(filter(None, phrases))
+
+    def _is_application_obvious(self, targets: Sequence[TargetRollup]) -> bool:
+        """Return whether only one is affected. A stack must also be alone in its environment."""
+        environments = (rollup.target.environment_name for rollup in filter(is_stack, targets))
+        return self._has_one_application and all(
+            len(self._stacks_by_environment[name]) <= 1 for name in environments
+        )
 
     def is_named_after_destination(self, targets: Sequence[TargetRollup]) -> bool:
         """Return whether these are one stack, whose name would repeat in "blue on blue"."""
@@ -434,7 +445,7 @@ class Destinations:
 
     def describe_scopes(self, targets: Sequence[TargetRollup]) -> str:
         """Return the cell "Where" of a table: "production", or "shop on prod" for stacks."""
-        if self._has_one_application or not all(map(is_stack, targets)):
+        if self._is_application_obvious(targets) or not all(map(is_stack, targets)):
             return self.describe(targets)
         return self.locate_applications(targets).removeprefix(" in ").replace(", and in ", "; ")
 

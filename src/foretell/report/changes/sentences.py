@@ -104,6 +104,16 @@ def list_facts(change: ResourceChange, subject: str, versions: NewVersions) -> I
         versions: The new chart and image versions. Fields that only repeat one, such as version
             labels, aren't described, so a change may have no facts.
     """
+    for fact in _list_unmarked_facts(change, subject, versions):
+        *first, last = fact.predicate
+        if change.pending_note and change.pending_note not in last.rest:
+            last = last._replace(rest=f"{last.rest} ({change.pending_note})".lstrip())
+        yield fact._replace(predicate=(*first, last))
+
+
+def _list_unmarked_facts(
+    change: ResourceChange, subject: str, versions: NewVersions
+) -> Iterator[Fact]:
     rank = rank_by_risk(change)
     if predicate := _describe_action(change):
         yield Fact(subject, predicate, rank)

@@ -88,9 +88,10 @@ def _merge_targets(
         line = template.at(affected, destinations.locate_applications(affected))
         if line.claim:
             subject = _name_only_object(affected, destinations) if line.label == "Denied" else None
+            claim = line.claim._replace(names_object=bool(subject))
             subject = subject or _name_application(affected, destinations)
-            text = subject.join(line.claim.text.rsplit("{}", 1))
-            line = line._replace(claim=line.claim._replace(text=_capitalize(text)))
+            text = subject.join(claim.text.rsplit("{}", 1))
+            line = line._replace(claim=claim._replace(text=_capitalize(text)))
         yield line._replace(link=DiffLink(affected[0].target.id)) if has_link else line
 
 

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from foretell.model.finding import Check, Finding, Severity
 from foretell.model.plan import TargetId
-from foretell.model.results.change import IF_PRUNED
+from foretell.model.results.change import IF_PRUNED, PENDING
 from foretell.model.results.impact import scales_to_zero
 from foretell.model.status.changed_file import ChangedFile, find_causes
 from foretell.model.status.rollup import TargetRollup
@@ -132,12 +132,17 @@ def list_finding_lines(
     by_problem = defaultdict[tuple[FindingLine, Text, bool], list[_Entry]](list)
     patterns = _find_name_patterns(targets, destinations)
     for rollup in targets:
+        pending_notes = {change.title: change.pending_note for change in rollup.resources}
         for finding in _list_alerting_findings(rollup):
             causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
             line = _make_line(finding, _describe_check(finding, rollup))
             is_conditional = finding.check == Check.LOST_DATA and is_standalone(rollup)
             start = IF_IT_IS_DEPLOYED if is_conditional else ""
             line = line._replace(text=start, causes=causes, fails_check=_blocks(finding, rollup))
+            # A finding about lost data replaces the alert that would have the mark.
+            pending_note = pending_notes.get(finding.object, "")
+            line = line._replace(note=", ".join(filter(None, (line.note, pending_note))))
+            is_pending = pending_note == PENDING and not line.fails_check
             # With a list, a path that isn't in it is probably not deployed.
             is_unlisted = destinations.has_list and is_standalone(rollup) and not line.fails_check
             if is_unlisted and line.severity is Severity.FAILS:
@@ -145,10 +150,12 @@ def list_finding_lines(
 
             name = destinations.identify(finding.about).styled if finding.about else ""
             problem = _identify_problem(finding).substitute(patterns)
-            by_problem[line, problem, is_unlisted].append(_Entry(name, rollup, finding))
+            by_problem[line, problem, is_unlisted or is_pending].append(
+                _Entry(name, rollup, finding)
+            )
 
     lines = []
-    for (line, _, is_unlisted), entries in by_problem.items():
+    for (line, _, is_secondary), entries in by_problem.items():
         pairs = [(entry.name, entry.rollup) for entry in entries]
         merged_names = destinations.merge_names(pairs)
         by_name = defaultdict[str, list[_Entry]](list)
@@ -157,7 +164,7 @@ def list_finding_lines(
 
         for names, affected in destinations.group_by_scopes(pairs):
             merged = _merge_findings(line, {name: by_name[name] for name in names}, patterns)
-            if is_unlisted:
+            if is_secondary:
                 merged = merged._replace(claim=None)
             link = DiffLink(affected[0].target.id, by_name[names[0]][0].finding.object)
             lines.append(
@@ -243,7 +250,7 @@ def _make_claim(line: FindingLine, by_name: Mapping[str, Sequence[_Entry]]) -> C
 
     subject = name_or_count(names, (entry.finding.kind for entry in entries)) or "The deployment"
     text = f"{subject} {verb.plural if names[1:] else verb.singular}"
-    return Clause(text, status, needs_pruning=IF_PRUNED in finding.text.facts)
+    return Clause(text, status, needs_pruning=IF_PRUNED in finding.text.facts, names_object=True)
 
 
 def describe_findings(findings: Sequence[Finding]) -> list[FindingLine]:

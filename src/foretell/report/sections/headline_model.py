@@ -56,6 +56,7 @@ class Clause(NamedTuple):
         needs_pruning: Whether it states a deletion that depends on pruning.
         is_sum: Whether it counts objects that have different destinations. The text is then true
             only of all `targets` together.
+        names_object: Whether its subject is an object, so that a stack has to be named too.
     """
 
     text: str
@@ -65,3 +66,4 @@ class Clause(NamedTuple):
     ending: str = ""
     needs_pruning: bool = False
     is_sum: bool = False
+    names_object: bool = False

@@ -7,7 +7,8 @@ A *stack* is a root module with one state. Start reading at `agent.py`. A plan h
    `unlisted.py` finds other root modules that use their states.
 2. Schedule: `schedule.py` plans the affected stacks in the order of their dependencies.
 3. Run: `runs.py` is the interface to `environment.py` (the executable and its confinement),
-   `planner.py` (one plan) and `base_comparison.py` (effects that a plan doesn't show).
+   `planner.py` (one plan), `base_plan.py` (pending changes) and `base_comparison.py` (effects that
+   a plan doesn't show).
 4. Report: `result.py` masks and signs the plan. `state_warnings.py` describes the resources that
    lose their stack, or may belong to another one.
 """

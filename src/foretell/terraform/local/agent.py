@@ -38,10 +38,10 @@ from foretell.reasons import Reason
 from foretell.secrets.names import get_name_patterns
 from foretell.system.clock import PhaseTimer
 from foretell.system.git.versions import GitSource
-from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.quiet import get_log
 from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.isolation import NOT_ISOLATED
+from foretell.terraform.local.base_plan import is_base_head
 from foretell.terraform.local.commands import PlanEnvironment
 from foretell.terraform.local.config import CONFIG, TerraformConfig, protect_vars
 from foretell.terraform.local.environment import is_isolation_available
@@ -117,8 +117,8 @@ class TerraformAgent(Agent):
         cache = tools.settings.cache_dir
         self._plans = RunningPlans(cache / "terraform" / "plans")
         self._providers = ProviderCache(cache / "terraform" / "providers")
-        self.runner = StackRunner(tools, self._plans, self._providers)
         self._slots = PlanSlots()
+        self.runner = StackRunner(tools, self._plans, self._providers, self._slots)
         self._targets: Sequence[DispatchContext] = ()
         # All targets map to the same task, which creates their shared schedule.
         self._schedules: dict[InvocationId, asyncio.Task[StackSchedule]] = {}
@@ -251,14 +251,7 @@ class TerraformAgent(Agent):
 
     async def _plans_all(self, context: DispatchContext) -> bool:
         """Return whether to plan unaffected stacks too: on request, or if nothing changed."""
-        if context.plans_all or context.revisions is None:
-            return True
-
-        base, head = context.revisions
-        if head.revision:
-            return head.revision == base.revision
-        # The head is the work tree, with its uncommitted files.
-        return not (await PlannedCheckouts(self._tools.settings).compare(base, head)).files
+        return context.plans_all or await is_base_head(context, self._tools)
 
     async def _start_run(self, context: DispatchContext, effect: UpstreamEffect) -> StackRun:
         """Plan the stack in a task that `abandon` can cancel."""

@@ -7,9 +7,7 @@ doesn't mention that a pull request:
 - removes `prevent_destroy` from a resource, or
 - changes how OpenTofu encrypts the state.
 
-It also doesn't show whether the pull request causes a deletion. So the base is planned too, for the
-same state. A change is *pending* if both plans have it. The pull request is the proven cause of a
-deletion only if the base's plan leaves that object unchanged.
+Nor does it show which changes the pull request causes. `base_plan.py` finds those.
 
 Invariant: a base whose backend can't be read must not look like one with the same backend. The
 comparison is then `is_unreadable`. In a `DispatchContext`, `current` is the base and `proposed` is
@@ -18,14 +16,13 @@ the head. A *unit* is a Terragrunt stack.
 
 import filecmp
 import posixpath
-from contextlib import suppress
 from enum import Enum, auto
 from functools import partial
 
 from msgspec import field
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.errors import AgentError, AgentRejected, InvalidRequest
+from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import digest
 from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side
@@ -45,14 +42,10 @@ from foretell.terraform.local.side import (
     check_out_tree,
     prepare_side,
 )
-from foretell.terraform.missing_content import require_content
 from foretell.terraform.plan.approval import StateBackend
-from foretell.terraform.plan.pending import find_pending_changes
 from foretell.terraform.plan.stack_result import (
     BaseComparison,
     StackRun,
-    destroys_objects,
-    list_changed_objects,
 )
 from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
@@ -94,8 +87,8 @@ class BaseComparer(Frozen):
     def _tools(self) -> AgentTools:
         return self.planner.tools
 
-    async def compare(self, head_run: StackRun, *, has_new_outputs: bool) -> BaseFindings:
-        """Return the differences. `has_new_outputs` means that an upstream's outputs change."""
+    async def compare(self, head_run: StackRun) -> BaseFindings:
+        """Return the differences between the revisions' backends, states and code."""
         context = self.context
         if context.current is None or context.proposed is None:
             has_stack = context.current is not None or await self._was_unlisted(head_run)
@@ -108,22 +101,6 @@ class BaseComparer(Frozen):
             changes_encryption=await changes_encryption(context, self.head_stack, self._tools),
         )
 
-        isolation = self._tools.isolation
-        base_run = None
-        # With uncertain settings, the base's plan could invent the deletion that the change causes.
-        if context.mode is ComparisonMode.REVISIONS and not context.current.guesses.ambiguity:
-            with suppress(AgentError, InvalidRequest):  # the change may repair a broken base
-                base_run = await self._plan_base(
-                    context.current, head_run, has_new_outputs=has_new_outputs
-                )
-        if base_run:
-            changed = await isolation.run(list_changed_objects, base_run.document)
-            comparison = replace(comparison, changed_objects=changed)
-        if base_run and base_run is not head_run:
-            pending = await isolation.run(
-                find_pending_changes, base_run.document, head_run.document
-            )
-            comparison = replace(comparison, pending=pending)
         return replace(findings, comparison=comparison)
 
     async def _was_unlisted(self, head_run: StackRun) -> bool:
@@ -228,34 +205,6 @@ class BaseComparer(Frozen):
             if directory.unit:
                 secrets |= directory.unit.read_secrets()
         return backend, secrets
-
-    async def _plan_base(
-        self, base_side: Side, head_run: StackRun, *, has_new_outputs: bool
-    ) -> StackRun | None:
-        """Return the base's plan for the same state, or None if that is needless or impossible."""
-        context = self.context
-        isolation = self._tools.isolation
-        # A second plan is slow, so it is only made to explain a deletion.
-        if not await isolation.run(destroys_objects, head_run.document):
-            return None
-
-        prepared = await prepare_side(context, base_side, self._tools, Omit.PLAN_KEY | Omit.ENV)
-        config = prepared.config
-        base_stack = await check_out_stack(context, base_side, config, self._tools)
-        if base_stack.module != self.head_stack.module:
-            return None  # a move looks the same as unrelated code with a copied backend
-
-        # The base is planned with the head's variables and tools, so it must need the same ones.
-        has_same_env = base_side.agent_config.get("env") == context.side.agent_config.get("env")
-        has_same_tools = bool(base_stack.unit) == bool(self.head_stack.unit)
-        if not (has_same_env and has_same_tools):
-            return None
-        if not has_new_outputs and base_stack.scope == self.head_stack.scope:
-            return head_run  # the inputs are the same, so this would repeat the head's plan
-
-        await isolation.run(require_content, base_stack)
-        base_run = await self.planner.plan(context, config, base_stack, self.environment)
-        return base_run if base_run.installation.backend == head_run.installation.backend else None
 
 
 async def changes_encryption(context: DispatchContext, stack: Stack, tools: AgentTools) -> bool:

@@ -2,8 +2,8 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +23,7 @@ class PlanSlots:
         self._limit = limit or (os.cpu_count() or 1) * _PLANS_PER_CORE
         self._measure_memory = measure_memory or measure_available_memory
         self._running = 0
+        self._borrowed = 0
         self._slot_released = asyncio.Condition()
 
     @asynccontextmanager
@@ -36,6 +37,19 @@ class PlanSlots:
         finally:
             await asyncio.shield(self._release())
 
+    @contextmanager
+    def borrow_memory(self) -> Iterator[bool]:
+        """Yield whether there is memory for a second plan in a slot, and reserve it if so.
+
+        This doesn't wait, because all slots could be waiting for their second plans.
+        """
+        has_memory = self._has_free_memory()
+        self._borrowed += has_memory
+        try:
+            yield has_memory
+        finally:
+            self._borrowed -= has_memory
+
     async def _release(self) -> None:
         async with self._slot_released:
             self._running -= 1
@@ -44,11 +58,13 @@ class PlanSlots:
     def _has_free_slot(self) -> bool:
         if self._running == 0:
             return True
-        if self._running >= self._limit:
-            return False
+        return self._running < self._limit and self._has_free_memory()
+
+    def _has_free_memory(self) -> bool:
         available = self._measure_memory()
         # Reserve memory for the running plans too: they may not have allocated it yet.
-        return available is None or available >= MEMORY_PER_PLAN_BYTES * (self._running + 1)
+        plans = self._running + self._borrowed + 1
+        return available is None or available >= MEMORY_PER_PLAN_BYTES * plans
 
 
 def measure_available_memory() -> int | None:

@@ -7,8 +7,8 @@ A caller takes three steps:
     run = await runner.run(context, prepared, stack, environment)
 
 `environment.py` chooses and confines the executable, `planner.py` runs the plan, and
-`base_comparison.py` compares it with the base revision. `foretell apply` shares the first two
-steps, so it gets the same files, executable and variables as a plan.
+`base_comparison.py` and `base_plan.py` compare it with the base revision. `foretell apply` shares
+the first two steps, so it gets the same files, executable and variables as a plan.
 """
 
 from collections.abc import Sequence
@@ -18,8 +18,10 @@ from foretell.frozen import replace
 from foretell.model.inputs.context import DispatchContext
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.local.base_comparison import BaseComparer, changes_encryption
+from foretell.terraform.local.base_plan import BasePlanner
 from foretell.terraform.local.commands import PlanEnvironment
 from foretell.terraform.local.environment import make_environment
+from foretell.terraform.local.plan_slots import PlanSlots
 from foretell.terraform.local.planner import StackPlanner
 from foretell.terraform.local.providers import ProviderCache
 from foretell.terraform.local.running_plans import RunningPlans
@@ -36,8 +38,11 @@ from foretell.terraform.stack import Stack
 class StackRunner:
     """Plans stacks. If a command fails, a method raises ForetellError with Terraform's message."""
 
-    def __init__(self, tools: AgentTools, plans: RunningPlans, providers: ProviderCache) -> None:
+    def __init__(
+        self, tools: AgentTools, plans: RunningPlans, providers: ProviderCache, slots: PlanSlots
+    ) -> None:
         self.tools = tools
+        self._slots = slots
         self._planner = StackPlanner(tools, plans, providers)
 
     async def check_out(self, context: DispatchContext, prepared: PreparedSide) -> Stack:
@@ -67,16 +72,25 @@ class StackRunner:
         Args:
             upstreams: The planned outputs of the changed stacks whose outputs this one reads.
         """
-        run = await self._planner.plan(
-            context, prepared.config, stack, environment, upstreams=upstreams
+        base_planner = BasePlanner(
+            self._planner,
+            self._slots,
+            context,
+            head_stack=stack,
+            environment=environment,
+            has_new_outputs=bool(upstreams),
         )
-
         comparer = BaseComparer(
             self._planner, context, head=prepared, head_stack=stack, environment=environment
         )
-        base = await comparer.compare(run, has_new_outputs=bool(upstreams))
-        secrets = run.secrets | prepared.secrets | base.secrets
-        return replace(run, base=base.comparison, secrets=secrets)
+        async with base_planner.start() as base_plan:
+            run = await self._planner.plan(
+                context, prepared.config, stack, environment, upstreams=upstreams
+            )
+            base = await comparer.compare(run)
+            secrets = run.secrets | prepared.secrets | base.secrets
+            run = replace(run, base=base.comparison, secrets=secrets)
+            return replace(run, base=await base_plan.compare(run))
 
     async def list_state(
         self,

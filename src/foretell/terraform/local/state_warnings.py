@@ -115,7 +115,7 @@ def diagnose_unproven_deletions(plan: ParsedPlan, base: BaseComparison) -> Diagn
     """Warn about each deletion unless the base's own plan leaves that object unchanged."""
     deletions = list_deletions(plan)
     if base.changed_objects is None:
-        evidence = "the base has no plan with the same directory, state and `env`"
+        evidence = "the base has no plan" + (f", because {base.no_plan}" if base.no_plan else "")
     else:
         evidence = "a plan of the base already has a change for that"
         deletions = [

@@ -34,6 +34,7 @@ Format it:
 
     result           The result that reports, rules and approvals read. `sides` has the old and
                      new text of each change, and `stack_result` adds notes about the stack.
+    pending_notes    Marks the pending changes in that result.
     report           JSON, Markdown and HTML rows for `foretell tfplan show`.
     plan_text        Text in the style of `terraform plan`. It uses `value_diff/`.
     ordering         Sorts and groups the changes, for all of these formats.

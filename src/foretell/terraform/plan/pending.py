@@ -14,16 +14,22 @@ only pending together with a known one, or if the whole change is.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Any
 
 from msgspec import field
 
-from foretell.frozen import Frozen, NoRepr
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.terraform.plan.hash import Path, find_changed_leaves, serialize_change
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import Change
 from foretell.text.exact_json import dump_canonical
+
+
+class PendingPart(Frozen):
+    """The pending part of a change with both origins. `has_source` stands for a move or import."""
+
+    paths: NoRepr[frozenset[Path]]
+    has_source: bool
 
 
 class PendingChanges(Frozen):
@@ -33,14 +39,13 @@ class PendingChanges(Frozen):
 
     Attributes:
         whole: The changes that are pending in full.
-        partial: The pending leaves of each change that has both origins. A change has none if only
-            its move or import is pending.
+        partial: The changes that have both origins.
         has_effect: Whether more is pending than reading data sources and ephemeral resources, which
             some stacks do in every apply.
     """
 
     whole: NoRepr[frozenset[str]] = frozenset()
-    partial: NoRepr[dict[str, frozenset[Path]]] = field(default_factory=dict)
+    partial: NoRepr[dict[str, PendingPart]] = field(default_factory=dict)
     has_effect: bool = False
 
     def __bool__(self) -> bool:
@@ -52,10 +57,11 @@ class PendingChanges(Frozen):
 
     def covers_leaf(self, change: Change, path: Path) -> bool:
         """Return whether one of an update's `find_changed_leaves` is pending."""
-        return self.covers(change) or path in (self.get_part(change) or ())
+        part = self.get_part(change)
+        return path in part.paths if part else self.covers(change)
 
-    def get_part(self, change: Change) -> frozenset[Path] | None:
-        """Return the pending leaves of a change with both origins, or None for any other."""
+    def get_part(self, change: Change) -> PendingPart | None:
+        """Return the pending part of a change with both origins, or None for any other."""
         return self.partial.get(_name_change(change))
 
 
@@ -72,8 +78,8 @@ def find_pending_changes(base: bytes, head: bytes) -> PendingChanges:
 
         if _includes(base_change, change):
             whole.add(_name_change(change))
-        elif (leaves := _find_common_part(base_change, change)) is not None:
-            partial[_name_change(change)] = leaves
+        elif part := _find_common_part(base_change, change):
+            partial[_name_change(change)] = part
         else:
             continue
         has_effect |= change.mode in ("managed", "output")
@@ -109,39 +115,43 @@ def _identify_object(change: Change) -> tuple[object, ...]:
 
 def _includes(base: Change, head: Change) -> bool:
     """Return whether the base's change of an object does everything that the head's does."""
-    if (base.address, base.importing) != (head.address, head.importing):
+    if not _has_same_source(base, head):
         return False
     if head.is_no_op:  # only a move or an import
         return True
-    if head.before is None or ("create" not in head.actions and head.actions != ("update",)):
+    if head.actions != ("update",) and not head.is_replace:
         return base.actions == head.actions and serialize_change(base) == serialize_change(head)
 
     leaves = set(find_changed_leaves(head))
     if head.actions == ("update",):
-        has_same_cause = base.actions == head.actions or bool(leaves)
+        has_same_cause = base.actions == head.actions or (base.is_replace and bool(leaves))
     else:
         has_same_cause = (base.actions, base.reason) == (head.actions, head.reason) and all(
             path in base.replace_paths for path in head.replace_paths
         )
-    return has_same_cause and leaves <= _list_leaves(base)
+    return has_same_cause and leaves <= list_leaves(base)
 
 
-def _find_common_part(base: Change, head: Change) -> frozenset[Path] | None:
-    """Return the leaves that both changes have, or None if no part of the head's is pending."""
-    paths = frozenset(path for path, _ in _list_leaves(base) & _list_leaves(head))
-    if not all(is_computed(head, path) for path in paths):
-        return paths
+def _find_common_part(base: Change, head: Change) -> PendingPart | None:
+    """Return None if no part of the head's change is pending."""
+    paths = frozenset(path for path, _ in list_leaves(base) & list_leaves(head))
+    if all(is_computed(head, path) for path in paths):
+        paths = frozenset()
 
-    has_same_source = (base.address, base.importing) == (head.address, head.importing)
-    return frozenset() if has_same_source and (head.is_moved or head.is_imported) else None
+    has_source = (head.is_moved or head.is_imported) and _has_same_source(base, head)
+    return PendingPart(paths, has_source) if paths or has_source else None
 
 
-def _list_leaves(change: Change) -> set[tuple[Path, str]]:
+def _has_same_source(base: Change, head: Change) -> bool:
+    """Return whether both changes move and import their object alike, or not at all."""
+    return (base.address, base.importing) == (head.address, head.importing)
+
+
+def list_leaves(change: Change) -> set[tuple[Path, str]]:
     """Return the changed leaves. Those of a new object are its values that aren't empty."""
-    if "delete" in change.actions or "forget" in change.actions:
-        if "create" not in change.actions:
-            return set()
-    elif change.before is None:
+    if change.actions in (("delete",), ("forget",)):
+        return set()
+    if change.before is None and change.actions != ("update",):
         change = replace(change, before=_clear(change.after))
     return set(find_changed_leaves(change))
 

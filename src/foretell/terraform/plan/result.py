@@ -177,11 +177,15 @@ def _describe_failed_checks(checks: Sequence[FailedCheck]) -> Iterator[str]:
         yield abbreviate_plan_hashes(f"{check.address}: {' '.join(message.split())}")
 
 
-def _make_unmasked(plan: ParsedPlan, redacted: ParsedPlan, secrets: frozenset[str]) -> Unmasked:
-    """Return the real values of `plan`, with its changes in the same order as for `redacted`."""
+def pair_with_originals(plan: ParsedPlan, redacted: ParsedPlan) -> Callable[[Change], Change]:
+    """Return a function that finds the change of `plan` for one of `redacted`."""
     pairs = zip((*redacted.changes, *redacted.outputs), (*plan.changes, *plan.outputs), strict=True)
     originals = {id(masked): original for masked, original in pairs}
+    return lambda masked: originals[id(masked)]
 
+
+def _make_unmasked(plan: ParsedPlan, redacted: ParsedPlan, secrets: frozenset[str]) -> Unmasked:
+    """Return the real values of `plan`, with its changes in the same order as for `redacted`."""
     changes = tuple(
         ChangeValues(
             change.name,
@@ -190,7 +194,7 @@ def _make_unmasked(plan: ParsedPlan, redacted: ParsedPlan, secrets: frozenset[st
             change.after or [],
             fields=change.fields,
         )
-        for change in _make_resource_changes(redacted, lambda masked: originals[id(masked)])
+        for change in _make_resource_changes(redacted, pair_with_originals(plan, redacted))
     )
     sides = _make_policy_sides(plan)
     return Unmasked(sides.current, sides.proposed, changes, secrets)
@@ -219,6 +223,16 @@ def _parse_float(text: str) -> float | str:
     return number if math.isfinite(number) else text
 
 
+def list_reported_changes(redacted: ParsedPlan) -> list[Change]:
+    """Return the changes of resources and outputs, in the order of a result's `resources`."""
+    resources = list_changed_resources(redacted)
+    outputs = list_changed_outputs(redacted)
+    # A data source in a `check` block is read during every apply. That alone is no change.
+    if not outputs and all(change.actions == ("read",) for change in resources):
+        return []
+    return [*resources, *outputs]
+
+
 def _make_resource_changes(
     redacted: ParsedPlan, get_original: Callable[[Change], Change] = lambda change: change
 ) -> Iterator[ResourceChange]:
@@ -228,21 +242,16 @@ def _make_resource_changes(
         redacted: Determines which changes are listed, their order and their notes.
         get_original: Returns the change to take the values from. By default they stay masked.
     """
-    resources = list_changed_resources(redacted)
-    outputs = list_changed_outputs(redacted)
-    # A data source in a `check` block is read during every apply. That alone is no change.
-    if not outputs and all(change.actions == ("read",) for change in resources):
-        resources = []
-
-    for masked in resources:
+    for masked in list_reported_changes(redacted):
         change = get_original(masked)
-        # Only reports read `plan_text`, so don't format it for the input of rules.
-        text = format_update(masked) if change is masked else ""
-        yield replace(make_resource_change(change, list_change_notes(masked)), plan_text=text)
-
-    for output in outputs:
-        notes = (f"output {escape_text('+'.join(output.actions))}", *list_change_notes(output))
-        yield make_resource_change(get_original(output), notes)
+        notes = list_change_notes(masked)
+        if masked.mode == "output":
+            action = f"output {escape_text('+'.join(masked.actions))}"
+            yield make_resource_change(change, (action, *notes))
+        else:
+            # Only reports read `plan_text`, so don't format it for the input of rules.
+            text = format_update(masked) if change is masked else ""
+            yield replace(make_resource_change(change, notes), plan_text=text)
 
     yield from map(_make_deferred_change, redacted.deferred)
     yield from map(_make_provider_action_change, redacted.action_invocations)

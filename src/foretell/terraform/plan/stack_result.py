@@ -8,6 +8,7 @@ An "upstream" is another stack whose outputs this one reads.
 """
 
 from collections.abc import Iterator
+from enum import StrEnum
 from typing import Any, Final
 
 from msgspec import field
@@ -26,9 +27,10 @@ from foretell.terraform.plan.configuration import (
     find_provisioners,
     remove_instance_keys,
 )
-from foretell.terraform.plan.labels import format_address
+from foretell.terraform.plan.hash import select_hashed_changes
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.pending import PendingChanges
+from foretell.terraform.plan.pending_notes import describe_pending, mark_pending
 from foretell.terraform.plan.plan import Change, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import PlanResult
@@ -39,7 +41,6 @@ from foretell.text.wording import join_names
 
 _MAX_NAMES: Final = 5
 _ENCRYPTION_ADDRESS: Final = "terraform.encryption"
-_PENDING_NOTE: Final = "also planned on the base"
 _REFUSED_ACTIONS: Final = (
     "`foretell apply` will refuse this plan. Remove the `action_trigger` blocks, or run `terraform "
     "apply` yourself, because no approval covers provider actions"
@@ -54,6 +55,19 @@ _NO_BACKEND_NOTE: Final = (
 )
 
 
+class NoBasePlan(StrEnum):
+    """Why the base has no plan for the head's state. Each value can follow "because"."""
+
+    NEW = "it doesn't have this stack"
+    FAILS = "planning it fails, for example on a condition or an error that this change repairs"
+    OTHER_DIRECTORY = "it has this stack in another directory"
+    OTHER_STATE = "it has other settings for the backend or the workspace"
+    OTHER_ENV = "it has another `env` for this stack"
+    OTHER_TOOL = "only one of the revisions uses Terragrunt"
+    GUESSED = "its settings for this stack are uncertain"
+    NOT_COMPARED = "this plan doesn't compare two revisions of the stack"
+
+
 class BaseComparison(Frozen):
     """How the state of a plan relates to that of the base revision.
 
@@ -64,8 +78,11 @@ class BaseComparison(Frozen):
         is_state_edited: The state is a file in git, which differs between the revisions.
         changes_encryption: The settings of OpenTofu's state encryption differ.
         unguarded: The resource blocks that have `prevent_destroy` only in the base.
-        pending: None if the base wasn't planned for the same state.
-        changed_objects: The `list_changed_objects` of the base's own plan, or None without one.
+        pending: None if the base wasn't planned for the same state. An empty plan needs no base.
+        no_plan: Why it wasn't.
+        is_head: Both revisions are the same, so all changes are pending, and none is marked.
+        changed_objects: The `list_changed_objects` of the base's own plan, if there is one and the
+            head's plan `destroys_objects`.
     """
 
     backend: StateBackend | None = None
@@ -75,6 +92,8 @@ class BaseComparison(Frozen):
     changes_encryption: bool = False
     unguarded: frozenset[str] = frozenset()
     pending: PendingChanges | None = None
+    no_plan: NoBasePlan | None = None
+    is_head: bool = False
     changed_objects: NoRepr[frozenset[str] | None] = None
 
 
@@ -147,16 +166,9 @@ def add_stack_facts(
     mask = Secrets(rules.names, rules.secrets | known_secrets).mask_text
     notes = [*_describe_state(plan, run), *_describe_programs(plan, run.installation)]
 
-    pending = [
-        format_address(change)
-        for change in plan.changes
-        if run.base.pending and run.base.pending.covers(change)
-    ]
-    pending = [change.name for change in result.resources if change.name in pending]
-    if pending:
-        result = _mark_pending(result, frozenset(pending))
-        addresses = join_names(pending, _MAX_NAMES)
-        notes.append(f"{_PENDING_NOTE}, so not caused by this change: {addresses}")
+    if run.base.pending and not run.base.is_head:
+        result = mark_pending(result, plan, run.base.pending, rules)
+        notes += describe_pending(result)
 
     base_backend = run.base.backend
     head_backend = run.installation.backend
@@ -184,17 +196,6 @@ def add_stack_facts(
     return replace(plan_result, result=result, notes=all_notes, diagnostics=diagnostics)
 
 
-def _mark_pending(result: KindResult, addresses: frozenset[str]) -> KindResult:
-    """Add a note to the changes at these addresses, which the base's own plan has too."""
-    resources = tuple(
-        replace(change, notes=(_PENDING_NOTE, *change.notes))
-        if change.name in addresses
-        else change
-        for change in result.resources
-    )
-    return replace(result, resources=resources)
-
-
 def add_encryption_change(plan: ParsedPlan) -> ParsedPlan:
     """Return the plan with a change that stands for new settings of the state's encryption.
 
@@ -213,6 +214,11 @@ def add_encryption_change(plan: ParsedPlan) -> ParsedPlan:
 def list_deletions(plan: ParsedPlan) -> list[Change]:
     """Return the deletions and replacements, except those that only publish a new version."""
     return [change for change in plan.changes if change.is_destructive and not change.is_routine]
+
+
+def is_empty(run: StackRun) -> bool:
+    """Return whether a plan changes nothing. The exit code of some versions ignores moves."""
+    return run.exit_code == 0 and not any(select_hashed_changes(parse(run.document)))
 
 
 def destroys_objects(document: bytes) -> bool:

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import filterfalse
 
+from foretell.frozen import replace
 from foretell.model.results.change import (
     DEPLOYER_KINDS,
     IF_PRUNED,
@@ -158,6 +159,8 @@ def _list_objects(groups: Sequence[ChangeGroup], destinations: Destinations) -> 
             verb = _choose_verb(shared.change)
             for rollup in group.targets:
                 change = shared.variants[rollup.target.id].change
+                if change.is_partly_pending:  # so that no pending value is named
+                    change = replace(change, fields=())
                 copy = _Object(destinations.name_object(change), verb, [rollup], [change])
                 copy.is_significant = shared in significant
                 copies_by_verb[verb].append(copy)
@@ -412,7 +415,12 @@ def _describe_stacks(objects: Sequence[_Object], destinations: Destinations) -> 
 
 
 def _summarize(stacks: Iterable[TargetRollup]) -> str:
-    changes = [change for rollup in stacks for change in rollup.resources]
+    changes = (change for rollup in stacks for change in rollup.resources)
+    return count_actions([change for change in changes if not change.is_pending])
+
+
+def count_actions(changes: Sequence[ResourceChange]) -> str:
+    """Return Terraform's own summary, such as "4 to add, 1 to destroy"."""
     actions = Counter(change.action for change in changes)
     counts = {
         "import": sum(change.is_imported for change in changes),

@@ -6,7 +6,8 @@ that fits is used:
     1. a problem           Service `web` will fail on staging (and 2 other problems)
     2. a change            Image `web` 1.8.2 → 1.9.0 on prod (partly unknown)
     3. a gap               Can't tell: an input is encrypted for web on prod
-    4. none of these       No changes
+    4. pending changes     Only pending changes on prod: 1 to change
+    5. none of these       No changes
 
 The alerts supply forms 1 and 3, so a headline never claims or counts a problem that they don't
 list.
@@ -29,6 +30,12 @@ from foretell.report.changes.target_status import is_standalone, is_unknown
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline.changes import describe_changes
 from foretell.report.sections.headline.counts import describe_no_change, summarize_plan
+from foretell.report.sections.headline.pending import (
+    count_pending,
+    describe_pending,
+    has_pending_loss,
+    omit_pending,
+)
 from foretell.report.sections.headline_model import (
     NAMES_WIDTH,
     NO_RENDERED_CHANGES,
@@ -68,17 +75,28 @@ def write_headline(
 
     if not problems and destinations.has_list:
         groups = _prefer_listed(groups, has_gaps=bool(gaps))
-    claim = problems[0] if problems else describe_changes(groups, destinations)
+    own_groups = omit_pending(groups)
+    claim = problems[0] if problems else describe_changes(own_groups, destinations)
     if claim is None:
         claim = gaps[0] if gaps else _describe_unmanaged(report, destinations)
+        suffix = ""
+    else:
+        claim, suffix = _separate_condition(
+            claim, own_groups, destinations, is_problem=bool(problems)
+        )
+        if not suffix and len(problems) > 1:
+            suffix = f"and {format_count(len(problems) - 1, 'other problem')}"
+        if not suffix and gaps:
+            suffix = "partly unknown"
+
+    if claim is None:
+        claim = describe_pending(groups, destinations)
         return _locate(claim, destinations) if claim else _describe_empty_result(report)
 
-    claim, suffix = _separate_condition(claim, groups, destinations, is_problem=bool(problems))
-    if not suffix and len(problems) > 1:
-        suffix = f"and {format_count(len(problems) - 1, 'other problem')}"
-    if not suffix and gaps:
-        suffix = "partly unknown"
-
+    if pending := count_pending(groups):
+        suffix = "; ".join(filter(None, (suffix, f"also pending: {pending}")))
+    if claim.status is DisplayStatus.CHANGED and has_pending_loss(groups):
+        claim = claim._replace(status=DisplayStatus.DELETES)
     headline = _locate(claim, destinations)
     return headline._replace(text=f"{headline.text} ({suffix})") if suffix else headline
 
@@ -111,7 +129,10 @@ def _changes_objects(group: ChangeGroup) -> bool:
 
 
 def _locate(claim: Clause, destinations: Destinations) -> Headline:
-    where = destinations.locate(claim.targets, claim.preposition, NAMES_WIDTH)
+    if claim.names_object and claim.targets:
+        where = destinations.locate_object(claim.targets, NAMES_WIDTH)
+    else:
+        where = destinations.locate(claim.targets, claim.preposition, NAMES_WIDTH)
     scopes = destinations.list_scopes(claim.targets)
     return Headline(claim.text + where + claim.ending, claim.status, scopes)
 
