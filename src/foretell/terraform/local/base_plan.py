@@ -135,8 +135,8 @@ class BasePlan(Frozen):
         if isinstance(base, NoBasePlan):
             return replace(comparison, no_plan=base)
         if isinstance(base, _SameInputs):
-            # The same files can have another workspace, or other settings for the backend.
-            if head.may_have_new_backend:
+            # The same code can have another workspace, backend or committed state.
+            if head.may_have_new_backend or comparison.is_state_edited:
                 return replace(comparison, no_plan=NoBasePlan.OTHER_STATE)
             comparison = replace(comparison, is_head=await is_base_head(self.context, self.tools))
             base = head

@@ -59,9 +59,9 @@ class NoBasePlan(StrEnum):
     """Why the base has no plan for the head's state. Each value can follow "because"."""
 
     NEW = "it doesn't have this stack"
-    FAILS = "planning it fails, for example on a condition or an error that this change repairs"
+    FAILS = "planning it fails"
     OTHER_DIRECTORY = "it has this stack in another directory"
-    OTHER_STATE = "it has other settings for the backend or the workspace"
+    OTHER_STATE = "it has another state, or other settings for the backend"
     OTHER_ENV = "it has another `env` for this stack"
     OTHER_TOOL = "only one of the revisions uses Terragrunt"
     GUESSED = "its settings for this stack are uncertain"

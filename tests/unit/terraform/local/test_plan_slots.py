@@ -45,6 +45,15 @@ async def test_the_number_of_simultaneous_plans_is_limited() -> None:
     await asyncio.gather(plans[1].end(), plans[2].end())
 
 
+async def test_a_second_plan_in_a_slot_needs_memory_but_no_slot() -> None:
+    slots = PlanSlots(1, lambda: 2 * MEMORY_PER_PLAN_BYTES)
+    async with slots.acquire():
+        with slots.borrow_memory() as first, slots.borrow_memory() as second:
+            assert (first, second) == (True, False)
+        with slots.borrow_memory() as again:
+            assert again
+
+
 async def test_with_little_memory_plans_run_one_after_another() -> None:
     slots = PlanSlots(8, lambda: MEMORY_PER_PLAN_BYTES // 2)
     plans = [_Plan(slots) for _ in range(2)]
