@@ -53,7 +53,7 @@ def test_readers_get_the_approvals_that_they_have_after_their_upstreams_are_appl
     )
     repository.apply(tool, "dev", ["network"])
     after = plan("--deployment", "database", "--all")
-    assert after["dev/database"]["message"] is None
+    assert after["dev/database"]["message"].startswith("also planned on the base")
     assert get_approval(after["dev/database"]) == get_approval(before["dev/database"])
     repository.apply(tool, "dev", ["database"])
     after = plan("--deployment", "app", "--all")

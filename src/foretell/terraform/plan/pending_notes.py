@@ -97,9 +97,6 @@ def _cut_hidden_keys(path: Path, masked: Change) -> Path:
 
 
 def _list_children(parents: list[Any], key: str | int) -> list[Any]:
-    return [
-        parent[key]
-        for parent in parents
-        if (isinstance(parent, dict) and key in parent)
-        or (isinstance(parent, list) and isinstance(key, int) and key < len(parent))
-    ]
+    if isinstance(key, str):
+        return [parent[key] for parent in parents if isinstance(parent, dict) and key in parent]
+    return [parent[key] for parent in parents if isinstance(parent, list) and key < len(parent)]
