@@ -768,7 +768,7 @@ async def test_an_unreviewed_change_needs_somebody_else(project: Project, fate: 
     request = thread.find("reacts").body
     assert ("canceled" if fate == "declined" else "unapproved changes from") in request
     assert "pull request 2 needs an approver, and kim can't approve it" in request
-    assert "by its hash" in request
+    assert "In an emergency" in request
 
     thread.confirm("kim")
     assert await project.apply() == {4: ["Applied", "Needs approval"]}
