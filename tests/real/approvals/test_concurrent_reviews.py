@@ -238,3 +238,32 @@ def test_a_review_does_not_outlast_another_download_of_a_module(rollout: Rollout
     rollout.merge(number)
 
     rollout.assert_held(PROD)
+
+
+def test_a_reader_has_the_pending_output_of_its_upstream(rollout: Rollout) -> None:
+    outputs = f'output "size" {{ value = "small" }}{GAP}output "zone" {{ value = "east" }}\n'
+    rollout.start(outputs, PROD)
+    config = f'backend = "local"\nconfig = {{ path = "{rollout.locate_state(PROD)}" }}'
+    code = f'data "terraform_remote_state" "db" {{\n{config}\n}}\n'
+    for name in ("size", "zone"):
+        code += resource(name, f"input = data.terraform_remote_state.db.outputs.{name}")
+    rollout.start(code, "prod/app")
+    rollout.replace(PROD, "small", "large")
+    rollout.land()
+    rollout.replace(PROD, "east", "west")
+    merge_after_the_pending_apply(rollout)
+
+    rollout.assert_applied_as_reviewed()
+
+    assert rollout.read("prod/app") == {"size": "large", "zone": "west"}
+
+
+def test_a_refusal_names_the_file_of_a_push(rollout: Rollout) -> None:
+    rollout.start(resource("db"), PROD)
+    rollout.add(PROD, "cache")
+    number = rollout.propose()
+    rollout.write(PROD, "README.md", "The database.\n")
+    rollout.team.github.push()
+    rollout.merge(number)
+
+    assert "without a pull request changed live/prod/db/README.md" in rollout.run_job(2)

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.services.github import Fault
-from tests.support.terraform.rollout import PROD, Rollout
+from tests.support.terraform.rollout import PROD, STAGING, Rollout
 from tests.support.terraform.team import Team, resource
 
 DB = resource("db", 'input = "old"')
@@ -202,3 +202,19 @@ def test_a_team_of_two_approves_each_others_changes(rollout: Rollout, is_reviewe
     rollout.approve(second)
     rollout.run_job()
     assert rollout.read(PROD).keys() == {"db", "by_ann", "by_kim"}
+
+
+@pytest.mark.parametrize("actor", ["dependabot[bot]", "ann"])
+def test_a_job_without_the_key_says_that_a_review_will_not_count(
+    rollout: Rollout, actor: str
+) -> None:
+    rollout.start(resource("db"), STAGING, PROD)
+    rollout.add(STAGING, "cache")
+    rollout.team.shop.setenv("GITHUB_ACTOR", actor)
+    rollout.team.shop.setenv("FORETELL_PLAN_KEY", "")
+
+    comment = rollout.read_plan(rollout.propose(actor))
+
+    assert "A review doesn't approve these Terraform plans" in comment
+    assert ("--app dependabot" in comment) == (actor != "ann")
+    assert "Nothing changes on" not in comment

@@ -83,7 +83,7 @@ class Rollout:
         state = self.locate_state(stack)
         inputs = {}
         for entry in json.loads(state.read_text())["resources"] if state.exists() else ():
-            for instance in entry["instances"]:
+            for instance in entry["instances"] if entry["mode"] == "managed" else ():
                 inputs[entry["name"]] = (instance["attributes"]["input"] or {}).get("value")
         return inputs
 

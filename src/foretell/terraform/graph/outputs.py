@@ -25,6 +25,7 @@ from foretell.terraform.graph.expressions import is_known, may_be_equal
 from foretell.terraform.graph.interface import StackInterface
 from foretell.terraform.graph.order import StackLink
 from foretell.terraform.graph.states import make_address
+from foretell.terraform.plan.pending import PendingChanges
 from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import ReadOutput
@@ -48,6 +49,7 @@ class PlannedOutputs(Frozen):
         problem: Why the stack has no plan, such as "failed to plan", or "" if there is no problem.
             It's shown as "depends on NAME, which PROBLEM".
         directory: The stack's directory, by which Terragrunt units refer to it.
+        base_state: Like `state`, with only the changes that the base has pending. "" if none is.
     """
 
     address: NoRepr[str] = ""
@@ -57,6 +59,7 @@ class PlannedOutputs(Frozen):
     secrets: NoRepr[frozenset[str]] = frozenset()
     problem: str = ""
     directory: str = ""
+    base_state: NoRepr[str] = ""
 
 
 class UpstreamEffect(Frozen):
@@ -75,7 +78,9 @@ class UpstreamEffect(Frozen):
     secrets: NoRepr[frozenset[str]] = frozenset()
 
 
-def read_planned_outputs(plan: ParsedPlan, address: str, rules: MaskingRules) -> PlannedOutputs:
+def read_planned_outputs(
+    plan: ParsedPlan, address: str, rules: MaskingRules, pending: PendingChanges | None
+) -> PlannedOutputs:
     """Return the outputs of an unredacted plan. One with an unknown part is unknown as a whole."""
     outputs = plan.outputs
     unknown = frozenset(output.name for output in outputs if normalize_flags(output.after_unknown))
@@ -86,7 +91,24 @@ def read_planned_outputs(plan: ParsedPlan, address: str, rules: MaskingRules) ->
         changed=changed | unknown,
         unknown=unknown,
         secrets=_find_secrets_in_outputs(plan, rules),
+        base_state=_format_base_state(plan, unknown, pending) if pending else "",
     )
+
+
+def _format_base_state(plan: ParsedPlan, unknown: Collection[str], pending: PendingChanges) -> str:
+    """Return the state that the base's readers would get, once the base is applied."""
+    names = {output.name for output in plan.outputs if pending.covers(output)}.difference(unknown)
+    if not names:
+        return ""
+
+    outputs = (one if one.name in names else replace(one, after=one.before) for one in plan.outputs)
+    # The plan has only the types of the new values.
+    types = get_map(plan.document, "planned_values", "outputs")
+    same = {
+        one.name: types.get(one.name) for one in plan.outputs if one.name in names or one.is_no_op
+    }
+    base = replace(plan, outputs=tuple(outputs), document={"planned_values": {"outputs": same}})
+    return _format_state(base, unknown=())
 
 
 def _format_state(plan: ParsedPlan, unknown: Collection[str]) -> str:

@@ -9,7 +9,7 @@ Nothing of the base's plan is shown, not even its errors, because it has secrets
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 from foretell.engine.agent.interface import AgentTools
@@ -17,6 +17,7 @@ from foretell.errors import AgentError, InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side
 from foretell.system.planned_checkouts import PlannedCheckouts
+from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.local.commands import PlanEnvironment
 from foretell.terraform.local.plan_slots import PlanSlots
 from foretell.terraform.local.planner import StackPlanner
@@ -46,7 +47,7 @@ class BasePlanner(Frozen):
 
     Attributes:
         environment: The head's environment.
-        has_new_outputs: Whether the outputs of an upstream change.
+        upstreams: The planned outputs that the head reads.
     """
 
     planner: StackPlanner
@@ -54,7 +55,7 @@ class BasePlanner(Frozen):
     context: DispatchContext
     head_stack: Stack
     environment: PlanEnvironment
-    has_new_outputs: bool
+    upstreams: Sequence[PlannedOutputs]
 
     @asynccontextmanager
     async def start(self) -> AsyncIterator["BasePlan"]:
@@ -98,14 +99,17 @@ class BasePlanner(Frozen):
             return NoBasePlan.OTHER_ENV
         if bool(stack.unit) != bool(self.head_stack.unit):
             return NoBasePlan.OTHER_TOOL
-        if not self.has_new_outputs and stack.scope == self.head_stack.scope:
+        if not self.upstreams and stack.scope == self.head_stack.scope:
             return _SameInputs()
 
         await tools.isolation.run(require_content, stack)
+        upstreams = [replace(one, state=one.base_state) for one in self.upstreams if one.base_state]
         with self.slots.borrow_memory() as has_memory:
             if not has_memory:
                 await is_needed.wait()
-            return await self.planner.plan(context, config, stack, self.environment)
+            return await self.planner.plan(
+                context, config, stack, self.environment, upstreams=upstreams
+            )
 
 
 class BasePlan(Frozen):

@@ -78,7 +78,7 @@ class StackRunner:
             context,
             head_stack=stack,
             environment=environment,
-            has_new_outputs=bool(upstreams),
+            upstreams=upstreams,
         )
         comparer = BaseComparer(
             self._planner, context, head=prepared, head_stack=stack, environment=environment

@@ -385,7 +385,9 @@ def _inspect_run(
     backend = run.installation.backend
     address = make_address(backend.type, dict(backend.settings), backend.workspace, module)
     rules = add_read_outputs(rules, plan, declared, run.previous_outputs)
-    outputs = read_planned_outputs(plan, address, rules) if is_upstream else PlannedOutputs()
+    outputs = PlannedOutputs()
+    if is_upstream:
+        outputs = read_planned_outputs(plan, address, rules, run.base.pending)
     return _RunFacts(
         replace(outputs, directory=module),
         list_read_states(plan, module),
