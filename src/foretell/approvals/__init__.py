@@ -12,6 +12,7 @@ To audit this, start reading at the top of this list:
     standing      Whether they're enough for a stack's plan. Both jobs ask this.
     origins       Collect a standing from the `window` of recent merges, through `reader`:
       earlier       the other pull requests whose changes the plan has,
+      reverts       those of them that are gone again,
       crossings     the merges that have changed its files since the review,
       new_stacks    the pull request that has added the stack,
       promotion     and what has become of each change in earlier environments.

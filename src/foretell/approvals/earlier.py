@@ -20,6 +20,7 @@ from foretell.approvals.stacks import ComparedStacks, MergedTarget
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.terraform.graph.states import StateLocation
+from foretell.terraform.plan.parts import PlanParts
 
 _States = Mapping[str, StateLocation]
 """The stacks to follow, by the names that they have now."""
@@ -40,6 +41,11 @@ class StackEdit(Frozen):
     @property
     def target(self) -> MergedTarget | None:
         return self.compared.targets.get(self.name) if self.compared else None
+
+    @property
+    def parts(self) -> PlanParts | None:
+        record = self.discussion.head_record
+        return record.parts.get(self.name) if record else None
 
 
 async def find_other_edits(

@@ -14,6 +14,7 @@ from foretell.approvals.outlook import Outlook
 from foretell.approvals.planned_stacks import PlannedStack
 from foretell.approvals.records import NO_CHANGES, PlanRecord
 from foretell.approvals.schedule import format_stack_name
+from foretell.approvals.standing import UNPROVEN_DELETION
 from foretell.forges.pipeline import retry_request
 from foretell.model.pull_request_history import ReviewState, Vote
 from foretell.reasons import Reason
@@ -25,6 +26,9 @@ _STACKS: Final = "\0"
 """Stands for the names of the stacks in a step."""
 
 _ASKS: Final = f"After the merge, a new comment shows the plan, and asks for a {Vote.APPROVE}."
+_ASKS_IF_DELETING: Final = (
+    f"If its plan still has one after the merge, a new comment asks for a {Vote.APPROVE}."
+)
 _DESTROY_STEP: Final = f"A review isn't enough to destroy {_STACKS}. {_ASKS}"
 _REPLANNED_STEP: Final = (
     f"There is no plan to approve for {_STACKS} yet. If the apply job can plan changes there after "
@@ -91,6 +95,8 @@ async def list_next_steps(
             obstacles.setdefault(name, _UNREAD_STEP)
         elif blockers:
             step = f"The apply of {_STACKS} waits for that of {describe(blockers)}."
+            if waiting.keys() & blockers:  # it was planned with their outputs as they're now
+                step += f" If that changes its plan, a new comment asks for a {Vote.APPROVE}."
             obstacles.setdefault(name, step)
 
     steps = []
@@ -108,7 +114,13 @@ async def list_next_steps(
     for name, step in obstacles.items():
         names_by_step[step].append(name)
     for name, pull in waiting.items():
-        names_by_step[f"Pull request {pull} has yet to be applied to {_STACKS}."].append(name)
+        step = f"Pull request {pull} has yet to be applied to {_STACKS}."
+        if taken := [one for one in stacks if (outlook.waiting or {}).get(one) == pull]:
+            step += (
+                f" This merge takes over {describe(taken)}. If that change failed there, or this "
+                "one undoes it, later environments need a new approval."
+            )
+        names_by_step[step].append(name)
     return steps + [step.replace(_STACKS, describe(names)) for step, names in names_by_step.items()]
 
 
@@ -128,8 +140,9 @@ def _choose_step(stack: PlannedStack, holds: Collection[str]) -> str | None:
         return None
 
     step = f"A review doesn't approve {_STACKS}, because {escape_inline(', and '.join(holds))}."
+    step += f" {_ASKS_IF_DELETING}" if list(holds) == [UNPROVEN_DELETION] else f" {_ASKS}"
     has_programs = stack.facts and stack.facts.runs_programs and stack.plan != NO_CHANGES
-    return f"{step} {_ASKS} {_PROGRAMS_STEP}" if has_programs else f"{step} {_ASKS}"
+    return f"{step} {_PROGRAMS_STEP}" if has_programs else step
 
 
 async def _describe_reviews(record: PlanRecord, conversation: Conversation) -> str:

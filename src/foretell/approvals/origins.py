@@ -5,7 +5,6 @@ because it isn't merged yet, and its files are untrusted.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -16,15 +15,16 @@ from foretell.approvals.new_stacks import find_addition
 from foretell.approvals.protection import StackIdentity
 from foretell.approvals.reader import NO_EXPIRY, MergeReader
 from foretell.approvals.records import PlanRecord
+from foretell.approvals.reverts import PlannedMerge, RevertReader
 from foretell.approvals.schedule import Graph, order_by_rank
 from foretell.approvals.stacks import ComparedStacks, MergedTarget
-from foretell.approvals.standing import PullChange, Standing
-from foretell.errors import ForetellError
+from foretell.approvals.standing import UNPROVEN_DELETION, PullChange, Standing
+from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.inputs.context import Checkout
-from foretell.system.git.changes import find_merge_base
 from foretell.terraform.graph.states import StateLocation
 from foretell.terraform.local.version import StackVersion, list_settings
+from foretell.terraform.plan.parts import PlanParts
 
 
 class Subject(Frozen):
@@ -68,6 +68,7 @@ class OriginReader:
             change = replace(
                 await self._describe(edit, subject, crossings, cutoff),
                 restriction=_find_restriction(name, discussion, target),
+                is_edited_since=await self._is_edited_since(discussion, name),
             )
             standings[name] = await self._complete(
                 subject, change, discussion, edits[name], crossing=crossings.discussions
@@ -96,10 +97,16 @@ class OriginReader:
         changes = {own.number: own}
         relevant = list(crossing)
         pending = [edit for edit in edits if not edit.discussion.has_applied(edit.name)]
+        merges = [await self._locate_merge(edit.discussion, edit.parts) for edit in pending]
+        merges.append(await self._locate_merge(own_discussion, own.parts))
+        reverts = RevertReader(self.reader, self.now, subject.version, merges)
         for edit in pending:
-            change, crossings = await self._read_other(edit, subject)
-            is_overtaken = await self._is_overtaken(edit, pending, own, own_discussion)
-            changes[change.number] = replace(change, is_overtaken=is_overtaken)
+            change, crossings = await self._read_other(edit, subject, reverts)
+            changes[change.number] = replace(
+                change,
+                is_overtaken=await reverts.is_overtaken(edit.discussion.pull.commit),
+                in_step=await self._list_in_step(edit, subject.name, change.earlier),
+            )
             relevant += crossings.discussions
 
         added_by = None
@@ -114,30 +121,35 @@ class OriginReader:
         for discussion in relevant:
             if discussion.pull.number not in changes:
                 edit = StackEdit(discussion, subject.name, None)
-                change, _ = await self._read_other(edit, subject)
+                change, _ = await self._read_other(edit, subject, reverts)
                 changes[change.number] = replace(change, is_pending=False)
 
         positions = {one.pull.number: i for i, one in enumerate(self.reader.window.discussions)}
         oldest_first = sorted(changes.values(), key=lambda one: -positions.get(one.number, -1))
         return Standing(oldest_first, own, added_by)
 
-    async def _read_other(self, edit: StackEdit, subject: Subject) -> tuple[PullChange, Crossings]:
+    async def _read_other(
+        self, edit: StackEdit, subject: Subject, reverts: RevertReader
+    ) -> tuple[PullChange, Crossings]:
         discussion = edit.discussion
         target = edit.target
         version = await self.reader.repository.read_version(target) if target else subject.version
         crossings = await self._find_crossings(edit, version, discussion.pull.commit)
         change = await self._describe(edit, subject, crossings, NO_EXPIRY)
 
-        is_undone, is_intact = await self._compare_with_now(edit, subject, version)
+        # A plan is also empty if it reverts a change that gets applied before this one.
+        record = discussion.head_record
+        is_settled = record is not None and edit.name not in record.unsettled
         has_other_plan = discussion.has_other_plan(edit.name)
         return replace(
             change,
             reviewers=frozenset() if has_other_plan else change.reviewers,
             restriction=_find_restriction(edit.name, discussion, target),
             is_applied=discussion.has_carried_out(edit.name),
-            is_empty=discussion.has_empty_plan(edit.name) and crossings == Crossings(),
-            is_undone=is_undone,
-            is_intact=is_intact,
+            is_empty=is_settled
+            and discussion.has_empty_plan(edit.name)
+            and crossings == Crossings(),
+            is_undone=await reverts.is_undone(edit, version),
             has_failed=edit.name in discussion.failures,
             is_canceled=await self.reader.is_canceled(discussion, edit.name),
         ), crossings
@@ -169,7 +181,7 @@ class OriginReader:
             reviewers=frozenset(approvals.reviewers),
             objection=approvals.objection,
             plan=record.stacks.get(name) if record else None,
-            parts=record.parts.get(name) if record else None,
+            parts=edit.parts,
             votes=[vote for vote in approvals.reaction_votes if vote.approval.stack == name],
             crossed_by=tuple(other.pull.number for other in crossings.discussions),
             files_problem=crossings.problem,
@@ -184,70 +196,44 @@ class OriginReader:
         files = {one: _list_edited_files(edit.compared.targets[one]) for one in ranks}
         return add_earlier_stacks(change, name, edit.compared.order, ranks, files=files)
 
-    async def _compare_with_now(
-        self, edit: StackEdit, subject: Subject, version: StackVersion | None
-    ) -> tuple[bool, bool]:
-        """Return whether an edit is undone, and whether it's intact (see `PullChange`)."""
-        repository = self.reader.repository
-        pull = edit.discussion.pull
-        base = await self.reader.find_base(pull)
-        merged = repository.locate(pull.commit)
-        paths = await repository.list_changed(base, merged)
-
-        settings: list[tuple[object, object, object]] = []  # before, after, and now
-        if target := edit.target:
-            old = list_settings(target.context.current)
-            new = list_settings(target.context.proposed)
-            now = subject.version.settings if subject.version else new
-            keys = (key for key in old.keys() | new.keys() if old.get(key) != new.get(key))
-            settings = [(old.get(key), new.get(key), now.get(key)) for key in keys]
-
-        own_paths = paths & await self._list_files(version, repository.locate(base), merged)
-        if own_paths or settings:  # otherwise, it reaches the stack through an upstream
-            paths = own_paths
-        if not (paths or settings):
-            return False, True
-
-        is_undone = all(before == now for before, _, now in settings) and paths.isdisjoint(
-            await repository.list_changed(base, self.now)
+    async def _locate_merge(
+        self, discussion: Discussion | None, parts: PlanParts | None
+    ) -> PlannedMerge:
+        """Describe a merged pull request, or with None the open one."""
+        tip = self.reader.window.tip.commit
+        if discussion is None:
+            return PlannedMerge(tip, self.now, tip, parts)
+        record = discussion.head_record
+        return PlannedMerge(
+            await self.reader.find_base(discussion.pull),
+            self.reader.repository.locate(discussion.pull.commit),
+            record.base if record else "",
+            parts,
         )
-        is_intact = all(after == now for _, after, now in settings) and paths.isdisjoint(
-            await repository.list_changed(pull.commit, self.now)
-        )
-        return is_undone, is_intact
 
-    async def _list_files(self, version: StackVersion | None, *checkouts: Checkout) -> set[str]:
-        paths: set[str] = set()
-        for checkout in checkouts:
-            if version:
-                with suppress(ForetellError):  # the stack isn't there yet
-                    paths.update(await self.reader.repository.read_files(checkout, version))
-        return paths
+    async def _list_in_step(self, edit: StackEdit, name: str, earlier: Collection[str]) -> set[str]:
+        """Return the `PullChange.in_step` of an edit, for the stack that is now `name`."""
+        if not earlier:
+            return set()
+        try:
+            since = await self.reader.compare(
+                edit.discussion.pull.commit, self.reader.window.tip.commit
+            )
+        except InvalidRequest:
+            return set()
 
-    async def _is_overtaken(
-        self,
-        edit: StackEdit,
-        pending: Sequence[StackEdit],
-        own: PullChange,
-        own_discussion: Discussion | None,
-    ) -> bool:
-        """Return whether a plan whose base had an edit has shown that nothing is pending."""
-        if own_discussion is None and own.parts and own.parts.is_base_applied:
+        files = {one: _list_edited_files(target) for one, target in since.targets.items()}
+        present = since.targets.keys() & earlier
+        return {one for one in present if one not in since.changed or _is_shared(one, name, files)}
+
+    async def _is_edited_since(self, discussion: Discussion, name: str) -> bool:
+        """Return whether a stack has changed between a merge and the tip."""
+        commit = discussion.pull.commit
+        tip = self.reader.window.tip.commit
+        try:
+            return commit != tip and name in (await self.reader.compare(commit, tip)).changed
+        except InvalidRequest:
             return True
-
-        commit = edit.discussion.pull.commit
-        others = [(other.discussion.head_record, other.name) for other in pending]
-        bases = [
-            record.base
-            for record, name in others
-            if record and name in record.parts and record.parts[name].is_base_applied
-        ]
-        record = own_discussion.head_record if own_discussion else None
-        if record and own.parts and own.parts.is_base_applied:
-            bases.append(record.base)
-
-        root = self.reader.repository.root
-        return commit in [await find_merge_base(root, commit, base) for base in bases]
 
 
 def add_earlier_stacks(
@@ -268,8 +254,12 @@ def add_earlier_stacks(
         change,
         earlier={one: ranks[one] for one in earlier},
         rank=ranks.get(name, 0),
-        shared_with={one for one in earlier if files[one] and set(files[one]) <= set(files[name])},
+        shared_with={one for one in earlier if _is_shared(one, name, files)},
     )
+
+
+def _is_shared(earlier: str, name: str, files: Mapping[str, Collection[str]]) -> bool:
+    return bool(files[earlier]) and set(files[earlier]).issubset(files.get(name, ()))
 
 
 def _list_edited_files(target: MergedTarget) -> Collection[str]:
@@ -284,7 +274,7 @@ def explain_restriction(*, destroys: bool, shares_state: bool, has_unproven_dele
         return "it was removed with a request in `destroy`, so this plan destroys it"
     if shares_state:
         return "its state may be another stack's"
-    return "the pull request may not be the reason for a deletion" if has_unproven_deletion else ""
+    return UNPROVEN_DELETION if has_unproven_deletion else ""
 
 
 def _find_restriction(name: str, discussion: Discussion, target: MergedTarget | None) -> str:

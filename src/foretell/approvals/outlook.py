@@ -3,8 +3,8 @@
 This asks `standing` the same question as the apply job does, as if the pull request were merged
 now, with all the reviews that it needs. The answer is only advice.
 
-Only merged commits are read here. The pull request's own files are untrusted, so all that is known
-about them comes from its plans, and from git.
+Only the target branch's commits are read here. The pull request's own files are untrusted, so all
+that is known about them comes from its plans, and from git.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -51,12 +51,14 @@ class Outlook(Frozen):
         holds: Why a review won't be enough.
         predecessors: The stacks that have to be applied first, if they have changes.
         failures: The `PlanRecord.known_failures`.
+        settled: The stacks for which no earlier merge is pending.
     """
 
     waiting: Mapping[str, int] | None
     holds: Mapping[str, Collection[str]]
     predecessors: Mapping[str, Collection[str]] = field(default_factory=dict)
     failures: tuple[tuple[int, str], ...] = ()
+    settled: Collection[str] = ()
 
 
 async def read_outlook(
@@ -175,7 +177,12 @@ async def _predict(
             *awaited,
             *list_reachable([name], at_tip.order),
         }
-    return Outlook(waiting, holds, predecessors, failures)
+    settled = [
+        name
+        for name, standing in standings.items()
+        if not any(one.is_pending and one is not standing.own for one in standing.changes)
+    ]
+    return Outlook(waiting, holds, predecessors, failures, settled)
 
 
 def _list_edited_files(stack: PlannedStack, at_tip: MergedTarget | None) -> Collection[str]:

@@ -139,13 +139,24 @@ class GuardedStack:
             return result
 
         self._record_result(result)
-        return replace(result, plan=self._label_started_plan(), carried=self._list_carried())
+        carried = self._list_carried()
+        own = self.standing.own
+        return replace(
+            result,
+            plan=self._label_started_plan(),
+            carried=tuple(number for number in carried if number != own.number),
+            lacks_change=own.is_edited_since and own.number not in carried,
+        )
 
     def _list_carried(self) -> tuple[int, ...]:
-        """Return the other pull requests whose changes were in the plan, or in the resumed one."""
+        """Return the pull requests whose changes were in the plan, or in the resumed one."""
         failed = self.merge.find_failed_apply(self.name)
-        earlier = failed.carried if failed else ()
+        earlier = failed.carried if failed and self._is_resumed(failed) else ()
         return tuple(sorted({*earlier, *self.standing.list_included(self._started_parts)}))
+
+    def _is_resumed(self, failed: FailedApply) -> bool:
+        """Return whether the rest of a failed apply has started, for the same files."""
+        return self._started_plan is not None and self._started_plan.approval == failed.approval
 
     async def _announce(self, plan: PlanDigests, current: CurrentPlan) -> None:
         """Record that an apply starts. `apply_stack` calls this just before Terraform applies."""
@@ -195,7 +206,7 @@ class GuardedStack:
     def _find_reviewed_plan(self, started: PlanDigests) -> PlanDigests | None:
         """Return the `FailedApply.reviewed` for the plan whose apply has started."""
         failed = self.merge.find_failed_apply(self.name)
-        is_resumed = failed is not None and failed.reviewed == started
+        is_resumed = failed is not None and failed.reviewed and self._is_resumed(failed)
         return (
             PlanDigests(started.approval, started.scope)
             if self._is_reviewed or is_resumed

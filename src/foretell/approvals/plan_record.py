@@ -68,7 +68,8 @@ async def sign_plans(
 
     signer = conversation.signer
     record = _make_record(report, stacks, conversation, passed=passed)
-    record = structs.replace(record, known_failures=outlook.failures)
+    unsettled = (name for name in stacks if name not in outlook.settled)
+    record = structs.replace(record, known_failures=outlook.failures, unsettled=tuple(unsettled))
     room = COMMENT_LIMIT - measure_record(shrink_record(record, COMMENT_LIMIT // 2)) - _STEPS_LENGTH
     target_ids = {name: stack.target.id for name, stack in stacks.items()}
     cut = _list_cut_stacks(record, target_ids, fit_commit_comment(report, room, has_hashes=False))

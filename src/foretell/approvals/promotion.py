@@ -58,8 +58,11 @@ class BranchProgress(Frozen):
             if outcome is None:
                 continue
             if outcome.state in _PASSED:
-                is_own = pull.number == number or outcome.state is StackState.GUESSED
-                return Passage(pull.number, is_own or number in outcome.carried, failed_in)
+                is_own = pull.number == number and not outcome.lacks_change
+                has_change = (
+                    is_own or number in outcome.carried or outcome.state is StackState.GUESSED
+                )
+                return Passage(pull.number, has_change, failed_in)
             if outcome.is_finished and stack in pull.failed:
                 failed_in = pull.number
         return Passage(None, False, failed_in)

@@ -68,6 +68,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
             may have the same state, is merged after this plan.
         parts: By stack, the origins of its changes. Without them, a review covers only its plan.
         known_failures: The pull request and stack of each apply that had failed before these plans.
+        unsettled: The stacks to which an earlier merge may have had yet to be applied.
     """
 
     head: str
@@ -85,6 +86,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
     deleting: tuple[str, ...] = ()
     parts: Mapping[str, PlanParts] = {}
     known_failures: tuple[tuple[int, str], ...] = ()
+    unsettled: tuple[str, ...] = ()
 
 
 class Approval(msgspec.Struct, frozen=True, array_like=True):
@@ -140,7 +142,7 @@ class FailedApply(msgspec.Struct, frozen=True, array_like=True):
             a 👎 by moving the record to another comment.
         error: The masked error, which later reports keep showing.
         reviewed: The plan, without its changes, if the pull request's review has covered it.
-        carried: The other pull requests whose changes the plan had.
+        carried: The pull requests whose changes the plan had.
     """
 
     approval: bytes

@@ -51,6 +51,7 @@ class StackProgress(Frozen):
         is_claimed: False if the stack was already gone when the pull request was merged. An older
             pull request then still decides about it.
         carried: The other pull requests whose changes the stack has got with this outcome.
+        lacks_change: Whether a later commit may have taken its own pull request's change out.
     """
 
     state: StackState
@@ -60,6 +61,7 @@ class StackProgress(Frozen):
     remaining: tuple[ChangePattern, ...] = ()
     is_claimed: bool = True
     carried: tuple[int, ...] = ()
+    lacks_change: bool = False
 
     @property
     def has_failed(self) -> bool:

@@ -57,5 +57,5 @@ def _explain_skip(
         return "the branch no longer has it, and this pull request doesn't destroy it"
 
     if name in claims:
-        return f"pull request {claims[name]} changes it again, and takes it over"
+        return f"taken over by pull request {claims[name]}"
     return None if target else "the inventory doesn't plan it"

@@ -16,6 +16,7 @@ A *withdrawal* voids a change's approvals: a 👎, or a setback in an earlier en
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Final
 
 from msgspec import field
 
@@ -29,7 +30,11 @@ from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.plan.parts import CurrentPlan, PlanParts, UnknownValues
 from foretell.text.wording import join_names, join_with_and
 
-_NEW_STACK = "it's a new stack, but its state already has resources, which may be another stack's"
+UNPROVEN_DELETION: Final = "the pull request may not be the reason for a deletion"
+"""The restriction that ends once the plan no longer deletes anything."""
+_NEW_STACK: Final = (
+    "it's a new stack, but its state already has resources, which may be another stack's"
+)
 
 
 class PullChange(Frozen):
@@ -46,13 +51,13 @@ class PullChange(Frozen):
         earlier: The stacks that have to get the change first, with their ranks.
         rank: The rank of the stack itself.
         shared_with: Those of the `earlier` stacks in which it only edits files of this one.
+        in_step: Those of them in which all later commits do so.
         known_failures: As in `PlanRecord`.
         is_pending: Whether the stack's next apply would carry it out. Otherwise, it only `crosses`.
         is_applied: Whether a run has applied it, so that it had enough approvals.
         is_empty: Whether it had an empty plan, which needs no approval.
-        is_undone: Whether every file and setting that it changed is as before.
-        is_overtaken: Whether a later plan has shown that nothing of it is pending.
-        is_intact: Whether the files that it changed are as it left them.
+        is_undone, is_overtaken: See `reverts`.
+        is_edited_since: Whether a later commit has changed the stack, without taking it over.
         has_failed: Whether its apply has failed, and so may have been rolled back by hand.
         is_canceled: Whether it has got a 👎.
     """
@@ -71,13 +76,14 @@ class PullChange(Frozen):
     earlier: Mapping[str, int] = field(default_factory=dict)
     rank: int = 0
     shared_with: Collection[str] = ()
+    in_step: Collection[str] = ()
     known_failures: Collection[tuple[int, str]] = ()
     is_pending: bool = True
     is_applied: bool = False
     is_empty: bool = False
     is_undone: bool = False
     is_overtaken: bool = False
-    is_intact: bool = False
+    is_edited_since: bool = False
     has_failed: bool = False
     is_canceled: bool = False
 
@@ -155,7 +161,8 @@ class Standing(Frozen):
         # is the new approval.
         later = (one for one in self.changes if not one.is_undone)
         fix = next((one for one in later if one.number == passage.finished_by), PullChange(0))
-        has_passed = passage.has_change or stack in fix.shared_with
+        is_fixed = stack in fix.shared_with and stack in change.in_step
+        has_passed = passage.has_change or (is_fixed and stack not in progress.unfinished)
         if has_passed and (failed_in is None or (failed_in, stack) in fix.known_failures):
             return ""
 
@@ -189,7 +196,8 @@ class Standing(Frozen):
             gap = "an earlier run has used its approval"
         if gap and unused and not votes:
             gap = _describe_difference(unused[-1].approval.plan, current.digests)
-        return self._list_objections(
+        standing = self if current.deletions else self._without_deletions()
+        return standing._list_objections(
             votes,
             gap and (cause or gap),
             has_resources=current.has_resources,
@@ -199,7 +207,8 @@ class Standing(Frozen):
 
     def has_reviewed_plan(self, current: CurrentPlan, receipts: int) -> bool:
         """Return whether the pull request's review counts for the current plan."""
-        return not (receipts or self._compare_with_review(current))
+        own = (self if current.deletions else self._without_deletions()).own
+        return not (receipts or own.restriction or self._compare_with_review(current))
 
     def find_resumable(self, failed: FailedApply) -> PlanDigests | None:
         """Return the plan of a failed apply, if its approvals are still valid, though used."""
@@ -211,11 +220,24 @@ class Standing(Frozen):
         gap = "" if reviewed else "it wasn't reviewed"
         gap = own.objection or gap
         is_crossed = reviewed != own.plan
-        if self._list_objections(
+        standing = self._without_deletions() if failed.reviewed else self
+        if standing._list_objections(
             votes, gap, has_resources=False, is_empty=False, is_crossed=is_crossed
         ):
             return None
         return votes[0].approval.plan if votes else reviewed
+
+    def _without_deletions(self) -> "Standing":
+        """Return it for a plan that lacks the deletions which were pending at the reviews."""
+
+        def lift(change: PullChange) -> PullChange:
+            return (
+                replace(change, restriction="")
+                if change.restriction == UNPROVEN_DELETION
+                else change
+            )
+
+        return replace(self, changes=list(map(lift, self.changes)), own=lift(self.own))
 
     def _list_objections(
         self,
@@ -251,12 +273,13 @@ class Standing(Frozen):
                 unapproved.append(change.number)
             missing.append(_describe_shortfall(change, people))
         if unapproved:
-            holds.append(f"it has unapproved changes from {_name_pulls(unapproved)}")
+            holds.append(f"the stack has unapproved changes from {_name_pulls(unapproved)}")
 
         own = self.own
         restrictions = [*filter(None, [own.restriction]), *self.withdrawals.get(own.number, ())]
         if is_crossed and not gap and (numbers := self._list_unapproved_crossings(own, votes)):
-            gap = f"{_name_pulls(numbers)} changed its files after the plan, with too few approvals"
+            pulls = _name_pulls(numbers)
+            gap = f"the stack's files changed after the plan, in {pulls}, with too few approvals"
 
         people = self._list_reactors(own, votes)
         if not (restrictions or gap):
@@ -339,9 +362,10 @@ class Standing(Frozen):
 
         reviewed = {*own.parts.own, *own.parts.pending}
         added = current.parts - reviewed
-        is_explained = added.isdisjoint(current.deletions) and added <= self._list_other_parts()
-        if not (is_explained and current.parts.issuperset(own.parts.own)):
+        if not (added <= self._list_other_parts() and current.parts.issuperset(own.parts.own)):
             return _describe_difference(own.plan, current.digests)
+        if added & current.deletions:
+            return "its plan has an earlier pull request's deletion, which its review doesn't cover"
         if kinds := current.list_setup_differences(own.parts):
             return f"its plan differs from the reviewed one in its {join_with_and(kinds)}"
         return own.files_problem
@@ -360,12 +384,12 @@ class Standing(Frozen):
         return parts
 
     def list_included(self, parts: Collection[bytes]) -> tuple[int, ...]:
-        """Return the other pull requests whose whole change is in a plan with these parts."""
+        """Return the pull requests whose whole change is in a plan with these parts."""
         return tuple(
             change.number
             for change in self.changes
-            if change.number != self.own.number and change.is_pending and not change.is_undone
-            if (set(change.parts.own).issubset(parts) if change.parts else change.is_intact)
+            if change.is_pending and not change.is_undone
+            if change.parts and set(change.parts.own).issubset(parts)
         )
 
     def make_request(self, stack: str, current: CurrentPlan, receipts: int) -> Approval:
@@ -394,7 +418,11 @@ def _name_pulls(numbers: Sequence[int]) -> str:
 def _describe_shortfall(change: PullChange, people: Collection[str]) -> str:
     pull = f"pull request {change.number}"
     shortfalls = change.requirements.list_shortfalls(people)
-    need = f"for {pull}, {', and '.join(shortfalls)}" if shortfalls else f"{pull} needs an approver"
+    need = (
+        f"for {pull}, {', and '.join(shortfalls)}"
+        if shortfalls
+        else f"{pull} needs a {Vote.APPROVE}"
+    )
     return f"{need}, and {join_with_and(sorted(change.authors))} can't approve it"
 
 

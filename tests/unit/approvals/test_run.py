@@ -767,7 +767,7 @@ async def test_an_unreviewed_change_needs_somebody_else(project: Project, fate: 
     assert (await project.apply())[4] == ["Needs approval", "Applied"]
     request = thread.find("reacts").body
     assert ("canceled" if fate == "declined" else "unapproved changes from") in request
-    assert "pull request 2 needs an approver, and kim can't approve it" in request
+    assert "pull request 2 needs a 🚀, and kim can't approve it" in request
     assert "In an emergency" in request
 
     thread.confirm("kim")

@@ -8,7 +8,7 @@ from msgspec import structs
 
 from foretell.approvals.decisions import PlanVote, Requirements
 from foretell.approvals.records import Approval, FailedApply
-from foretell.approvals.standing import PullChange, Standing
+from foretell.approvals.standing import UNPROVEN_DELETION, PullChange, Standing
 from foretell.frozen import replace
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.terraform.plan.approval import LINEAGE
@@ -66,14 +66,25 @@ def test_a_review_covers_a_plan_whose_other_changes_are_approved_or_applied() ->
     [
         (review(1, [OTHER], is_pending=False), [OWN, OTHER], "a.other"),
         (review(1, [OTHER], has_failed=True), [OWN, OTHER], "a.other"),
-        (review(1, [DELETION]), [OWN, DELETION], "a.old"),
         (review(1, [OTHER]), [OTHER], "a.other, a.own"),
     ],
-    ids=["applied and undone by hand", "failed", "deletion", "own change is missing"],
+    ids=["applied and undone by hand", "failed", "own change is missing"],
 )
 def test_other_differences_void_a_review(other: PullChange, changes: Any, address: str) -> None:
     refusal = judge([other, review(2, [OWN])], changes)
     assert refusal == f"its plan differs from the approved one in {address}"
+
+
+def test_a_review_does_not_cover_the_deletion_of_an_earlier_merge() -> None:
+    refusal = judge([review(1, [DELETION]), review(2, [OWN])], [OWN, DELETION])
+    assert "an earlier pull request's deletion" in refusal
+
+
+def test_a_pending_deletion_holds_a_plan_only_until_it_is_applied() -> None:
+    pulls = [review(2, [OWN, DELETION], base=[DELETION], restriction=UNPROVEN_DELETION)]
+
+    assert judge(pulls, [OWN, DELETION]).endswith(UNPROVEN_DELETION)
+    assert judge(pulls, [OWN]) == ""
 
 
 @pytest.mark.parametrize(

@@ -68,7 +68,7 @@ class PlanParts(msgspec.Struct, frozen=True, array_like=True):
         own: The parts that the pull request causes. If the base has no plan, all parts.
         pending: The other parts.
         unknown: Own values that may become known once the pending parts are applied.
-        is_base_applied: Whether it's proven that nothing of the base is pending.
+        leaves_base_alone: Whether it's proven to change no object that the base's plan changes.
     """
 
     files: bytes
@@ -76,7 +76,7 @@ class PlanParts(msgspec.Struct, frozen=True, array_like=True):
     own: tuple[bytes, ...] = ()
     pending: tuple[bytes, ...] = ()
     unknown: UnknownValues = {}
-    is_base_applied: bool = False
+    leaves_base_alone: bool = False
 
 
 class CurrentPlan(Frozen):
@@ -142,7 +142,7 @@ def split_by_origin(
         own=tuple(sorted(own)),
         pending=tuple(sorted(others)),
         unknown=unknown,
-        is_base_applied=not (own or others) or (pending is not None and not pending),
+        leaves_base_alone=pending is not None and not pending.shares_objects,
     )
 
 

@@ -42,11 +42,14 @@ class PendingChanges(Frozen):
         partial: The changes that have both origins.
         has_effect: Whether more is pending than reading data sources and ephemeral resources, which
             some stacks do in every apply.
+        shares_objects: Whether both plans change an object, even if in different ways. A value
+            such as a policy's JSON can then contain a pending change.
     """
 
     whole: NoRepr[frozenset[str]] = frozenset()
     partial: NoRepr[dict[str, PendingPart]] = field(default_factory=dict)
     has_effect: bool = False
+    shares_objects: bool = False
 
     def __bool__(self) -> bool:
         return self.has_effect
@@ -70,12 +73,13 @@ def find_pending_changes(base: bytes, head: bytes) -> PendingChanges:
     base_changes = {_identify_object(change): change for change in _list_changes(base)}
     whole = set()
     partial = {}
-    has_effect = False
+    has_effect = shares_objects = False
     for change in _list_changes(head):
         base_change = base_changes.get(_identify_object(change))
         if base_change is None:
             continue
 
+        shares_objects |= change.mode in ("managed", "output")
         if _includes(base_change, change):
             whole.add(_name_change(change))
         elif part := _find_common_part(base_change, change):
@@ -83,7 +87,7 @@ def find_pending_changes(base: bytes, head: bytes) -> PendingChanges:
         else:
             continue
         has_effect |= change.mode in ("managed", "output")
-    return PendingChanges(frozenset(whole), partial, has_effect)
+    return PendingChanges(frozenset(whole), partial, has_effect, shares_objects)
 
 
 def is_computed(change: Change, path: Path) -> bool:
