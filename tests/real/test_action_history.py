@@ -1,4 +1,4 @@
-"""In a shallow clone, the action fetches enough history to recognize a revert."""
+"""In a shallow clone, the action fetches enough history for a revert, and for earlier merges."""
 
 import asyncio
 import subprocess
@@ -18,6 +18,7 @@ from tests.support.forges.ci_jobs import (
 from tests.support.forges.workflows import ACTION_NAME, read_documented_workflow
 from tests.support.server.installation import FORETELL
 from tests.support.services.github import serve_github
+from tests.support.terraform.team import backend, resource
 
 HINT = "fetch the history"
 CLAIM = """\
@@ -41,10 +42,16 @@ async def plan_claim(
     branches = Branches(runner.home / "origin", {path: CLAIM % "old"}, {}, {"README.md": ""})
     branches.git("checkout", "main")
     branches.commit({path: CLAIM % "refused"})
+    return await plan_after_other_commits(runner, workflow, branches, {path: CLAIM % storage_class})
+
+
+async def plan_after_other_commits(
+    runner: Runner, workflow: str, branches: Branches, edits: dict[str, str]
+) -> subprocess.CompletedProcess[str]:
     for _ in range(_RECENT_COMMITS - 1):
         branches.git("commit", "--allow-empty", "--message=Change something else")
     branches.git("checkout", "-B", "feature")
-    head = branches.commit({path: CLAIM % storage_class})
+    head = branches.commit(edits)
     branches.git("checkout", "-B", "merge", "main")
     branches.git("merge", "--no-ff", "--no-edit", "feature")
     write_event(runner.home / "event.json", head)
@@ -89,3 +96,25 @@ async def test_without_the_action_a_short_history_gets_a_hint(runner: Runner) ->
     process = await plan_claim(runner, make_workflow("pull_request", steps), "old")
     assert process.returncode == 3, process.stdout
     assert HINT in runner.summary.read_text()
+
+
+async def test_a_plan_of_a_stack_gets_the_history_for_its_promise(
+    runner: Runner, real_tool
+) -> None:
+    files = {
+        "foretell.yaml": "discovery: {stacks: {paths: {db: [prod]}}}",
+        "db/backend.tf": backend(runner.home / "state"),
+    }
+    branches = Branches(runner.home / "origin", files, {}, {"README.md": ""})
+    branches.git("checkout", "main")
+    for _ in range(2):
+        branches.git("commit", "--allow-empty", "--message=Change something else")
+    env = {"FORETELL_PLAN_KEY": "k" * 32, "FORETELL_TERRAFORM": str(real_tool("tofu"))}
+    workflow = make_workflow("pull_request", [CHECKOUT, {"uses": ACTION_NAME, "env": env}])
+
+    process = await plan_after_other_commits(
+        runner, workflow, branches, {"db/main.tf": resource("db")}
+    )
+
+    assert process.returncode == 0, process.stdout
+    assert "The merge applies" in runner.summary.read_text()
