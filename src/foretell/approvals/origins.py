@@ -140,10 +140,12 @@ class OriginReader:
         # A plan is also empty if it reverts a change that gets applied before this one.
         record = discussion.head_record
         is_settled = record is not None and edit.name not in record.unsettled
-        has_other_plan = discussion.has_other_plan(edit.name)
+        # Reviewing the code is enough for a change that never had a plan, unless it has a new state.
+        is_blind = change.plan is None and target is not None and target.may_take_over
+        is_void = is_blind or discussion.has_other_plan(edit.name)
         return replace(
             change,
-            reviewers=frozenset() if has_other_plan else change.reviewers,
+            reviewers=frozenset() if is_void else change.reviewers,
             restriction=_find_restriction(edit.name, discussion, target),
             is_applied=discussion.has_carried_out(edit.name),
             is_empty=is_settled

@@ -191,9 +191,7 @@ def test_an_approval_is_used_once_and_whole(shop: Shop, github: GithubShop) -> N
     assert state.read_text() == before
 
 
-def test_environments_apply_in_order_and_a_request_names_the_other_pull_request(
-    shop: Shop, github: GithubShop
-) -> None:
+def test_environments_apply_in_the_order_of_the_inventory(shop: Shop, github: GithubShop) -> None:
     stacks = shop.stacks
     stacks.git("rm", "-rq", "live")
     for name in ("west", "east"):
@@ -212,11 +210,6 @@ def test_environments_apply_in_order_and_a_request_names_the_other_pull_request(
     github.merge(1)
     assert re.findall(r"(\w+) / main: +\S+ Creation", shop.run("apply")) == ["west", "east"]
     github.merge(2)
-    shop.run("apply", 2)
-    _, report, request = github.read(2)
-    assert "2 stacks: 2 to approve" in report
-    assert "its changes are the reviewed ones, but pull request 1 changed its files" in request
-    github.react(2)
     assert re.findall(r"(\w+) / main: +\S+ Creation", shop.run("apply")) == ["west", "east"]
 
 

@@ -128,7 +128,7 @@ def deploy_twins(team: Team) -> str:
     team.deploy()
     team.write_unit("copy", TWO_RESOURCES, config)
     team.merge()
-    team.shop.run("apply")
+    assert "it's a new stack" in team.approve_all()
     return config
 
 
