@@ -140,7 +140,7 @@ class OriginReader:
         # A plan is also empty if it reverts a change that gets applied before this one.
         record = discussion.head_record
         is_settled = record is not None and edit.name not in record.unsettled
-        # Reviewing the code is enough for a change that never had a plan, unless it has a new state.
+        # If a change never had a plan, a review of its code is enough, except for a new state.
         is_blind = change.plan is None and target is not None and target.may_take_over
         is_void = is_blind or discussion.has_other_plan(edit.name)
         return replace(

@@ -113,7 +113,7 @@ class CommitReport:
     change_digest: str = field(default="", compare=False, repr=False)
     approvals: Mapping[ResultId, str] = field(default_factory=dict, compare=False, repr=False)
     plan_facts: Mapping[ResultId, object] = field(default_factory=dict, compare=False, repr=False)
-    waiting: frozenset[TargetId] = field(default=frozenset(), compare=False)
+    waiting: frozenset[TargetId] = field(default=frozenset(), compare=False, repr=False)
     approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)
     entry_problems: tuple[EntryProblem, ...] = ()
     has_guessed_stacks: bool = field(default=False, compare=False)
