@@ -9,7 +9,7 @@ To audit this, start reading at the top of this list:
     records       Plans are kept in signed comments. Receipts make an approval single-use.
     discussion    Which comments of a merged pull request are valid.
     decisions     Which of its reviews and reactions count.
-    standing      Whether they're enough for a stack's plan. Both jobs ask this.
+    standing      Whether they're enough for each `pull_change` in a plan. Both jobs ask this.
     origins       Collect a standing from the `window` of recent merges, through `reader`:
       earlier       the other pull requests whose changes the plan has,
       reverts       those of them that are gone again,

@@ -12,9 +12,9 @@ from foretell.approvals.conversation import Conversation
 from foretell.approvals.decisions import explain_void_review, list_effective_reviews
 from foretell.approvals.outlook import Outlook
 from foretell.approvals.planned_stacks import PlannedStack
+from foretell.approvals.pull_change import UNPROVEN_DELETION
 from foretell.approvals.records import NO_CHANGES, PlanRecord
 from foretell.approvals.schedule import format_stack_name
-from foretell.approvals.standing import UNPROVEN_DELETION
 from foretell.forges.pipeline import retry_request
 from foretell.model.pull_request_history import ReviewState, Vote
 from foretell.reasons import Reason

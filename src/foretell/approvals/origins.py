@@ -13,12 +13,13 @@ from foretell.approvals.discussion import Discussion
 from foretell.approvals.earlier import StackEdit, find_other_edits
 from foretell.approvals.new_stacks import find_addition
 from foretell.approvals.protection import StackIdentity
+from foretell.approvals.pull_change import UNPROVEN_DELETION, PullChange
 from foretell.approvals.reader import NO_EXPIRY, MergeReader
 from foretell.approvals.records import PlanRecord
 from foretell.approvals.reverts import PlannedMerge, RevertReader
 from foretell.approvals.schedule import Graph, order_by_rank
 from foretell.approvals.stacks import ComparedStacks, MergedTarget
-from foretell.approvals.standing import UNPROVEN_DELETION, PullChange, Standing
+from foretell.approvals.standing import Standing
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.inputs.context import Checkout

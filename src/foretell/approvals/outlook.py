@@ -23,11 +23,12 @@ from foretell.approvals.origins import (
 from foretell.approvals.planned_stacks import PlannedStack
 from foretell.approvals.promotion import BranchProgress, PullProgress
 from foretell.approvals.protection import StackIdentity
+from foretell.approvals.pull_change import PullChange
 from foretell.approvals.reader import MergeReader
 from foretell.approvals.records import NO_CHANGES, RecordSigner
 from foretell.approvals.schedule import StackProgress, StackState, format_stack_name, list_reachable
 from foretell.approvals.stacks import MergedRepository, MergedTarget
-from foretell.approvals.standing import PullChange, Standing
+from foretell.approvals.standing import Standing
 from foretell.approvals.window import MAX_COMMITS, read_window
 from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import ForetellError, InvalidRequest

@@ -20,72 +20,20 @@ from typing import Final
 
 from msgspec import field
 
-from foretell.approvals.decisions import PlanVote, Requirements
+from foretell.approvals.decisions import PlanVote
 from foretell.approvals.promotion import BranchProgress
+from foretell.approvals.pull_change import PullChange, describe_difference
 from foretell.approvals.records import NO_CHANGES, Approval, FailedApply
 from foretell.frozen import Frozen, replace
 from foretell.model.digest import digest
 from foretell.model.pull_request_history import Vote
 from foretell.terraform.plan.fingerprint import PlanDigests
-from foretell.terraform.plan.parts import CurrentPlan, PlanParts, UnknownValues
-from foretell.text.wording import join_names, join_with_and
+from foretell.terraform.plan.parts import CurrentPlan, UnknownValues
+from foretell.text.wording import join_names
 
-UNPROVEN_DELETION: Final = "the pull request may not be the reason for a deletion"
-"""The restriction that ends once the plan no longer deletes anything."""
 _NEW_STACK: Final = (
     "it's a new stack, but its state already has resources, which may be another stack's"
 )
-
-
-class PullChange(Frozen):
-    """One pull request's change of a stack.
-
-    Attributes:
-        reviewers: Those whose reviews count for it. None before the merge, for "all that it needs".
-        objection: Why no review counts, if there is a reason apart from `restriction`.
-        restriction: Why no review can be enough.
-        plan, parts: The plan from before the merge, as far as its record has it.
-        votes: Each 🚀 on the pull request's plans for the stack.
-        crossed_by: The pull requests that changed the stack's files after that plan.
-        files_problem: Why its files aren't the reviewed ones, if those don't explain it.
-        earlier: The stacks that have to get the change first, with their ranks.
-        rank: The rank of the stack itself.
-        shared_with: Those of the `earlier` stacks in which it only edits files of this one.
-        in_step: Those of them in which all later commits do so.
-        known_failures: As in `PlanRecord`.
-        is_pending: Whether the stack's next apply would carry it out. Otherwise, it only `crosses`.
-        is_applied: Whether a run has applied it, so that it had enough approvals.
-        is_empty: Whether it had an empty plan, which needs no approval.
-        is_undone, is_overtaken: See `reverts`.
-        is_edited_since: Whether a later commit has changed the stack, without taking it over.
-        has_failed: Whether its apply has failed, and so may have been rolled back by hand.
-        is_canceled: Whether it has got a 👎.
-    """
-
-    number: int
-    authors: frozenset[str] = frozenset()
-    requirements: Requirements = field(default_factory=Requirements)
-    reviewers: frozenset[str] | None = frozenset()
-    objection: str = ""
-    restriction: str = ""
-    plan: PlanDigests | None = None
-    parts: PlanParts | None = None
-    votes: Sequence[PlanVote] = ()
-    crossed_by: tuple[int, ...] = ()
-    files_problem: str = ""
-    earlier: Mapping[str, int] = field(default_factory=dict)
-    rank: int = 0
-    shared_with: Collection[str] = ()
-    in_step: Collection[str] = ()
-    known_failures: Collection[tuple[int, str]] = ()
-    is_pending: bool = True
-    is_applied: bool = False
-    is_empty: bool = False
-    is_undone: bool = False
-    is_overtaken: bool = False
-    is_edited_since: bool = False
-    has_failed: bool = False
-    is_canceled: bool = False
 
 
 class Objections(Frozen):
@@ -103,9 +51,7 @@ class Objections(Frozen):
         return bool(self.holds or self.missing)
 
     def __str__(self) -> str:
-        holds = (
-            [f"a review isn't enough, because {', and '.join(self.holds)}"] if self.holds else []
-        )
+        holds = self.holds and [f"a review isn't enough, because {', and '.join(self.holds)}"]
         return "; ".join([*holds, *self.missing])
 
 
@@ -191,11 +137,11 @@ class Standing(Frozen):
         unused = [vote for vote in self.own.votes if vote.approval.receipts == receipts]
         votes = [vote for vote in unused if current.equals(vote.approval.plan)]
 
-        gap = self._compare_with_review(current)
+        gap = self.own.compare_with_review(current, self._list_other_parts())
         if receipts and (self.own.votes or (self.own.plan and self.own.reviewers)):
             gap = "an earlier run has used its approval"
         if gap and unused and not votes:
-            gap = _describe_difference(unused[-1].approval.plan, current.digests)
+            gap = describe_difference(unused[-1].approval.plan, current.digests)
         standing = self if current.deletions else self._without_deletions()
         return standing._list_objections(
             votes,
@@ -207,37 +153,27 @@ class Standing(Frozen):
 
     def has_reviewed_plan(self, current: CurrentPlan, receipts: int) -> bool:
         """Return whether the pull request's review counts for the current plan."""
-        own = (self if current.deletions else self._without_deletions()).own
-        return not (receipts or own.restriction or self._compare_with_review(current))
+        own = self.own if current.deletions else self.own.without_deletions()
+        gap = own.compare_with_review(current, self._list_other_parts())
+        return not (receipts or own.restriction or gap)
 
     def find_resumable(self, failed: FailedApply) -> PlanDigests | None:
         """Return the plan of a failed apply, if its approvals are still valid, though used."""
         own = self.own
         votes = [vote for vote in own.votes if vote.approval.plan.approval == failed.approval]
-        reviewed = (
-            own.plan if own.plan and own.plan.approval == failed.approval else failed.reviewed
-        )
-        gap = "" if reviewed else "it wasn't reviewed"
-        gap = own.objection or gap
-        is_crossed = reviewed != own.plan
+        is_exact = own.plan is not None and own.plan.approval == failed.approval
+        reviewed = own.plan if is_exact else failed.reviewed
+        gap = own.objection if reviewed else "it wasn't reviewed"
         standing = self._without_deletions() if failed.reviewed else self
         if standing._list_objections(
-            votes, gap, has_resources=False, is_empty=False, is_crossed=is_crossed
+            votes, gap, has_resources=False, is_empty=False, is_crossed=not is_exact
         ):
             return None
         return votes[0].approval.plan if votes else reviewed
 
     def _without_deletions(self) -> "Standing":
-        """Return it for a plan that lacks the deletions which were pending at the reviews."""
-
-        def lift(change: PullChange) -> PullChange:
-            return (
-                replace(change, restriction="")
-                if change.restriction == UNPROVEN_DELETION
-                else change
-            )
-
-        return replace(self, changes=list(map(lift, self.changes)), own=lift(self.own))
+        changes = [change.without_deletions() for change in self.changes]
+        return replace(self, changes=changes, own=self.own.without_deletions())
 
     def _list_objections(
         self,
@@ -271,7 +207,7 @@ class Standing(Frozen):
                 holds += withdrawals
             else:
                 unapproved.append(change.number)
-            missing.append(_describe_shortfall(change, people))
+            missing.append(change.describe_shortfall(people))
         if unapproved:
             holds.append(f"the stack has unapproved changes from {_name_pulls(unapproved)}")
 
@@ -350,26 +286,6 @@ class Standing(Frozen):
         all_parts = (change.parts for change in (*self._list_carried(), self.own))
         return {key: paths for parts in all_parts if parts for key, paths in parts.unknown.items()}
 
-    def _compare_with_review(self, current: CurrentPlan) -> str:
-        """Return how a plan differs from the reviewed one, except by approved changes of others."""
-        own = self.own
-        if own.objection or own.plan is None:
-            return own.objection or "the pull request didn't show its whole plan"
-        if current.equals(own.plan):
-            return ""
-        if own.parts is None:
-            return _describe_difference(own.plan, current.digests)
-
-        reviewed = {*own.parts.own, *own.parts.pending}
-        added = current.parts - reviewed
-        if not (added <= self._list_other_parts() and current.parts.issuperset(own.parts.own)):
-            return _describe_difference(own.plan, current.digests)
-        if added & current.deletions:
-            return "its plan has an earlier pull request's deletion, which its review doesn't cover"
-        if kinds := current.list_setup_differences(own.parts):
-            return f"its plan differs from the reviewed one in its {join_with_and(kinds)}"
-        return own.files_problem
-
     def _list_other_parts(self) -> set[bytes]:
         """Return the parts that people have seen in the plans of the other pending changes."""
         parts: set[bytes] = set()
@@ -413,25 +329,3 @@ def _digest_withdrawals(reasons: Collection[str]) -> tuple[bytes, ...]:
 def _name_pulls(numbers: Sequence[int]) -> str:
     noun = "pull requests" if numbers[1:] else "pull request"
     return f"{noun} {join_names(list(map(str, numbers)))}"
-
-
-def _describe_shortfall(change: PullChange, people: Collection[str]) -> str:
-    pull = f"pull request {change.number}"
-    shortfalls = change.requirements.list_shortfalls(people)
-    need = (
-        f"for {pull}, {', and '.join(shortfalls)}"
-        if shortfalls
-        else f"{pull} needs a {Vote.APPROVE}"
-    )
-    return f"{need}, and {join_with_and(sorted(change.authors))} can't approve it"
-
-
-def _describe_difference(approved: PlanDigests, current: PlanDigests) -> str:
-    message = "its plan differs from the approved one"
-    if addresses := approved.list_differing_addresses(current):
-        return f"{message} in {join_names(addresses)}"
-    if approved.content and approved.content == current.content:
-        return "its changes are the approved ones, but its files or variables have been edited"
-    if approved.changes == current.changes:
-        return "its changes are the approved ones, but for another state, provider or module"
-    return message

@@ -7,8 +7,9 @@ import pytest
 from msgspec import structs
 
 from foretell.approvals.decisions import PlanVote, Requirements
+from foretell.approvals.pull_change import UNPROVEN_DELETION, PullChange
 from foretell.approvals.records import Approval, FailedApply
-from foretell.approvals.standing import UNPROVEN_DELETION, PullChange, Standing
+from foretell.approvals.standing import Standing
 from foretell.frozen import replace
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.terraform.plan.approval import LINEAGE
