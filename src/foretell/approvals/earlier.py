@@ -112,7 +112,7 @@ async def _list_edits(
     # A change and its revert cancel out, although a failed apply may have carried out the first.
     recorded = {name for discussion in discussions for name in discussion.list_recorded_stacks()}
     with suppress(InvalidRequest):  # with an invalid inventory, nothing can be ruled out
-        changed = _find_old_names(states, await reader.compare(start, end), listed=())
+        changed = _find_old_names(states, await reader.compare_some(start, end, states), listed=())
         states = {name: states[name] for name in states if name in changed or name in recorded}
 
     if len(discussions) == 1:

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.earlier import StackEdit
 from foretell.approvals.reader import MergeReader
+from foretell.approvals.stacks import MergedTarget
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.terraform.local.version import StackVersion
@@ -76,15 +77,21 @@ async def find_addition(
 
 async def _has_stack(reader: MergeReader, commit: str, name: str, version: StackVersion) -> bool:
     """Return whether a commit has a stack with this state, or its unlisted root module."""
+
+    def has_state(other: str, target: MergedTarget) -> bool:
+        settings = target.identity.backend_settings
+        return version.has_state(target.state, settings, is_namesake=other == name)
+
     try:
+        namesake = (await reader.compare_some(commit, commit, [name])).targets.get(name)
+        if namesake and has_state(name, namesake):
+            return True
         targets = (await reader.compare(commit, commit)).targets
     except InvalidRequest:  # an invalid inventory lists nothing
         targets = {}
 
-    for other, target in targets.items():
-        settings = target.identity.backend_settings
-        if version.has_state(target.state, settings, is_namesake=other == name):
-            return True
+    if any(has_state(other, target) for other, target in targets.items()):
+        return True
     if any(target.directory == version.directory for target in targets.values()):
         return False
     code = await reader.repository.read_backend_code(commit, version.directory)

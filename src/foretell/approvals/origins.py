@@ -234,7 +234,10 @@ class OriginReader:
         commit = discussion.pull.commit
         tip = self.reader.window.tip.commit
         try:
-            return commit != tip and name in (await self.reader.compare(commit, tip)).changed
+            return (
+                commit != tip
+                and name in (await self.reader.compare_some(commit, tip, [name])).changed
+            )
         except InvalidRequest:
             return True
 

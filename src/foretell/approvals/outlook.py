@@ -121,7 +121,7 @@ async def _predict(
         return Outlook(waiting, {})
 
     tip = reader.window.tip.commit
-    at_tip = await reader.compare(tip, tip)
+    at_tip = await reader.compare_some(tip, tip, stacks)
     rank_by_environment = {one.identity.environment: one.rank for one in at_tip.targets.values()}
     ranks = {
         name: rank

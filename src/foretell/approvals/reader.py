@@ -28,6 +28,7 @@ from foretell.approvals.decisions import (
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.protection import Protection, StackIdentity
 from foretell.approvals.records import RecordSigner
+from foretell.approvals.schedule import list_reachable
 from foretell.approvals.stacks import ComparedStacks, MergedRepository
 from foretell.approvals.window import Window
 from foretell.errors import Forbidden, InvalidRequest
@@ -75,6 +76,22 @@ class MergeReader:
         """Return the stacks of two commits. Comparing a commit with itself lists its stacks."""
         compare = partial(self.repository.compare, base, head)
         return await self._remember(f"stacks {base} {head}", compare)
+
+    async def compare_some(self, base: str, head: str, names: Collection[str]) -> ComparedStacks:
+        """Like `compare`, but faster, because it may leave out stacks that can't affect these."""
+        tip = self.window.tip.commit
+        at_tip = await self._compare_only(tip, tip, names)
+        if any(target.has_upstreams for target in at_tip.targets.values()):
+            names = {*names, *list_reachable(names, (await self.compare(tip, tip)).order)}
+
+        compared = await self._compare_only(base, head, names)
+        in_both = {name for name, target in compared.targets.items() if target.is_in_both}
+        # A stack that is missing on a side may have another name there.
+        return compared if in_both.issuperset(names) else await self.compare(base, head)
+
+    async def _compare_only(self, base: str, head: str, names: Collection[str]) -> ComparedStacks:
+        compare = partial(self.repository.compare, base, head, only=names)
+        return await self._remember(f"stacks {base} {head} {sorted(names)}", compare)
 
     def select_affected(self, stacks: ComparedStacks, listed: Collection[str]) -> set[str]:
         """Return the `list_affected` stacks of the deployments that this job is for."""

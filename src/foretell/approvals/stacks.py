@@ -70,11 +70,17 @@ class MergedTarget(Frozen):
     twins: Twins | None = None
     may_take_over: bool = False
     changed_files: Collection[str] = ()
+    has_upstreams: bool = False
 
     @property
     def is_removed(self) -> bool:
         """Whether only the base has the stack."""
         return self.context.proposed is None
+
+    @property
+    def is_in_both(self) -> bool:
+        """Whether the base and the head have the stack."""
+        return not (self.is_removed or self.context.current is None)
 
     @property
     def destroys(self) -> bool:
@@ -189,13 +195,22 @@ class MergedRepository(Frozen):
     def _checkouts(self) -> PlannedCheckouts:
         return PlannedCheckouts(self.stack_runner.tools.settings)
 
-    async def compare(self, base: str, head: str, deleted: Collection[str] = ()) -> ComparedStacks:
+    async def compare(
+        self,
+        base: str,
+        head: str,
+        deleted: Collection[str] = (),
+        only: Collection[str] | None = None,
+    ) -> ComparedStacks:
         """Return the stacks of both commits, without running Terraform. Raises ForetellError.
 
         Args:
             deleted: See `discover_repository`.
+            only: The names of the only stacks to read. Their twins and heirs are then incomplete.
         """
         contexts, inventory = await self._list_contexts(base, head, deleted)
+        if only is not None:
+            contexts = [context for context in contexts if _locate(context).short_name in only]
         stacks = await read_stacks(contexts, self.stack_runner.tools)
         graph = stacks.graph.select(set(stacks.names.values()))  # only targets are applied
 
@@ -303,6 +318,9 @@ def _make_target(
         twins=stacks.find_twins(key),
         may_take_over=stack.has_new_address and not stacks.is_moved(key),
         changed_files=stack.changed_files or (),
+        has_upstreams=bool(
+            interface.reads or stack.depends_on or (stack.unit and stack.unit.dependencies)
+        ),
     )
 
 

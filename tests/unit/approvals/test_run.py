@@ -115,6 +115,8 @@ class Target:
     twins: None = None
     may_take_over: bool = False
     changed_files: tuple[str, ...] = ()
+    has_upstreams: bool = False
+    is_in_both: bool = True
     context = SimpleNamespace(current=None, proposed=None)
 
     @property
@@ -201,11 +203,13 @@ class Project:
         reports = await run.execute()
         return {n: [item.state for item in report.values()] for n, report in reports.items()}
 
-    async def compare(self, base: str, head: str, deleted: Collection[str] = ()) -> ComparedStacks:
+    async def compare(
+        self, base: str, head: str, deleted: Collection[str] = (), only: Any = None
+    ) -> ComparedStacks:
         if self.invalid_commits & {base, head}:
             raise InvalidRequest("the inventory is invalid")
 
-        self.comparisons += 1
+        self.comparisons += only is None
         changes = self.changes[self.commits.index(base) + 1 : self.commits.index(head) + 1]
         targets: Any = {name: Target(name) for names in self.changes for name in names}
         graph = dict.fromkeys(targets, ())
