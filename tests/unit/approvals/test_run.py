@@ -209,7 +209,7 @@ class Project:
         if self.invalid_commits & {base, head}:
             raise InvalidRequest("the inventory is invalid")
 
-        self.comparisons += only is None
+        self.comparisons += base != head
         changes = self.changes[self.commits.index(base) + 1 : self.commits.index(head) + 1]
         targets: Any = {name: Target(name) for names in self.changes for name in names}
         graph = dict.fromkeys(targets, ())
