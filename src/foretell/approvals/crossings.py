@@ -44,8 +44,7 @@ async def find_crossings(
         files = await repository.read_files(repository.locate(end), version)
         if digest_files(files) == reviewed_digest:
             return Crossings()
-        base = await reader.find_base(pull)
-        rebuilt = await repository.rebase(pull.commit, base=base, onto=record.base)
+        rebuilt = await reader.rebase(pull, onto=record.base)
         reviewed = await repository.read_files(rebuilt, version)
     except ForetellError:  # for example a conflict, or a base that the clone lacks
         return Crossings(problem="its files differ from the reviewed ones")
@@ -65,7 +64,7 @@ async def _attribute(
     commits = await list_commits_between(repository.root, cursor, end)
 
     async def select_changed(old: str, new: str) -> set[str]:
-        return await repository.list_changed(old, repository.locate(new)) & set(paths)
+        return set(paths) & await reader.list_changed(old, repository.locate(new))
 
     crossing = []
     explained: set[str] = set()

@@ -237,7 +237,7 @@ class MergeFinder:
             finished.update(discussion.progress.finished)
         targets = {name: at_tip.targets[name] for name in names - finished.keys()}
 
-        origins = OriginReader(reader, self.repository.locate(self.tip.commit))
+        origins = OriginReader(reader, self.repository.locate(self.tip.commit), targets.keys())
         standings = await origins.read_merged(discussion, at_merge, targets, self.cutoff)
         for name, target in targets.items():
             if standings[name].is_new or (record and name in record.shared_states):

@@ -8,7 +8,7 @@ starts an apply for it, or finds it up to date. Stacks are compared by their sta
 changes nothing, and neither does restoring a stack.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.earlier import StackEdit
@@ -32,13 +32,19 @@ async def find_addition(
     edits: Sequence[StackEdit],
     *,
     own: Discussion | None,
+    peers: Collection[str],
 ) -> Addition | None:
-    """Return who has added a stack, or None if it isn't new. `own` is None before the merge."""
+    """Return who has added a stack, or None if it isn't new.
+
+    Args:
+        own: The pull request that applies it, or None for one that is still open.
+        peers: All stacks of that pull request. Reading them together is faster.
+    """
     window = reader.window
     old_names = {edit.discussion.pull.number: edit.name for edit in edits}
 
     async def has_stack(commit: str) -> bool:
-        return await _has_stack(reader, commit, name, version)
+        return await _has_stack(reader, commit, name, version, peers=peers)
 
     # The first comment may be the one that this run is about to write.
     count = max(
@@ -75,7 +81,9 @@ async def find_addition(
     return None if is_pushed else Addition(candidates[low])
 
 
-async def _has_stack(reader: MergeReader, commit: str, name: str, version: StackVersion) -> bool:
+async def _has_stack(
+    reader: MergeReader, commit: str, name: str, version: StackVersion, *, peers: Collection[str]
+) -> bool:
     """Return whether a commit has a stack with this state, or its unlisted root module."""
 
     def has_state(other: str, target: MergedTarget) -> bool:
@@ -83,7 +91,7 @@ async def _has_stack(reader: MergeReader, commit: str, name: str, version: Stack
         return version.has_state(target.state, settings, is_namesake=other == name)
 
     try:
-        namesake = (await reader.compare_some(commit, commit, [name])).targets.get(name)
+        namesake = (await reader.compare_some(commit, commit, peers)).targets.get(name)
         if namesake and has_state(name, namesake):
             return True
         targets = (await reader.compare(commit, commit)).targets

@@ -5,26 +5,26 @@ because it isn't merged yet, and its files are untrusted.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from foretell.approvals.crossings import Crossings, find_crossings
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.earlier import StackEdit, find_other_edits
 from foretell.approvals.new_stacks import find_addition
+from foretell.approvals.promotion import Rollout, is_shared
 from foretell.approvals.protection import StackIdentity
 from foretell.approvals.pull_change import UNPROVEN_DELETION, PullChange
 from foretell.approvals.reader import NO_EXPIRY, MergeReader
 from foretell.approvals.records import PlanRecord
 from foretell.approvals.reverts import PlannedMerge, RevertReader
-from foretell.approvals.schedule import Graph, order_by_rank
 from foretell.approvals.stacks import ComparedStacks, MergedTarget
 from foretell.approvals.standing import Standing
 from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen, replace
 from foretell.model.inputs.context import Checkout
 from foretell.terraform.graph.states import StateLocation
-from foretell.terraform.local.version import StackVersion, list_settings
+from foretell.terraform.local.version import StackVersion
 from foretell.terraform.plan.parts import PlanParts
 
 
@@ -43,10 +43,13 @@ class OriginReader:
 
     Attributes:
         now: The files to apply: those of the tip, or of an open pull request's merge.
+        names: The stacks of that pull request.
     """
 
     reader: MergeReader
     now: Checkout
+    names: Collection[str]
+    _rollouts: dict[int, Rollout] = field(default_factory=dict)
 
     async def read_merged(
         self,
@@ -60,6 +63,8 @@ class OriginReader:
         states = {name: target.state for name, target in targets.items()}
         edits = await find_other_edits(reader, discussion, states)
 
+        edited_since = await self._list_edited_since(discussion)
+
         standings = {}
         for name, target in targets.items():
             version = await reader.repository.read_version(target)
@@ -69,7 +74,7 @@ class OriginReader:
             change = replace(
                 await self._describe(edit, subject, crossings, cutoff),
                 restriction=_find_restriction(name, discussion, target),
-                is_edited_since=await self._is_edited_since(discussion, name),
+                is_edited_since=name in edited_since,
             )
             standings[name] = await self._complete(
                 subject, change, discussion, edits[name], crossing=crossings.discussions
@@ -113,7 +118,12 @@ class OriginReader:
         added_by = None
         if subject.version and (
             addition := await find_addition(
-                self.reader, subject.name, subject.version, edits, own=own_discussion
+                self.reader,
+                subject.name,
+                subject.version,
+                edits,
+                own=own_discussion,
+                peers=self.names,
             )
         ):
             added_by = addition.discussion.pull.number if addition.discussion else own.number
@@ -144,14 +154,13 @@ class OriginReader:
         # If a change never had a plan, a review of its code is enough, except for a new state.
         is_blind = change.plan is None and target is not None and target.may_take_over
         is_void = is_blind or discussion.has_other_plan(edit.name)
+        is_empty = is_settled and discussion.has_empty_plan(edit.name) and crossings == Crossings()
         return replace(
             change,
             reviewers=frozenset() if is_void else change.reviewers,
             restriction=_find_restriction(edit.name, discussion, target),
             is_applied=discussion.has_carried_out(edit.name),
-            is_empty=is_settled
-            and discussion.has_empty_plan(edit.name)
-            and crossings == Crossings(),
+            is_empty=is_empty,
             is_undone=await reverts.is_undone(edit, version),
             has_failed=edit.name in discussion.failures,
             is_canceled=await self.reader.is_canceled(discussion, edit.name),
@@ -190,14 +199,24 @@ class OriginReader:
             files_problem=crossings.problem,
             known_failures=record.known_failures if record else (),
         )
-        if edit.compared is None:
-            return change
+        return self._get_rollout(edit).describe(change, name)
 
-        affected = reader.select_affected(edit.compared, record.stacks if record else ())
-        changing = (one for one in affected if one == name or not discussion.has_empty_plan(one))
-        ranks = edit.compared.rank(changing)
-        files = {one: _list_edited_files(edit.compared.targets[one]) for one in ranks}
-        return add_earlier_stacks(change, name, edit.compared.order, ranks, files=files)
+    def _get_rollout(self, edit: StackEdit) -> Rollout:
+        discussion = edit.discussion
+        compared = edit.compared
+        if compared is None:
+            return Rollout({}, {}, {})
+
+        if discussion.pull.number not in self._rollouts:
+            record = discussion.head_record
+            affected = self.reader.select_affected(compared, record.stacks if record else ())
+            self._rollouts[discussion.pull.number] = Rollout.from_ranks(
+                compared.order,
+                compared.rank(affected),
+                {name: target.edited_files for name, target in compared.targets.items()},
+                empty=set(filter(discussion.has_empty_plan, affected)),
+            )
+        return self._rollouts[discussion.pull.number]
 
     async def _locate_merge(
         self, discussion: Discussion | None, parts: PlanParts | None
@@ -218,60 +237,29 @@ class OriginReader:
         """Return the `PullChange.in_step` of an edit, for the stack that is now `name`."""
         if not earlier:
             return set()
+        tip = self.reader.window.tip.commit
         try:
-            since = await self.reader.compare(
-                edit.discussion.pull.commit, self.reader.window.tip.commit
-            )
+            since = await self.reader.compare(edit.discussion.pull.commit, tip)
         except InvalidRequest:
             return set()
 
-        files = {one: _list_edited_files(target) for one, target in since.targets.items()}
-        present = since.targets.keys() & earlier
-        return {one for one in present if one not in since.changed or _is_shared(one, name, files)}
+        own_files = since.targets[name].edited_files if name in since.targets else frozenset[str]()
+        return {
+            one
+            for one in since.targets.keys() & earlier
+            if one not in since.changed or is_shared(since.targets[one].edited_files, own_files)
+        }
 
-    async def _is_edited_since(self, discussion: Discussion, name: str) -> bool:
-        """Return whether a stack has changed between a merge and the tip."""
+    async def _list_edited_since(self, discussion: Discussion) -> Collection[str]:
+        """Return the stacks that have changed between a merge and the tip."""
         commit = discussion.pull.commit
         tip = self.reader.window.tip.commit
+        if commit == tip or not self.names:
+            return ()
         try:
-            return (
-                commit != tip
-                and name in (await self.reader.compare_some(commit, tip, [name])).changed
-            )
+            return (await self.reader.compare_some(commit, tip, self.names)).changed
         except InvalidRequest:
-            return True
-
-
-def add_earlier_stacks(
-    change: PullChange,
-    name: str,
-    order: Graph,
-    ranks: Mapping[str, int],
-    *,
-    files: Mapping[str, Collection[str]],
-) -> PullChange:
-    """Return a stack's change with those of the changed stacks in `ranks` that come before it.
-
-    Args:
-        files: The edited files of each stack, or none if more than its files has changed.
-    """
-    earlier = order_by_rank(order, ranks).get(name, ())
-    return replace(
-        change,
-        earlier={one: ranks[one] for one in earlier},
-        rank=ranks.get(name, 0),
-        shared_with={one for one in earlier if _is_shared(one, name, files)},
-    )
-
-
-def _is_shared(earlier: str, name: str, files: Mapping[str, Collection[str]]) -> bool:
-    return bool(files[earlier]) and set(files[earlier]).issubset(files.get(name, ()))
-
-
-def _list_edited_files(target: MergedTarget) -> Collection[str]:
-    context = target.context
-    has_same_settings = list_settings(context.current) == list_settings(context.proposed)
-    return target.changed_files if has_same_settings else ()
+            return self.names
 
 
 def explain_restriction(*, destroys: bool, shares_state: bool, has_unproven_deletion: bool) -> str:

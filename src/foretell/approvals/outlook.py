@@ -17,17 +17,16 @@ from foretell.approvals.discussion import select_unfinished
 from foretell.approvals.origins import (
     OriginReader,
     Subject,
-    add_earlier_stacks,
     explain_restriction,
 )
 from foretell.approvals.planned_stacks import PlannedStack
-from foretell.approvals.promotion import BranchProgress, PullProgress
+from foretell.approvals.promotion import BranchProgress, PullProgress, Rollout
 from foretell.approvals.protection import StackIdentity
 from foretell.approvals.pull_change import PullChange
 from foretell.approvals.reader import MergeReader
 from foretell.approvals.records import NO_CHANGES, RecordSigner
 from foretell.approvals.schedule import StackProgress, StackState, format_stack_name, list_reachable
-from foretell.approvals.stacks import MergedRepository, MergedTarget
+from foretell.approvals.stacks import ComparedStacks, MergedRepository
 from foretell.approvals.standing import Standing
 from foretell.approvals.window import MAX_COMMITS, read_window
 from foretell.engine.local import TrustedFiles, open_runner
@@ -122,24 +121,13 @@ async def _predict(
 
     tip = reader.window.tip.commit
     at_tip = await reader.compare_some(tip, tip, stacks)
-    rank_by_environment = {one.identity.environment: one.rank for one in at_tip.targets.values()}
-    ranks = {
-        name: rank
-        for name, stack in stacks.items()
-        if (rank := rank_by_environment.get(stack.target.environment_name)) is not None
-        if not stack.is_removed
-    }
-
+    rollout = _order_environments(stacks, at_tip)
     failures = tuple(
         (discussion.pull.number, name)
         for discussion in reader.window.discussions
         for name in sorted(discussion.failures.keys() & stacks.keys())
         if not discussion.has_applied(name)
     )
-    files = {
-        name: _list_edited_files(stack, at_tip.targets.get(name)) for name, stack in stacks.items()
-    }
-
     own = []
     for name, stack in stacks.items():
         if stack.facts is None:
@@ -147,11 +135,8 @@ async def _predict(
         version = stack.facts.version
         environment = stack.target.environment_name
         identity = StackIdentity(environment, version.state.address, version.backend_settings)
-        changing = {
-            one: ranks[one] for one in ranks if one == name or stacks[one].plan != NO_CHANGES
-        }
         change = replace(
-            add_earlier_stacks(changes[name], name, at_tip.order, changing, files=files),
+            rollout.describe(changes[name], name),
             known_failures=failures,
             requirements=await reader.read_requirements(None, [(name, identity)]),
         )
@@ -160,7 +145,7 @@ async def _predict(
         own.append((Subject(name, identity, version.state, version), change))
 
     merged = await _merge(reader.repository, conversation.client.job.ref.sha, tip)
-    standings = await OriginReader(reader, merged).read_open(own)
+    standings = await OriginReader(reader, merged, stacks.keys()).read_open(own)
     progress = _assume_applied(
         reader, conversation.signer.number, stacks, standings, waiting=waiting
     )
@@ -186,10 +171,23 @@ async def _predict(
     return Outlook(waiting, holds, predecessors, failures, settled)
 
 
-def _list_edited_files(stack: PlannedStack, at_tip: MergedTarget | None) -> Collection[str]:
-    settings = list_settings(at_tip.context.proposed) if at_tip else None
-    has_same_settings = stack.facts is not None and stack.facts.version.settings == settings
-    return (stack.invocation.evidence.changed_files or ()) if has_same_settings else ()
+def _order_environments(stacks: Mapping[str, PlannedStack], at_tip: ComparedStacks) -> Rollout:
+    rank_by_environment = {one.identity.environment: one.rank for one in at_tip.targets.values()}
+    ranks = {}
+    files = {}
+    for name, stack in stacks.items():
+        rank = rank_by_environment.get(stack.target.environment_name)
+        if rank is not None and not stack.is_removed:
+            ranks[name] = rank
+
+        target = at_tip.targets.get(name)
+        settings = list_settings(target.context.proposed) if target else None
+        has_same_settings = stack.facts is not None and stack.facts.version.settings == settings
+        changed_files = stack.invocation.evidence.changed_files or ()
+        files[name] = frozenset(changed_files if has_same_settings else ())
+
+    empty = {name for name, stack in stacks.items() if stack.plan == NO_CHANGES}
+    return Rollout.from_ranks(at_tip.order, ranks, files, empty=empty)
 
 
 async def _list_waiting(reader: MergeReader) -> dict[str, int]:

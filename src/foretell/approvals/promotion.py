@@ -7,13 +7,55 @@ stack isn't enough, because another pull request can take it over, and revert th
     #12   staging applied   prod needs a new approval for the change of #11
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
+from typing import Final
 
 from foretell.approvals.discussion import Discussion
-from foretell.approvals.schedule import StackProgress, StackState
-from foretell.frozen import Frozen
+from foretell.approvals.pull_change import PullChange
+from foretell.approvals.schedule import Graph, StackProgress, StackState, order_by_rank
+from foretell.frozen import Frozen, replace
 
-_PASSED = StackState.APPLIED, StackState.UP_TO_DATE, StackState.GUESSED
+_PASSED: Final = StackState.APPLIED, StackState.UP_TO_DATE, StackState.GUESSED
+
+
+class Rollout(Frozen):
+    """The order of the environments that one pull request changes.
+
+    Attributes:
+        earlier: For each of its stacks, those with a lower rank and a plan that isn't empty.
+        files: The `MergedTarget.edited_files` of each.
+    """
+
+    ranks: Mapping[str, int]
+    earlier: Graph
+    files: Mapping[str, Set[str]]
+
+    @classmethod
+    def from_ranks(
+        cls,
+        order: Graph,
+        ranks: Mapping[str, int],
+        files: Mapping[str, Set[str]],
+        *,
+        empty: Set[str],
+    ) -> "Rollout":
+        edges = order_by_rank(order, ranks)
+        return cls(ranks, {name: sorted(set(edges[name]) - empty) for name in edges}, files)
+
+    def describe(self, change: PullChange, name: str) -> PullChange:
+        """Return a stack's change with the stacks that come before it."""
+        earlier = self.earlier.get(name, ())
+        return replace(
+            change,
+            earlier={one: self.ranks[one] for one in earlier},
+            rank=self.ranks.get(name, 0),
+            shared_with={one for one in earlier if is_shared(self.files[one], self.files[name])},
+        )
+
+
+def is_shared(earlier_files: Set[str], own_files: Set[str]) -> bool:
+    """Return whether all edits of an earlier stack also reach a later one, as in a module."""
+    return bool(earlier_files) and earlier_files <= own_files
 
 
 class PullProgress(Frozen):

@@ -10,7 +10,7 @@ merge method, so both are inferred. With the commits `a` and `b`:
     fast-forward    base ─ a ─ b      the newest ancestor that isn't the pull request's own
 """
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence, Set
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -35,6 +35,7 @@ from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import MergeHistory
 from foretell.forges.pipeline import retry_request
 from foretell.model.inputs.approvers import ApproverRule, TeamMembers
+from foretell.model.inputs.context import Checkout
 from foretell.model.pull_request_history import (
     CommentReaction,
     MergedPullRequest,
@@ -92,6 +93,17 @@ class MergeReader:
     async def _compare_only(self, base: str, head: str, names: Collection[str]) -> ComparedStacks:
         compare = partial(self.repository.compare, base, head, only=names)
         return await self._remember(f"stacks {base} {head} {sorted(names)}", compare)
+
+    async def list_changed(self, commit: str, other: Checkout) -> Set[str]:
+        """Return the paths that differ between two commits."""
+        read = partial(self.repository.list_changed, commit, other)
+        return await self._remember(f"files {commit} {other.revision}", read)
+
+    async def rebase(self, pull: MergedPullRequest, onto: str) -> Checkout:
+        """Return a commit's files with the change of a merged pull request."""
+        base = await self.find_base(pull)
+        rebase = partial(self.repository.rebase, pull.commit, base=base, onto=onto)
+        return await self._remember(f"rebase {pull.number} {onto}", rebase)
 
     def select_affected(self, stacks: ComparedStacks, listed: Collection[str]) -> set[str]:
         """Return the `list_affected` stacks of the deployments that this job is for."""

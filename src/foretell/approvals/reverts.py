@@ -60,11 +60,11 @@ class RevertReader:
         pull = edit.discussion.pull
         base = await self.reader.find_base(pull)
         merged = repository.locate(pull.commit)
-        paths = await repository.list_changed(base, merged)
+        paths = await self.reader.list_changed(base, merged)
         own_paths = paths & await self._list_files(version, repository.locate(base), merged)
         if own_paths or keys:  # otherwise, it reaches the stack through an upstream
             paths = own_paths
-        if not (paths or keys) or paths & await repository.list_changed(base, self.now):
+        if not (paths or keys) or paths & await self.reader.list_changed(base, self.now):
             return False
         return not await self._is_moved(merged, paths)
 
@@ -80,7 +80,7 @@ class RevertReader:
         for last in reversed(self.merges):
             if last is first:
                 break
-            changed = await self.reader.repository.list_changed(last.base, last.merged)
+            changed = await self.reader.list_changed(last.base, last.merged)
             if changed.isdisjoint(paths):
                 continue
 

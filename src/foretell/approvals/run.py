@@ -283,16 +283,18 @@ class ApplyRun:
 
 def _combine_graphs(merges: Sequence[Merge], progress: BranchProgress) -> Graph:
     """Return the order of all stacks: by their dependencies, and by environment in each change."""
-    all_ranks = [merge.ranks for merge in merges]
     # A stack also waits for the earlier environments of the older changes in its plan.
+    older_ranks = defaultdict[int, dict[str, int]](dict)
     for merge in merges:
         for name, standing in merge.standings.items():
-            all_ranks += (
-                {name: change.rank, earlier: change.earlier[earlier]}
-                for change, earlier in standing.list_awaited(progress)
-                if change.number != standing.own.number
-            )
+            for change, earlier in standing.list_awaited(progress):
+                if change.number != standing.own.number:
+                    older_ranks[change.number] |= {
+                        name: change.rank,
+                        earlier: change.earlier[earlier],
+                    }
 
+    all_ranks = *(merge.ranks for merge in merges), *older_ranks.values()
     graph = merge_graphs([merge.graph for merge in merges])
     for ranks in all_ranks:
         unfinished = {name: rank for name, rank in ranks.items() if name in progress.unfinished}

@@ -39,7 +39,12 @@ from foretell.terraform.local.runs import StackRunner
 from foretell.terraform.local.stacks import RepositoryStacks, read_stacks
 from foretell.terraform.local.state_warnings import Twins
 from foretell.terraform.local.target_stack import StateUser
-from foretell.terraform.local.version import StackVersion, read_backend_code, read_version
+from foretell.terraform.local.version import (
+    StackVersion,
+    list_settings,
+    read_backend_code,
+    read_version,
+)
 from foretell.terraform.stack_search import read_stack
 from foretell.text.wording import join_names
 
@@ -56,6 +61,7 @@ class MergedTarget(Frozen):
             is then applied only if it already has a state.
         held_for: If other stacks still read one that is to be destroyed, a phrase that names them.
         may_take_over: It's new or may have a new address, and isn't a removed stack that has moved.
+        edited_files: Its files that differ between the commits, or none if its settings differ too.
     """
 
     context: DispatchContext
@@ -69,7 +75,7 @@ class MergedTarget(Frozen):
     held_for: str | None = None
     twins: Twins | None = None
     may_take_over: bool = False
-    changed_files: Collection[str] = ()
+    edited_files: frozenset[str] = frozenset()
     has_upstreams: bool = False
 
     @property
@@ -305,6 +311,8 @@ def _make_target(
     readers = stacks.list_remaining_readers(key) if stack.destroys else ()
     environment = str(stack.context.side.environment["name"])
     interface = stack.interface
+    context = stack.context
+    has_same_settings = list_settings(context.current) == list_settings(context.proposed)
     return MergedTarget(
         stack.context,
         stack.location.directory,
@@ -317,7 +325,7 @@ def _make_target(
         held_for=_describe_readers(readers, label) if readers else None,
         twins=stacks.find_twins(key),
         may_take_over=stack.has_new_address and not stacks.is_moved(key),
-        changed_files=stack.changed_files or (),
+        edited_files=frozenset(stack.changed_files or () if has_same_settings else ()),
         has_upstreams=bool(
             interface.reads or stack.depends_on or (stack.unit and stack.unit.dependencies)
         ),

@@ -114,7 +114,7 @@ class Target:
     held_for: str | None = None
     twins: None = None
     may_take_over: bool = False
-    changed_files: tuple[str, ...] = ()
+    edited_files: frozenset[str] = frozenset()
     has_upstreams: bool = False
     is_in_both: bool = True
     context = SimpleNamespace(current=None, proposed=None)
