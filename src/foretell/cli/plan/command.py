@@ -96,7 +96,12 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     validate: ValidateOption = True,
     workspace: WorkspaceOption = "",
     tag: Annotated[
-        str, typer.Option("--tag", metavar="TAG", help="The tag of the version to plan.")
+        str,
+        typer.Option(
+            "--tag",
+            metavar="TAG",
+            help="The tag of the version to plan. With --local: a name for the head.",
+        ),
     ] = "",
     repo: Annotated[
         str,
@@ -166,8 +171,9 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     Run it in a git repository. Without options, it compares your branch, including uncommitted
     changes, with the default branch. It needs no configuration, and deploys nothing.
 
-    Exit codes: 1 for an error or if no target matches, 3 if the change will fail or a mandatory
-    rule denies it, 2 if there are or may be changes (only with --detailed-exitcode), otherwise 0.
+    Exit codes: 1 for an error or if no target matches, 3 if the change will fail, or a mandatory
+    rule denies it or can't see all of it, 2 if there are or may be changes (only with
+    --detailed-exitcode), otherwise 0.
 
     Examples:
 
