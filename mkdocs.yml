@@ -97,6 +97,7 @@ nav:
       - concepts/approvals.md
       - SECURITY.md
       - accuracy.md
+      - performance.md
       - specification.md
       - glossary.md
   - Reference:

@@ -65,12 +65,6 @@ def test_every_documented_make_target_exists(documents: dict[Path, str]) -> None
     assert {(path, target) for path, target in documented if target not in targets} == set()
 
 
-def test_the_readme_has_the_tested_workflow(documents: dict[Path, str]) -> None:
-    (workflow,) = re.findall(r"(?s)```yaml\n.*?```", documents[Path("README.md")])
-    first, *_ = re.findall(r"(?s)```yaml\n.*?```", documents[Path("docs/guides/github-actions.md")])
-    assert workflow == first
-
-
 def list_decisions() -> list[Path]:
     return sorted((ROOT / "docs" / "adr").glob("[0-9]*.md"))
 

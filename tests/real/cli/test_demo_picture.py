@@ -1,4 +1,4 @@
-"""The picture in the README is what `foretell demo` prints.
+"""The picture in the guide on installing is what `foretell demo` prints.
 
 `FORETELL_WRITE_GOLDEN=1 pytest tests/real/cli/test_demo_picture.py` regenerates it.
 """

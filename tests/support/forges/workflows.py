@@ -19,9 +19,9 @@ def read_documented_workflow(guide: str) -> str:
 
 
 def list_documented_workflows() -> dict[str, str]:
-    """Return all workflows of the README and the guides, by names such as `gitea-0`."""
+    """Return all workflows of the guides, by names such as `gitea-0`."""
     workflows = {}
-    for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/guides/*.md"))]:
+    for page in sorted(ROOT.glob("docs/guides/*.md")):
         for number, text in enumerate(re.findall(r"```yaml\n(.*?)```", page.read_text(), re.S)):
             if "runs-on:" in text:
                 workflows[f"{page.stem}-{number}"] = text
