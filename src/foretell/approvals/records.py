@@ -55,7 +55,7 @@ class PlanRecord(msgspec.Struct, frozen=True, array_like=True):
         passed: Whether the pull request's check passed.
         stacks: The plan of each affected stack, or None if it has no complete plan.
         base: The tip of the target branch for which the `parts` were planned.
-        removals: No longer used. It keeps the positions of the other fields.
+        removals: Unused. It keeps the positions of the other fields.
         overridden: By stack, the digests of the policy denials that people have overridden.
         overridden_at: The time of the oldest of those overrides.
         shown_since: If earlier comments showed the same plans without interruption, the time at

@@ -1,7 +1,7 @@
 """Connect a worker to the job queue: `PostgresQueue.open` yields a driver for pgqueuer.
 
 The driver has one connection for queries and one for notifications. With a single connection,
-LISTEN would hold the lock that every query needs: 1,000 empty jobs took 48 s instead of 0.5 s.
+LISTEN would hold the lock that every query needs, and slow down each job.
 
 It also adds operations that pgqueuer lacks, such as `claim_group`. Their `.sql` files are here.
 `worker/groups.py` defines groups of jobs. `Job` in this module is pgqueuer's row, not the store's
