@@ -1,7 +1,9 @@
 """Only a real revert ends a hold, and only an environment that has a change releases the next."""
 
 import pytest
+from msgspec import structs
 
+from foretell.approvals import plan_record
 from tests.support.terraform.rollout import PROD, STAGING, Rollout
 from tests.support.terraform.team import Team, resource
 
@@ -103,3 +105,23 @@ def test_an_empty_plan_needs_an_approval_if_it_reverts_a_pending_change(rollout:
 
     rollout.assert_announced()
     rollout.assert_held(PROD)
+
+
+def test_staging_lacks_a_change_without_parts_if_it_leaves_the_module(
+    rollout: Rollout, monkeypatch
+) -> None:
+    for name in ("app", "stable"):
+        rollout.team.stacks.write(f"modules/{name}/main.tf", resource("app", 'input = "old"'))
+    rollout.start(USES_MODULE, STAGING, PROD)
+    rollout.team.stacks.write(MODULE, resource("app", 'input = "risky"'))
+    with monkeypatch.context() as patch:  # as in a comment that has no room for them
+        patch.setattr(
+            plan_record, "shrink_record", lambda record, _: structs.replace(record, parts={})
+        )
+        rollout.land()
+
+    rollout.replace(STAGING, "modules/app", "modules/stable")
+    rollout.land()
+
+    rollout.assert_held(PROD, code=0)
+    assert len(rollout.list_requests()) == 1
