@@ -47,9 +47,10 @@ async def find_addition(
         return await _has_stack(reader, commit, name, version, peers=peers)
 
     # The first comment may be the one that this run is about to write.
-    count = max(
-        len(window.list_since_first_record()), window.discussions.index(own) + 1 if own else 0
-    )
+    count = len(window.list_since_first_record())
+    if own:
+        count = max(count, window.discussions.index(own) + 1)
+
     candidates: list[Discussion] = []  # the oldest first
     start = None
     for discussion in window.discussions[:count]:
@@ -60,13 +61,14 @@ async def find_addition(
         candidates.insert(0, discussion)
 
     tip = window.tip.commit
-    if await has_stack(
-        start or (await reader.find_base(candidates[0].pull) if candidates else tip)
-    ):
+    if start is None:
+        start = await reader.find_base(candidates[0].pull) if candidates else tip
+    if await has_stack(start):
         return None
     if own is None and not await has_stack(tip):
         return Addition(None)
 
+    # Find the first merge that has the stack. `bisect` can't await its key.
     low, high = 0, len(candidates)
     while low < high:
         middle = (low + high) // 2
@@ -75,10 +77,11 @@ async def find_addition(
         else:
             low = middle + 1
 
-    is_pushed = low == len(candidates) or await has_stack(
-        await reader.find_base(candidates[low].pull)
-    )
-    return None if is_pushed else Addition(candidates[low])
+    if low == len(candidates):  # it was pushed after the last merge
+        return None
+    first = candidates[low]
+    is_pushed = await has_stack(await reader.find_base(first.pull))
+    return None if is_pushed else Addition(first)
 
 
 async def _has_stack(

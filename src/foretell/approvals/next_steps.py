@@ -81,7 +81,7 @@ async def list_next_steps(
         name for name in stacks if name not in obstacles and stacks[name].plan != NO_CHANGES
     ]
 
-    # The pull request of each stack that may hold up others. It takes over those that it affects.
+    # This merge takes over the stacks that it affects, so only the others keep waiting.
     waiting = {name: pull for name, pull in (outlook.waiting or {}).items() if name not in stacks}
     held = {name for name in obstacles if not stacks[name].is_skipped}
     for name in reviewable:
@@ -125,7 +125,7 @@ async def list_next_steps(
 
 
 def _choose_step(stack: PlannedStack, holds: Collection[str]) -> str | None:
-    """Return the step for a stack that a review doesn't get applied, or None."""
+    """Return the step that explains why a review isn't enough for a stack, or None if it is."""
     if stack.is_skipped:
         return _SKIPPED_STEP
     if stack.plan is None and Reason.MISSING_SETTING in stack.reasons:

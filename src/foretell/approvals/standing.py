@@ -98,7 +98,8 @@ class Standing(Frozen):
     ) -> str:
         """Return why a change needs a new approval to get past an earlier stack, or "".
 
-        Each further failure gives another text, because approvals are tied to these texts.
+        Requests for a 🚀 store digests of these texts. So each further failure must give another
+        text, and rewording one voids the 🚀 on an open request.
         """
         passage = progress.trace(change.number, stack)
         failed_in = passage.failed_in
