@@ -186,6 +186,7 @@ async def serve_api(backend: Backend) -> AsyncIterator[str]:
 def _make_services(backend: Backend, store: Store) -> Services:
     """Return the dependencies of the routes, with the API's own connection pool and sandbox."""
     from foretell.server.api.services import Services
+    from foretell.server.auth.slugs import list_named_slugs
 
     secret = backend.settings.github_webhook_secret
     selectors = Selectors(backend.request_isolation)
@@ -201,6 +202,7 @@ def _make_services(backend: Backend, store: Store) -> Services:
         isolation=backend.request_isolation,
         public_url=backend.settings.public_url,
         github_host=find_github_host(backend.settings),
+        named_slugs=list_named_slugs(backend.settings),
     )
 
 

@@ -125,14 +125,3 @@ async def test_the_agent_gets_the_same_hash_and_the_page_and_the_api_link_to_the
     assert (await api.get(address + "?diff=none")).json()["terraformPlans"] is None
     fleet.api.app.state.approvals = ApprovalReader(manager_client, {"rival": [namespace.name]})
     assert "terraformPlans" not in (await api.get(address)).json()
-
-
-async def test_a_workspace_cannot_gain_namespaces_by_changing_its_slug(fleet):
-    async def rename(token_name: str, slug: str) -> int:
-        client = fleet.api.client(token_name)
-        return (await client.put("/v1/workspaces/shop", json={"slug": slug})).status_code
-
-    fleet.api.app.state.approvals = ApprovalReader(namespaces={"shop": ["shop"], "bank": ["vault"]})
-    assert await rename("admin", "bank") == 403
-    assert await rename("admin", "shop") == 200
-    assert await rename("root", "bank") == 200

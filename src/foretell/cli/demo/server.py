@@ -119,6 +119,7 @@ def write_server_inventory(repository: Path) -> Path:
 
 
 async def _find_or_create_workspace(backend: Backend) -> WorkspaceId:
+    from foretell.server.auth.slugs import list_named_slugs, save_workspace
     from foretell.server.store.inventory import Workspace
 
     async with backend.store.begin() as tx:
@@ -126,7 +127,7 @@ async def _find_or_create_workspace(backend: Backend) -> WorkspaceId:
         workspace = await tx.find_workspace(_WORKSPACE_SLUG)
         if workspace is None:
             workspace = Workspace(WorkspaceId(new_id()), _WORKSPACE_SLUG, _WORKSPACE_NAME)
-            await tx.put_workspace(workspace)
+            await save_workspace(tx, list_named_slugs(backend.settings), old=None, new=workspace)
 
     if workspace.name != _WORKSPACE_NAME:
         raise Conflict(

@@ -6,8 +6,8 @@ If both have the same plan hash (`p2:…`), the API and the pages link the first
 
 This module only reads: it can't approve anything. One Kubernetes client serves all workspaces, so
 Kubernetes doesn't keep them apart. `ApprovalReader` does: a workspace sees only the namespaces that
-FORETELL_APPROVAL_NAMESPACES lists for its slug. So a workspace admin must not be able to rename a
-workspace to a listed slug, which `routes/workspaces.py` prevents.
+FORETELL_APPROVAL_NAMESPACES lists for its slug. `auth/slugs.py` keeps another workspace from
+taking that slug.
 """
 
 import asyncio

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import structlog
 from fastapi import Request
+from msgspec import field
 
 from foretell.engine.agent.interface import Agents
 from foretell.errors import Expired, NotFound
@@ -19,6 +20,7 @@ from foretell.report.document.encoding import add_field, encode_report
 from foretell.report.document.schema import DiffMode
 from foretell.server.api.responses import ETaggedDocument, add_etag
 from foretell.server.auth.dependencies import Access
+from foretell.server.auth.slugs import NamedSlugs
 from foretell.server.plans.delivery import get_delivery
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.plans.repository_plan import load_commit_report
@@ -41,6 +43,7 @@ class Services(Frozen):
             GitHub credentials, and "" if the host can't be derived from the URL of GitHub's API.
         public_url: The server's base URL, for links to its pages, or "" if it isn't configured.
         webhook_secret: The key of GitHub's signatures. None disables the webhook.
+        named_slugs: The slugs that settings name, which restricts renames.
     """
 
     store: Store
@@ -54,6 +57,7 @@ class Services(Frozen):
     github_host: str | None = None
     public_url: str = ""
     webhook_secret: NoRepr[bytes | None] = None
+    named_slugs: NamedSlugs = field(default_factory=dict)
 
     async def submit(self, submission: Submission) -> Plan:
         """Save and return a new plan; see `server/steps/submit.py`."""

@@ -9,4 +9,5 @@ Start reading at `dependencies.py`, which finds the caller of each API request a
 - `issuer.py`: the provider's keys and the signature check, for both of the above.
 - `provider_errors.py`: a provider's error as text without credentials.
 - `sessions.py`: browser sessions and one-time sign-in links.
+- `slugs.py`: which slugs a workspace can take, given the settings that name them.
 """

@@ -101,6 +101,11 @@ class Inventories(Session):
         row = await self.fetch_first("workspace", {"ref": ref, "id": parse_uuid(ref)})
         return Workspace(**row) if row else None
 
+    async def find_workspace_that_had_slug(self, slug: str) -> Workspace | None:
+        """Return a workspace that has or had the slug."""
+        row = await self.fetch_first("workspace_that_had_slug", {"slug": slug})
+        return Workspace(**row) if row else None
+
     async def put_workspace(self, workspace: Workspace) -> None:
         """Insert or update a workspace. Raises Conflict if another workspace has its slug."""
         await self.execute("put_workspace", asdict(workspace))

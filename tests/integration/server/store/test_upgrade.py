@@ -33,13 +33,17 @@ FROM information_schema.columns WHERE table_schema = 'public'
 """
 
 
+def load_first_schema(dsn: str) -> None:
+    execute(dsn, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+    migrate(dsn, REVISIONS[0])
+    execute(dsn, OLD_ROWS)
+
+
 @pytest.mark.slow
 async def test_a_database_of_the_first_schema_keeps_its_plans_records_and_overrides(
     new_database: str, tmp_path: Path
 ) -> None:
-    execute(new_database, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
-    migrate(new_database, REVISIONS[0])
-    execute(new_database, OLD_ROWS)
+    load_first_schema(new_database)
 
     async with run_server(new_database, tmp_path) as server:
         assert (await server.client.get("/readyz")).status_code == 200
@@ -55,6 +59,24 @@ async def test_a_database_of_the_first_schema_keeps_its_plans_records_and_overri
         (target,) = (await server.client.get(f"{WEB}/targets")).json()["targets"]
         assert target["current"]["tag"] == "main"
         assert "no-deletes" in (await server.client.get("/v1/workspaces/shop/overrides")).text
+
+
+@pytest.mark.slow
+async def test_a_slug_from_before_the_upgrade_is_not_given_to_another_workspace(
+    new_database: str, tmp_path: Path
+) -> None:
+    load_first_schema(new_database)
+    execute(new_database, "UPDATE workspace SET slug = 'store'")
+
+    async with run_server(new_database, tmp_path, github_repositories={"acme/*": "shop"}) as server:
+        response = await server.client.put("/v1/workspaces/shop", json={})
+
+    assert response.status_code == 403
+    assert "FORETELL_GITHUB_REPOSITORIES, and the workspace 'store' had it" in response.text
+    assert sorted(execute(new_database, "SELECT slug FROM workspace_slug")) == [
+        ("shop",),
+        ("store",),
+    ]
 
 
 @pytest.mark.slow

@@ -8,12 +8,11 @@ from typing import Annotated
 
 from fastapi import APIRouter, Path, Request, Response
 
-from foretell.errors import Conflict, Forbidden, InvalidRequest, Problem
+from foretell.errors import Conflict, InvalidRequest, Problem
 from foretell.inventory.identity import parse_uuid
 from foretell.inventory.load.schema import SLUG
 from foretell.model.plan import WorkspaceId
 from foretell.report.document.encoding import encode
-from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.bodies import WorkspaceBody
 from foretell.server.api.openapi import (
     WRITE_ERRORS,
@@ -27,6 +26,7 @@ from foretell.server.api.requests import (
 from foretell.server.api.responses import make_json_response
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import AnyAdmin
+from foretell.server.auth.slugs import save_workspace
 from foretell.server.auth.tokens import Caller, require_workspace
 from foretell.server.store.inventory import Workspace
 from foretell.server.store.postgres import Tx
@@ -50,16 +50,19 @@ WorkspaceRef = Annotated[str, Path(alias="workspaceId", description="A UUID or a
     tags=["workspaces"],
 )
 async def put_workspace(request: Request, ref: WorkspaceRef, caller: AnyAdmin) -> Response:
-    """Only an instance admin can create workspaces."""
+    """Only an instance admin can create workspaces.
+
+    Returns 403 for a rename from or to a slug that one of the server's settings names, and for a
+    new workspace with such a slug if another one had it before.
+    """
+    services = get_services(request)
     body = await read_model(request, WorkspaceBody)
     try:
-        async with get_services(request).store.begin() as tx:
+        async with services.store.begin() as tx:
             await tx.lock_workspace_slugs()
             old = await _find_workspace(tx, ref, caller)
             workspace = _build_workspace(old, ref, body)
-            if old and old.slug != workspace.slug:
-                _check_new_slug(request, caller, workspace.slug)
-            await tx.put_workspace(workspace)
+            await save_workspace(tx, services.named_slugs, old=old, new=workspace)
     except Conflict as error:
         raise Conflict("another workspace has this slug") from error
     return make_json_response(encode(workspace), 201 if old is None else 200)
@@ -74,18 +77,6 @@ async def _find_workspace(tx: Tx, ref: str, caller: Caller) -> Workspace | None:
     if workspace is None and caller.workspace_id is None:
         return None
     return require_workspace(caller, workspace, ref)
-
-
-def _check_new_slug(request: Request, caller: Caller, slug: str) -> None:
-    """Raise Forbidden if a workspace admin picks a slug listed in FORETELL_APPROVAL_NAMESPACES.
-
-    With that slug, the workspace could read the TerraformPlans in the listed namespaces.
-    """
-    if caller.workspace_id is not None and slug in get_approval_reader(request).namespaces:
-        raise Forbidden(
-            f"the slug {slug!r} is reserved by FORETELL_APPROVAL_NAMESPACES. Choose another one, "
-            "or ask an instance admin to rename the workspace"
-        )
 
 
 def _build_workspace(old: Workspace | None, ref: str, body: WorkspaceBody) -> Workspace:

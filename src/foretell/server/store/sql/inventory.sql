@@ -9,9 +9,21 @@ WHERE id = %(id)s OR slug = %(ref)s
 ORDER BY id = %(id)s DESC NULLS LAST
 LIMIT 1
 
+-- name: workspace_that_had_slug
+SELECT id, workspace.slug, name
+FROM workspace JOIN workspace_slug ON workspace_id = id
+WHERE workspace_slug.slug = %(slug)s
+ORDER BY workspace.slug
+LIMIT 1
+
 -- name: put_workspace
-INSERT INTO workspace (id, slug, name) VALUES (%(id)s, %(slug)s, %(name)s)
-ON CONFLICT (id) DO UPDATE SET slug = EXCLUDED.slug, name = EXCLUDED.name
+WITH saved AS (
+    INSERT INTO workspace (id, slug, name) VALUES (%(id)s, %(slug)s, %(name)s)
+    ON CONFLICT (id) DO UPDATE SET slug = EXCLUDED.slug, name = EXCLUDED.name
+    RETURNING slug, id
+)
+INSERT INTO workspace_slug (slug, workspace_id) SELECT slug, id FROM saved
+ON CONFLICT DO NOTHING
 
 -- name: inventory
 SELECT 'deployments' AS kind, body, slug AS ref
