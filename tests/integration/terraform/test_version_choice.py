@@ -8,16 +8,20 @@ import pytest
 
 from foretell.errors import AgentRejected
 from foretell.terraform.cli import TerraformCli, find_terraform
+from foretell.terraform.stack_search import read_stack
 from foretell.terraform.versions import choice
 from foretell.terraform.versions.choice import (
     choose_cli,
     describe_override,
 )
 from foretell.terraform.versions.installed import SelectableExecutables
-from foretell.terraform.versions.needs import VersionNeeds
+from foretell.terraform.versions.needs import VersionNeeds, read_needs
 from foretell.terraform.versions.pins import VersionPin
+from tests.support.git import write_files
 
 PIN = VersionPin("terraform", "1.5.7", "db/.terraform-version")
+VERSIONS = ("1.1.9", "1.5.0", "1.5.7", "1.5.8-rc1", "1.11.5", "1.16.0-beta1")
+CANARY = "kiwi-lantern"
 
 
 @dataclass
@@ -45,8 +49,22 @@ class Machine:
     async def choose(
         self, pin: VersionPin | None, *constraints: str, explicit: str = ""
     ) -> TerraformCli:
+        return await self._choose(VersionNeeds(pin, constraints=constraints), explicit)
+
+    async def resolve(self, name: str, text: str, required: str = "") -> str:
+        """Return which of `VERSIONS` runs a stack with one pin file. The default is 1.15.5."""
+        self.install("bin/terraform", "1.15.5")
+        for version in VERSIONS:
+            self.install(f".tfenv/versions/{version}/terraform", version)
+        code = f'terraform {{ required_version = "{required}" }}' if required else ""
+        write_files(self.home / "repository", {"db/main.tf": code, name: text})
+
+        needs = read_needs(read_stack(self.home / "repository", "db"))
+        return (await self._choose(needs, "")).version
+
+    async def _choose(self, needs: VersionNeeds, explicit: str) -> TerraformCli:
         return await choose_cli(
-            VersionNeeds(pin, constraints=constraints),
+            needs,
             default="",
             explicit=explicit,
             excluded=[self.home / "repository"],
@@ -138,6 +156,70 @@ async def test_a_prefix_selects_the_newest_release(machine: Machine) -> None:
     for version in ("1.1.2", "1.1.10", "1.1.11-rc1", "1.10.0"):
         machine.install(f"bin/terraform{version}", version)
     assert (await machine.choose(VersionPin("terraform", "1.1", "a"))).version == "1.1.10"
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "required", "expected"),
+    [
+        (".terraform-version", "latest:^1.5", "", "1.5.7"),
+        (".terraform-version", "latest:1.5", "", "1.11.5"),  # the regex has no anchor
+        (".terraform-version", r"latest:^1\.1\.[0-9]\+$", "", "1.1.9"),
+        (".terraform-version", r"latest:^1\.(1|5)\.\d+$", "", "1.5.7"),
+        (".terraform-version", "latest:rc", "", "1.5.8-rc1"),
+        (".terraform-version", "min:^1.5", "", "1.5.0"),
+        (".terraform-version", "~> 1.5.0", "", "1.5.7"),
+        (".terraform-version", "~> 1.5", "", "1.15.5"),
+        (".terraform-version", ">= 1.2, < 1.12, != 1.11.5", "", "1.5.7"),
+        (".terraform-version", "latest-pre", "", "1.16.0-beta1"),
+        (".terraform-version", "latest-allowed", "< 1.15", "1.11.5"),
+        (".terraform-version", "latest-allowed", "", "1.15.5"),
+        (".terraform-version", "min-required", ">= 1.5", "1.5.0"),
+        (".tool-versions", "terraform latest:1.5", "", "1.5.7"),
+        (".tool-versions", "terraform latest:1.1.", "", "1.1.9"),
+        (".tool-versions", "terraform latest:1.1", "", "1.15.5"),
+        (".tool-versions", "terraform prefix:1.1 system", "", "1.1.9"),
+    ],
+)
+async def test_resolves_a_request_as_its_manager_does(
+    machine: Machine, name: str, text: str, required: str, expected: str
+) -> None:
+    assert await machine.resolve(name, text, required) == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "required", "fix"),
+    [
+        (".terraform-version", "latest:^1.6", "", "Install a version that matches"),
+        (".terraform-version", "latest:" + "(.*)*" * 15 + "77", "", "Install a version that"),
+        (".terraform-version", "~> 1.6.0", "", "`tfenv install 1.6.0`"),
+        (".terraform-version", "min-required", ">= 1.2", "`tfenv install 1.2.0`"),
+        (".terraform-version", "min-required", "", "no `required_version`: add one"),
+        (".terraform-version", "latest-allowed", "~> 1.7.1", "`tfenv install 1.7.1`"),
+        (".tool-versions", "terraform 1.6.0 1.5.7", "", "`asdf install terraform 1.6.0`"),
+        ("atlantis.yaml", f"projects: [{{dir: db, terraform_version: {CANARY}}}]", "", "pin a"),
+        *(
+            (".terraform-version", text, "", "pin a version number")
+            for text in (CANARY, f"latest:{CANARY}", "latest:(1", "latest:" + "1?" * 99, "1.5.7/..")
+        ),
+        *(
+            (".tool-versions", f"terraform {text}", "", "pin a version number")
+            for text in (f"path:./{CANARY}", "ref:v1.5.7", "sub-0.1:latest", "{{env.V}}", "~> 1.5")
+        ),
+        *(
+            ("mise.toml", f"tools.terraform = {value}", "", "pin a version number")
+            for value in (f'{{path = "{CANARY}"}}', '[{ref = "v1.5.7"}]', '"lts"')
+        ),
+    ],
+)
+async def test_refuses_a_request_that_no_installed_version_fits(
+    machine: Machine, name: str, text: str, required: str, fix: str
+) -> None:
+    with pytest.raises(AgentRejected) as error:
+        await machine.resolve(name, text, required)
+
+    assert error.value.message.startswith(name)
+    assert fix in error.value.message
+    assert CANARY not in error.value.message
 
 
 async def test_names_the_file_the_reported_versions_and_a_command(machine: Machine) -> None:

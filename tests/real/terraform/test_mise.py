@@ -25,6 +25,8 @@ OLD = "terraform 1.5.6"
         {"mise.toml": 'tools.terraform = "1.5.7"', "db/.tool-versions": OLD},
         *({".tool-versions": OLD, name: 'tools.terraform = "1.5.7"'} for name in MISE_FILES),
         {"mise.toml": 'tools.terraform = "1.5"'},
+        {"mise.toml": 'tools.terraform = {prefix = "1.5"}'},
+        {".tool-versions": "terraform prefix:1.5"},
         {"mise.toml": 'tools.terraform = ["1.5.6", "1.5.7"]'},
         {"db/mise.toml": '[tools.opentofu]\nversion = "1.9.1"'},
         {"mise.toml": 'tools."aqua:opentofu/opentofu" = "1.8.0"'},

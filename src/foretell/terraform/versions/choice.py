@@ -32,11 +32,20 @@ from foretell.terraform.versions.installed import (
 from foretell.terraform.versions.needs import VersionNeeds
 from foretell.terraform.versions.pin_files import ASDF_FILE
 from foretell.terraform.versions.pins import VersionPin
+from foretell.terraform.versions.requests import (
+    LATEST_ALLOWED,
+    MIN_REQUIRED,
+    UNSUPPORTED,
+    VersionFilter,
+    is_number,
+    prefers_oldest,
+)
 from foretell.text.wording import join_names
 
 type Inspector = Callable[[str], Awaitable[TerraformCli]]
 """Like `find_terraform`, which takes a name, a path, or "" to search PATH."""
 
+_PIN_A_NUMBER: Final = "pin a version number, such as 1.9.1"
 _FIRST_LENIENT_TOFU: Final = (1, 12, 0)
 """From this version on, OpenTofu ignores `required_version` in `.tf` files."""
 
@@ -50,8 +59,10 @@ class _Search:
     versions: dict[Path, str] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
 
-    async def find_newest(self, tool: str, allows: Callable[[str], bool]) -> TerraformCli | None:
-        """Return the newest working executable whose version is allowed."""
+    async def find(
+        self, tool: str, allows: VersionFilter, *, oldest: bool = False
+    ) -> TerraformCli | None:
+        """Return the newest working executable whose version is allowed, or the `oldest`."""
         installed = list_installed(tool, self.excluded)
         for path, version in installed.items():
             if version:
@@ -60,7 +71,7 @@ class _Search:
                 await self._try_inspect(path)
 
         paths = [path for path in installed if path in self.versions]
-        for path in sorted(paths, key=lambda path: _rank(self.versions[path]), reverse=True):
+        for path in sorted(paths, key=lambda path: _rank(self.versions[path]), reverse=not oldest):
             cli = await self._try_inspect(path) if allows(self.versions[path]) else None
             if cli and allows(cli.version):
                 return cli
@@ -76,10 +87,10 @@ class _Search:
         self.versions[path] = cli.version
         return cli
 
-    def make_error(self, problem: str, command: str) -> AgentRejected:
+    def make_error(self, problem: str, fix: str) -> AgentRejected:
         """Return the error for a search without a result."""
         found = join_names(sorted(set(self.versions.values()), key=_rank, reverse=True), limit=10)
-        sentences = [f"{problem} (found: {found or 'none'})", f"Install it with `{command}`"]
+        sentences = [f"{problem} (found: {found or 'none'})", fix]
         return AgentRejected(". ".join([*sentences, *self.failures[:1]]))
 
 
@@ -113,14 +124,36 @@ async def choose_cli(
     )
 
 
-async def _find_pinned(pin: VersionPin, version: str, search: _Search) -> TerraformCli:
-    if read_numbers(version) < read_numbers(OLDEST_VERSION):
+async def _find_pinned(pin: VersionPin, request: str, search: _Search) -> TerraformCli:
+    if request == UNSUPPORTED:
+        raise AgentRejected(
+            f"{pin.path} requests {pin.tool} in a form that selects no installed version, such as "
+            f"`path:`, `ref:`, `sub-`, an alias or a template: {_PIN_A_NUMBER}"
+        )
+    if request == MIN_REQUIRED and not pin.required:
+        raise AgentRejected(
+            f"{pin.describe()}, but the stack has no `required_version`: add one, or "
+            f"{_PIN_A_NUMBER}"
+        )
+    if is_number(request) and read_numbers(request) < read_numbers(OLDEST_VERSION):
         raise AgentRejected(f"{pin.describe()}; Foretell needs 1.0 or newer")
-    if cli := await search.find_newest(pin.tool, pin.allows):
-        return cli
 
-    command = _suggest_command(pin.tool, version, pin.path)
-    raise search.make_error(f"{pin.describe()}, which isn't installed", command)
+    if cli := await search.find(pin.tool, pin.allows, oldest=prefers_oldest(request)):
+        return cli
+    problem = f"{pin.describe()}, which isn't installed"
+    raise search.make_error(problem, _suggest_fix(pin, request))
+
+
+def _suggest_fix(pin: VersionPin, request: str) -> str:
+    """Return how to install a version that fits a pin."""
+    if is_number(request):
+        return _suggest_command(pin.tool, request, pin.path)
+
+    refers_to_code = request in (MIN_REQUIRED, LATEST_ALLOWED)
+    constraint = pin.required if refers_to_code else join_constraints([request])
+    if constraint and (version := find_oldest_allowed(constraint)):
+        return _suggest_command(pin.tool, version, pin.path)
+    return f"Install a version that matches, or {_PIN_A_NUMBER}"
 
 
 async def _find_allowed(default: str, constraint: str, search: _Search) -> TerraformCli:
@@ -130,7 +163,7 @@ async def _find_allowed(default: str, constraint: str, search: _Search) -> Terra
         cli = await search.inspect(default)
     except AgentRejected:
         for tool in _list_substitutes(default):
-            if managed := await search.find_newest(tool, allows):
+            if managed := await search.find(tool, allows):
                 return managed
             if search.versions:
                 raise _explain_unmet(tool, constraint, search) from None
@@ -139,10 +172,10 @@ async def _find_allowed(default: str, constraint: str, search: _Search) -> Terra
     if allows(cli.version):
         if not constraint or not is_shim(cli.path):
             return cli
-        if behind_shim := await search.find_newest(cli.name, cli.version.__eq__):
+        if behind_shim := await search.find(cli.name, cli.version.__eq__):
             return behind_shim
 
-    if newest := await search.find_newest(cli.name, allows):
+    if newest := await search.find(cli.name, allows):
         return newest
     if cli.name == "tofu" and read_numbers(cli.version) >= _FIRST_LENIENT_TOFU:
         return cli
@@ -171,7 +204,7 @@ def _explain_unmet(tool: str, constraint: str, search: _Search) -> AgentRejected
 
 
 def _suggest_command(tool: str, version: str, pin_path: str = "") -> str:
-    """Return the install command of a manager that the user has, or else of the pin's own."""
+    """Return a sentence with the command of a manager that the user has, or of the pin's own."""
     is_full = FULL_VERSION.fullmatch(version)
     by_regex = version if is_full else f"'latest:^{version}[.]'"
     by_prefix = version if is_full else f"latest:{version}."
@@ -188,7 +221,8 @@ def _suggest_command(tool: str, version: str, pin_path: str = "") -> str:
         preferred = ENV_MANAGERS[tool]
     else:
         preferred = "mise"
-    return commands[next(filter(search_path, (preferred, *commands)), preferred)]
+    manager = next(filter(search_path, (preferred, *commands)), preferred)
+    return f"Install it with `{commands[manager]}`"
 
 
 def _rank(version: str) -> tuple[tuple[int, ...], bool, str]:

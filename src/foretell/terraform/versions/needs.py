@@ -4,12 +4,12 @@ import posixpath
 from collections.abc import Iterable
 
 from foretell.errors import AgentRejected
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.terraform.cli import find_required_tool
 from foretell.terraform.graph.configuration import find_local_calls, parse_module
 from foretell.terraform.stack import DiskTree, Stack
 from foretell.terraform.versions.atlantis import ATLANTIS_FILES
-from foretell.terraform.versions.constraints import read_required_versions
+from foretell.terraform.versions.constraints import join_constraints, read_required_versions
 from foretell.terraform.versions.pin_files import PIN_FILES
 from foretell.terraform.versions.pins import VersionPin, find_pin
 from foretell.text.paths import find_reachable, list_parents
@@ -41,7 +41,8 @@ def read_needs(stack: Stack) -> VersionNeeds:
         constraints += read_required_versions(stack.read_directory(module))
 
     needs = _read_pin(stack)
-    return VersionNeeds(needs.pin, needs.problem, tuple(constraints))
+    pin = needs.pin and replace(needs.pin, required=join_constraints(constraints))
+    return VersionNeeds(pin, needs.problem, tuple(constraints))
 
 
 def _read_pin(stack: Stack) -> VersionNeeds:

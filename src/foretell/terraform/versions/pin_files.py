@@ -21,12 +21,16 @@ MISE_FILES: Final = (
     ".config/mise/config.toml",
 )
 _TOOL_BY_FILE: Final = {".terraform-version": "terraform", ".opentofu-version": "tofu"}
-PIN_FILES: Final = (*_TOOL_BY_FILE, *MISE_FILES, ASDF_FILE)
+ENV_FILES: Final = tuple(_TOOL_BY_FILE)
+"""The files of tfenv, tofuenv and tenv."""
+PIN_FILES: Final = (*ENV_FILES, *MISE_FILES, ASDF_FILE)
 """Relative to a stack's directory, or to a directory above it."""
 
 _TOOL_NAME: Final = re.compile(
     r"(?:(?:aqua|asdf|github|ubi|vfox):(?:\S+/)?(?:asdf-|mise-|vfox-)?)?(terraform|(?:open)?tofu)"
 )
+_MISE_SCOPES: Final = ("path", "ref", "prefix")
+"""`{prefix = "1.5"}` means the same as `"prefix:1.5"`."""
 _MISE_KEY: Final = re.compile(
     r"""(?:terraform|tofu)["']?(?:\.version)?\s*+=|\[tools\.[^\]\n]{0,80}(?:terraform|tofu)"""
 )
@@ -46,7 +50,7 @@ def read_requests(directory: str, name: str, text: str) -> Mapping[str, str]:
         return _read_mise_file(join(directory, name), text)
 
     words = next(_split_lines(text), None)
-    return {_TOOL_BY_FILE[name]: words[0]} if words else {}
+    return {_TOOL_BY_FILE[name]: " ".join(words)} if words else {}
 
 
 def _split_lines(text: str) -> Iterator[list[str]]:
@@ -74,14 +78,16 @@ def _read_mise_file(path: str, text: str) -> Mapping[str, str]:
         raise AgentRejected(f"{path} isn't valid TOML: `mise config` shows what to fix") from None
 
     values = _select_tools(tools.items())
-    return {tool: _read_mise_version(path, tool, value) for tool, value in values.items()}
+    entries = ((tool, value) for tool, value in values.items() if value != [])
+    return {tool: _read_mise_version(path, tool, value) for tool, value in entries}
 
 
 def _read_mise_version(path: str, tool: str, value: object) -> str:
     if isinstance(value, list):
-        value = value[0] if value else ""
+        value = value[0]
     if isinstance(value, dict):
-        value = value.get("version", "")
+        scoped = (f"{scope}:{value[scope]}" for scope in _MISE_SCOPES if scope in value)
+        value = next(scoped, value.get("version", "latest"))
     if not isinstance(value, str):
         raise AgentRejected(f'{path}: write the version of {tool} in quotes, such as "1.9.1"')
     return value

@@ -5,7 +5,7 @@
     db/.terraform-version   1.5.7               applies to db, because it's nearer
     lab/.terraform-version  latest              pins nothing, and hides the file at the top
 
-A project in `atlantis.yaml` wins over these files. Only version numbers leave this module, so a
+A project in `atlantis.yaml` wins over these files. Only normalized requests leave this module, so a
 pull request can neither name an executable, nor get a file's content into a message.
 """
 
@@ -16,8 +16,19 @@ from foretell.frozen import Frozen
 from foretell.terraform.graph.unit_paths import TextTree
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE
 from foretell.terraform.versions.atlantis import AtlantisRequest, find_atlantis_request
-from foretell.terraform.versions.constraints import FULL_VERSION, VERSION_PREFIX
-from foretell.terraform.versions.pin_files import ASDF_FILE, MISE_FILES, PIN_FILES, read_requests
+from foretell.terraform.versions.pin_files import (
+    ASDF_FILE,
+    ENV_FILES,
+    MISE_FILES,
+    PIN_FILES,
+    read_requests,
+)
+from foretell.terraform.versions.requests import (
+    UNSUPPORTED,
+    is_number,
+    make_filter,
+    normalize_request,
+)
 from foretell.text.paths import join, list_parents
 
 
@@ -26,20 +37,23 @@ class VersionPin(Frozen):
 
     Attributes:
         tool: "terraform" or "tofu".
-        version: Such as `1.5.7`, or a prefix such as `1.5`. `find_pin` leaves it None only for a
-            `terraform_distribution` without a version.
+        version: A result of `normalize_request`, such as `1.5.7` or `~> 1.5.0`. `find_pin` leaves
+            it None only for a `terraform_distribution` without a version.
         path: The pin's file, from the repository's top.
+        required: The stack's `required_version`, for `min-required` and `latest-allowed`.
     """
 
     tool: str
     version: str | None
     path: str
+    required: str = ""
 
     def allows(self, version: str) -> bool:
-        """Return whether a version is the pinned one, or a release with the pinned prefix."""
-        if self.version in (None, version):
+        """Return whether a version fits the request."""
+        if self.version is None:
             return True
-        return version.startswith(f"{self.version}.") and "-" not in version
+        is_for_asdf = not self.path.endswith(ENV_FILES)
+        return make_filter(self.version, required=self.required, is_for_asdf=is_for_asdf)(version)
 
     def describe(self) -> str:
         """Return a clause such as `db/.terraform-version pins terraform 1.5.7`."""
@@ -85,7 +99,7 @@ def _complete_request(tree: TextTree, module: str, request: AtlantisRequest) -> 
         file_pin = _find_nearest(tree, module, [tool]).get(tool)
         return file_pin or VersionPin(tool, None, request.path)
 
-    version = _read_version(request.version)
+    version = normalize_request(request.version)
     return VersionPin(tool, version, request.path) if version or request.tool else None
 
 
@@ -124,25 +138,25 @@ def _read_directory(tree: TextTree, directory: str) -> Iterator[VersionPin]:
             if name in MISE_FILES:
                 mise_tools.add(tool)
             if name != ASDF_FILE or tool not in mise_tools:
-                yield VersionPin(tool, _read_version(request), path)
+                yield VersionPin(tool, normalize_request(request), path)
 
 
 def _reconcile(pins: Sequence[VersionPin]) -> VersionPin | None:
     """Return the most precise of one directory's pins of a tool, or raise if they disagree."""
-    precise = max(pins, key=lambda pin: len(pin.version or ""))
-    if precise.version is None:
+    precise = max(pins, key=lambda pin: _rank_precision(pin.version))
+    version = precise.version
+    if version is None:
         return None
+    if version == UNSUPPORTED:  # it may disagree with the others
+        return precise
 
     for pin in pins:
-        if not pin.allows(precise.version):
+        if pin.version not in (None, version) and not (is_number(version) and pin.allows(version)):
             raise AgentRejected(
                 f"{precise.describe()}, but {pin.describe()}: make them agree, or remove one"
             )
     return precise
 
 
-def _read_version(request: str) -> str | None:
-    """Return the version number, or None for anything else, such as `latest` or `path:./bin`."""
-    version = request.strip().removeprefix("v")
-    is_number = FULL_VERSION.fullmatch(version) or VERSION_PREFIX.fullmatch(version)
-    return version if is_number else None
+def _rank_precision(request: str | None) -> tuple[bool, bool, int]:
+    return request == UNSUPPORTED, is_number(request or ""), len(request or "")

@@ -51,6 +51,9 @@ def atlantis(*projects: str) -> dict[str, str]:
         (".tool-versions", "terraform-docs 0.1.0\nterraform\t1.5 1.4.0", "terraform", "1.5"),
         (".tool-versions", "terraform\nopentofu 1.9.1", "tofu", "1.9.1"),
         *((name, '[tools]\nterraform = "1.5.7"', "terraform", "1.5.7") for name in MISE_FILES),
+        ("envs/db/.terraform-version", ">=1.5.0,  <1.6", "terraform", ">= 1.5.0, < 1.6"),
+        (".opentofu-version", "latest:^1.9", "tofu", "latest:^1.9"),
+        ("mise.toml", 'tools.terraform = {prefix = "1.5"}', "terraform", "1.5"),
         ("mise.toml", 'tools.opentofu = ["1.9.1", "1.8.0"]', "tofu", "1.9.1"),
         ("mise.toml", '[tools."aqua:hashicorp/terraform"]\nversion = "1"', "terraform", "1"),
         ("mise.toml", 'tools."asdf:a/asdf-opentofu" = [{version = "1.9"}]', "tofu", "1.9"),
@@ -69,11 +72,8 @@ def test_reads_each_format(
     assert find({path: text}) == find({path: untidy}, encoding) == VersionPin(tool, version, path)
 
 
-@pytest.mark.parametrize(
-    "request_text",
-    ["latest", "latest:^1.5", "min-required", "system", "path:1.5.7", "1.5.7/../a", "{{env.V}}"],
-)
-def test_other_requests_pin_nothing_and_hide_farther_pins(find: Find, request_text: str) -> None:
+@pytest.mark.parametrize("request_text", ["latest", "latest-stable", "system"])
+def test_three_requests_pin_nothing_and_hide_farther_pins(find: Find, request_text: str) -> None:
     assert (
         find({".tool-versions": "terraform 1.5.7", "envs/.terraform-version": request_text}) is None
     )
@@ -96,6 +96,15 @@ def test_other_requests_pin_nothing_and_hide_farther_pins(find: Find, request_te
             "mise.toml",
         ),
         ({".tool-versions": "terraform 1.5.7", ".terraform-version": "1.5"}, ".tool-versions"),
+        ({".tool-versions": "terraform 1.5.7", ".terraform-version": "~> 1.5.0"}, ".tool-versions"),
+        (
+            {".tool-versions": "terraform ref:main", "envs/.terraform-version": "1.5"},
+            "envs/.terraform-version",
+        ),
+        (
+            {".terraform-version": "1.4.0", "envs/mise.toml": "tools.terraform = []"},
+            ".terraform-version",
+        ),
         ({".tool-versions": "terraform 1.5.7", ".terraform-version": "latest"}, ".tool-versions"),
         (
             {".terraform-version": "1.5.7", "mise.toml": 'run = "terraform plan'},
@@ -169,6 +178,8 @@ def test_a_project_wins_field_by_field(find: Find) -> None:
     "files",
     [
         {".terraform-version": "1.5.7", ".tool-versions": "terraform 1.5.6"},
+        {".terraform-version": "latest:^1.6", ".tool-versions": "terraform 1.5.7"},
+        {".terraform-version": "~> 1.6.0", ".tool-versions": "terraform latest:1.5"},
         {"mise.toml": 'tools.terraform = "1.1"', ".mise.toml": 'tools.terraform = "1.10.0"'},
         {"mise.toml": f'[tools]\nterraform = "1.5.7"\n[{CANARY}]\n[{CANARY}]'},
         {"mise.toml": "tools.terraform = 1.10"},
