@@ -106,7 +106,7 @@ async def find_terragrunt(toolchain: Toolchain) -> TerraformCli:
     except ToolUnusable as error:
         raise AgentRejected(error.message) from error
 
-    completed = await _run(path, "--version")
+    completed = await run_tool(path, "--version")
     match = _VERSION.search(completed.stdout.decode(errors="replace"))
     # Older versions create the state's bucket without being asked.
     if match and (int(match[1]), int(match[2])) < _MIN_VERSION:
@@ -135,7 +135,8 @@ def explain_action_wrapper(path: Path) -> str | None:
     return None
 
 
-async def _run(path: Path, *arguments: str) -> CompletedProcess:
+async def run_tool(path: Path, *arguments: str) -> CompletedProcess:
+    """Run a short command that reads no stack. Raises AgentRejected if it can't start."""
     limits = Limits(timedelta(seconds=30), memory_bytes=1024**3, output_bytes=65_536, network=True)
     try:
         return await run([str(path), *arguments], limits=limits, env=AUTOMATION_ENV)
@@ -148,7 +149,7 @@ async def _inspect_executable(path: Path) -> TerraformCli:
     if problem := explain_action_wrapper(path):
         raise AgentRejected(problem)
 
-    completed = await _run(path, "version", "-json")
+    completed = await run_tool(path, "version", "-json")
     version = parse_version(completed.stdout)
     match = _VERSION.fullmatch(version)
     if completed.returncode != 0 or match is None:

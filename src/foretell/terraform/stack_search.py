@@ -113,16 +113,17 @@ def read_stack(
 
 
 def _add_unit(stack: Stack, unit: Unit, all_units: Sequence[Unit]) -> Stack:
-    """Return the stack with its `unit`, and the required directories and states of `all_units`."""
+    """Return the stack with its `unit`, which also gets the states and markers of `all_units`."""
     markers = {path: DIRECTORY_DIGEST for member in all_units for path in member.markers}
     state_paths = {path for member in all_units for path in member.states}
+    autoincludes = {path for member in all_units for path in member.autoincludes}
     disk = DiskTree(stack.tree)
     states = {path: digest_entry(stack.tree / path) for path in state_paths if disk.find_file(path)}
     return replace(
         stack,
         files={**stack.files, **markers},
         states={**stack.states, **states},
-        unit=replace(unit, states=state_paths),
+        unit=replace(unit, states=state_paths, autoincludes=autoincludes),
     )
 
 

@@ -367,3 +367,56 @@ def test_a_stack_file_has_the_files_that_its_generated_units_find(read: Read) ->
 
     assert "live/env.yaml" in stack.files
     assert "live/other.yaml" not in stack.files
+
+
+AUTOINCLUDE = "live/dev/app/terragrunt.autoinclude.hcl"
+APPLY_HOOK = 'terraform {\n  after_hook "notify" {\n    commands = ["apply"]\n  }\n}\n'
+
+
+def test_an_autoinclude_file_overrides_the_unit_and_its_includes(read: Read) -> None:
+    unit = 'include { path = "../root.hcl" }\ninputs = { a = "unit", b = "unit", c = "unit" }\n'
+    files = {
+        "live/dev/root.hcl": 'inputs = { a = "root", d = "root", e = "root" }',
+        "live/dev/terragrunt.autoinclude.hcl": 'inputs = { c = "beside root", d = "beside root" }',
+        "live/extra.hcl": 'inputs = { a = "extra", b = "extra" }',
+        AUTOINCLUDE: 'include { path = "../../extra.hcl" }\ninputs = { a = "auto" }\n'
+        + source('"../../../modules/app"'),
+    }
+
+    stack = read(unit + source('"../../../modules/vpc"'), files)
+
+    expected = {"a": "auto", "b": "extra", "c": "unit", "d": "beside root", "e": "root"}
+    assert get_unit(stack).inputs == expected
+    assert stack.files.keys() == {UNIT, *files, *APP}
+
+
+def test_an_autoinclude_file_has_hooks_dependencies_secrets_and_a_backend(read: Read) -> None:
+    autoinclude = APPLY_HOOK + (
+        'dependency "vpc" { config_path = "../vpc" }\n'
+        'remote_state { backend = "s3" }\n'
+        'inputs = { id = dependency.vpc.outputs.id, pin = sops_decrypt_file("pin") }\n'
+    )
+
+    unit = get_unit(read('inputs = { pin = "public" }', {AUTOINCLUDE: autoinclude}))
+
+    assert unit.apply_hooks == {"after_hook notify"}
+    assert unit.dependencies == {"live/dev/vpc": {"id"}}
+    assert unit.remote_state == {"backend": "s3"}
+    assert (unit.has_secret_inputs, unit.public_inputs) == (True, {"id"})
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        'dependency "vpc" { config_path = "../vpc" }',
+        'locals { vpc = read_terragrunt_config("../vpc/terragrunt.hcl") }',
+    ],
+)
+def test_the_autoinclude_file_of_another_config_is_followed(read: Read, config: str) -> None:
+    path = "live/dev/vpc/terragrunt.autoinclude.hcl"
+    files = {path: 'inputs = yamldecode(file("../../../data/dev.yaml"))'}
+
+    stack = read(config, files, is_standalone=False)
+
+    assert {path, "data/dev.yaml"} <= stack.files.keys()
+    assert get_unit(stack).autoincludes == {path}

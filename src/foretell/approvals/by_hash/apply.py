@@ -32,6 +32,7 @@ from foretell.terraform.isolation import FORGE_TOKEN_VARIABLES, can_isolate
 from foretell.terraform.plan.approval import DEFAULT_WORKSPACE, StateBackend
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.stack import Stack
+from foretell.terraform.terragrunt.autoinclude import require_autoincludes
 from foretell.terraform.terragrunt.copy import UnitTools
 from foretell.terraform.versions.choice import choose_cli
 from foretell.terraform.versions.needs import read_needs
@@ -98,6 +99,7 @@ async def _build_apply(
     unit_tools = None
     if unit:
         terragrunt = await find_terragrunt(Toolchain(settings))
+        await require_autoincludes(unit, terragrunt)
         unit_tools = UnitTools(terragrunt, cli.path, top, is_confined=await can_isolate())
 
     backend_config = request.make_run_options().backend_config

@@ -47,6 +47,7 @@ from foretell.terraform.cli_agent.side import (
 from foretell.terraform.isolation import can_isolate, confine_plan, list_git_directories
 from foretell.terraform.missing_content import require_content
 from foretell.terraform.stack import Stack
+from foretell.terraform.terragrunt.autoinclude import require_autoincludes
 from foretell.terraform.terragrunt.copy import UnitTools
 from foretell.terraform.versions.choice import choose_cli
 from foretell.terraform.versions.needs import VersionNeeds, read_needs
@@ -92,6 +93,7 @@ class EnvironmentMaker(Frozen):
         unit_tools = None
         if stack.unit:
             unit_tools = await _find_unit_tools(context, prepared.config, cli, tools)
+            await require_autoincludes(stack.unit, unit_tools.terragrunt)
             needed_paths.append(unit_tools.terragrunt.path)
 
         secret_names = get_name_patterns(context.compare)

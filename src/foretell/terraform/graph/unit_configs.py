@@ -16,6 +16,8 @@ from foretell.terraform.graph.syntax import HclBlock, get_text, list_children, p
 from foretell.text.nested import find_strings
 
 CONFIG_FILE: Final = "terragrunt.hcl"
+AUTOINCLUDE_FILE: Final = "terragrunt.autoinclude.hcl"
+"""Since version 1.1, Terragrunt merges this file over each config beside it."""
 MAX_CONFIGS: Final = 200
 """The limit for the files that one unit loads."""
 FILE_FUNCTION: Final = re.compile(

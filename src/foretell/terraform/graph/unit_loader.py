@@ -1,9 +1,10 @@
 """Load the Terragrunt files of a unit, and record what their functions read.
 
 A *unit* is a directory with a `terragrunt.hcl`. That file pulls in others with `include` and
-`read_terragrunt_config`. `UnitConfigLoader` follows both, and provides Terragrunt's functions to
-the `Evaluator`. Functions such as `file` record their path when they're evaluated, and
-`unit_calls.py` adds the calls that evaluation skips.
+`read_terragrunt_config`, and an AUTOINCLUDE_FILE overrides each of them that is beside it.
+`UnitConfigLoader` follows all three, and provides Terragrunt's functions to the `Evaluator`.
+Functions such as `file` record their path when they're evaluated, and `unit_calls.py` adds the
+calls that evaluation skips.
 
 Paths in HCL values start with TREE, which stands for the repository's absolute path. All other
 paths are relative to the repository's top. UNKNOWN marks a value that can't be evaluated.
@@ -31,7 +32,13 @@ from foretell.terraform.graph.expressions import (
 from foretell.terraform.graph.states import TREE, make_tree_path
 from foretell.terraform.graph.syntax import HclBlock, collect_locals
 from foretell.terraform.graph.unit_calls import search_calls, uses_values
-from foretell.terraform.graph.unit_configs import CONFIG_FILE, MAX_CONFIGS, UnitConfig, parse_config
+from foretell.terraform.graph.unit_configs import (
+    AUTOINCLUDE_FILE,
+    CONFIG_FILE,
+    MAX_CONFIGS,
+    UnitConfig,
+    parse_config,
+)
 from foretell.terraform.graph.unit_paths import TextTree, UnitPathResolver
 from foretell.text.paths import join, list_parents
 from foretell.text.yaml.reading import load_documents
@@ -52,6 +59,7 @@ class UnitReads:
     Attributes:
         configs: All Terragrunt files that were asked for, even missing ones.
         includes: The files that `include` blocks merge into the unit, by rising precedence.
+        autoincludes: The existing files that Terragrunt merges without an `include` block.
         paths: The other files and directories that may be read.
         markers: Directories that only have to exist, for `find_in_parent_folders`.
         variables: The names of environment variables.
@@ -60,6 +68,7 @@ class UnitReads:
 
     configs: set[str] = field(default_factory=set)
     includes: list[str] = field(default_factory=list)
+    autoincludes: set[str] = field(default_factory=set)
     paths: set[str] = field(default_factory=set)
     markers: set[str] = field(default_factory=set)
     variables: set[str] = field(default_factory=set)
@@ -91,6 +100,8 @@ class UnitConfigLoader:
     @property
     def has_skipped_includes(self) -> bool:
         """Whether MAX_CONFIGS has left out a file that may define the unit's own settings."""
+        if not self.reads.autoincludes <= self.reads.configs:
+            return True
         return any((path, self.unit_directory) not in self.loaded for path in self.reads.includes)
 
     def load(self, path: str, directory: str, *, is_included: bool = False) -> UnitConfig | None:
@@ -132,10 +143,31 @@ class UnitConfigLoader:
         return config
 
     def load_with_includes(self, unit_file: str) -> list[UnitConfig]:
-        """Return the valid files that Terragrunt merges: the included ones, then `unit_file`."""
-        main = self.load(unit_file, self.unit_directory)
-        keys = ((path, self.unit_directory) for path in self.reads.includes)
-        return [config for config in (*map(self.loaded.get, keys), main) if config]
+        """Return the valid files that Terragrunt merges, by rising precedence.
+
+        The included files come before `unit_file`. Each is followed by the files that its
+        autoinclude file includes, and by that file. Source: Terragrunt's `siblingAutoIncludePath`.
+        """
+        directory = self.unit_directory
+        self.load(unit_file, directory)
+
+        paths = []
+        for path in (*self.reads.includes, unit_file):
+            paths.append(path)
+            earlier_includes = set(self.reads.includes)
+            if autoinclude := self._load_autoinclude(path, directory):
+                paths += (file for file in self.reads.includes if file not in earlier_includes)
+                paths.append(autoinclude.path)
+
+        configs = (self.loaded.get((path, directory)) for path in paths)
+        return [config for config in configs if config]
+
+    def _load_autoinclude(self, beside: str, directory: str) -> UnitConfig | None:
+        path = join(posixpath.dirname(beside), AUTOINCLUDE_FILE)
+        if path == beside or self.tree.read_text(path) is None:
+            return None
+        self.reads.autoincludes.add(path)
+        return self.load(path, directory)
 
     def list_texts(self) -> list[str]:
         """Return the text of each file that is loaded so far, even if it's invalid."""
@@ -249,9 +281,15 @@ class UnitConfigLoader:
         ]
         # Load all candidates even if the result is unknown, so that their reads are recorded.
         configs = [self.load(path, posixpath.dirname(path)) for path in paths]
+        overrides = [self._load_autoinclude(path, posixpath.dirname(path)) for path in paths]
         if not is_known(name) or not paths:
             return UNKNOWN
-        return default if self.tree.read_text(paths[0]) is None else _expose(configs[0])
+        if self.tree.read_text(paths[0]) is None:
+            return default
+
+        # Locals are never merged. For other settings, the rules of the merge differ.
+        merged_names = _expose(overrides[0]).keys() - {"locals"}
+        return _expose(configs[0]) | dict.fromkeys(merged_names, UNKNOWN)
 
     def _read_file(self, directory: str, name: str) -> str:
         """Evaluate `file`. For an unknown name, `_record_calls` records the candidates."""

@@ -55,6 +55,7 @@ class Unit(Frozen):
     Attributes:
         configs: Its Terragrunt files: its own, included ones, and those that it reads as config.
         includes: The files of its `include` blocks. For a stack file, also its templates.
+        autoincludes: Those of the `configs` that only Terragrunt 1.1 and newer merge.
         paths: The other files and directories that it reads. "" is the whole repository.
         markers: Directories that only have to exist, for `find_in_parent_folders`.
         sources: The local root modules that `terraform.source` may name.
@@ -80,6 +81,7 @@ class Unit(Frozen):
     directory: str
     configs: set[str] = field(default_factory=set)
     includes: set[str] = field(default_factory=set)
+    autoincludes: set[str] = field(default_factory=set)
     paths: set[str] = field(default_factory=set)
     markers: set[str] = field(default_factory=set)
     sources: set[str] = field(default_factory=set)
@@ -165,6 +167,7 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
         directory,
         configs=reads.configs,
         includes={*reads.includes, *templates.directories},
+        autoincludes=reads.autoincludes,
         paths=reads.paths | named.paths | templates.includable_files,
         markers=reads.markers,
         sources=sources | templates.sources,

@@ -42,6 +42,7 @@ from foretell.terraform.driver import Terraform
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_file
+from foretell.terraform.graph.unit_configs import AUTOINCLUDE_FILE
 from foretell.terraform.graph.unit_dependencies import find_read_outputs
 from foretell.terraform.graph.unit_secrets import ANY_LABEL
 from foretell.terraform.graph.units import UNIT_FILE, Unit
@@ -185,6 +186,8 @@ class UnitCopy(Frozen):
         if not is_read and config.exists():
             config.unlink()  # don't write through a link to a file that other units share
             config.write_text(_PLANNED_UPSTREAM)
+            if posixpath.join(directory, AUTOINCLUDE_FILE) not in self.unit.configs:
+                config.with_name(AUTOINCLUDE_FILE).unlink(missing_ok=True)  # it overrides the stub
 
     async def evaluate(self, terraform: Terraform) -> None:
         """Run `terragrunt render` if the unit has an `exclude` block, or may have secrets.
