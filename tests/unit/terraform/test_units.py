@@ -232,6 +232,25 @@ def test_only_inputs_that_may_come_from_a_secret_are_masked(
     assert copy.read_secrets() == expected
 
 
+def test_no_variable_lets_terragrunt_get_outputs_without_the_wrapper(tmp_path: Path) -> None:
+    inherited = {
+        "TG_NO_DEPENDENCY_FETCH_OUTPUT_FROM_STATE": "false",
+        "TG_DEPENDENCY_FETCH_OUTPUT_FROM_STATE": "true",
+        "TERRAGRUNT_FETCH_DEPENDENCY_OUTPUT_FROM_STATE": "true",
+        "TG_EXPERIMENT": "dependency-fetch-output-from-state",
+        "TG_EXPERIMENT_MODE": "true",
+        "TG_EXPERIMENTAL_ENGINE": "true",
+        "TG_NO_DEPENDENCY_OUTPUTS": "true",
+    }
+    copy = UnitCopy(Unit("app"), home=tmp_path, tree=tmp_path, root=tmp_path)
+
+    environment = copy.adapt_environment(inherited)
+
+    assert {name: environment[name] for name in inherited if name in environment} == {
+        "TG_NO_DEPENDENCY_FETCH_OUTPUT_FROM_STATE": "true"
+    }
+
+
 def test_a_deep_merge_can_put_a_secret_into_any_input(read: Read) -> None:
     include = 'include {\n path = "../../root.hcl"\n merge_strategy = "deep"\n}\n'
     files = {"live/root.hcl": f"{SECRET_LOCALS}inputs = local.vault\n"}

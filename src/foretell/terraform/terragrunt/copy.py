@@ -60,6 +60,8 @@ _FORCED_VARIABLES: Final = {
     "TG_BACKEND_BOOTSTRAP": "false",
     "TG_NO_AUTO_RETRY": "true",
     "TG_NO_AUTO_PROVIDER_CACHE_DIR": "true",
+    # Since 1.2, Terragrunt reads states itself, and the wrapper wouldn't see sensitive outputs.
+    "TG_NO_DEPENDENCY_FETCH_OUTPUT_FROM_STATE": "true",
     "TG_TF_FORWARD_STDOUT": "true",
     "TG_LOG_LEVEL": "error",
     "TG_LOG_CUSTOM_FORMAT": "%msg",
@@ -70,6 +72,7 @@ _REMOVED_OPTIONS: Final = frozenset(
     {"ALL", "GRAPH", "FILTER", "CONFIG", "WORKING_DIR", "DOWNLOAD_DIR", "SOURCE", "TFPATH"}
     | {"PROVIDER_CACHE", "EXPERIMENT", "EXPERIMENT_MODE", "LOG_FORMAT", "LOG_DISABLE"}
     | {"DEPENDENCY_FETCH_OUTPUT_FROM_STATE", "FETCH_DEPENDENCY_OUTPUT_FROM_STATE"}
+    | {"EXPERIMENTAL_ENGINE", "NO_DEPENDENCY_OUTPUTS"}
 )
 """As `TG_…` or `TERRAGRUNT_…`, these would select other units, or bypass the wrapper."""
 _PLANNED_UPSTREAM: Final = 'remote_state {\n  backend = "local"\n  config = {}\n}\n'
