@@ -1,8 +1,9 @@
 """`foretell inventory`: check inventory files, and apply them to a server."""
 
 import asyncio
+import shlex
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -25,6 +26,9 @@ from foretell.kubernetes.ignore_rules import check_jq
 from foretell.planning.approvers import check_approvers
 from foretell.system.settings import read_settings
 from foretell.system.tree import find_work_tree
+from foretell.text.invisible import escape_invisible
+from foretell.text.urls import remove_credentials
+from foretell.text.version_labels import abbreviate_version
 from foretell.text.wording import pluralize
 
 app = typer.Typer(
@@ -170,22 +174,42 @@ def _send_inventory(
             server, loaded.workspace, text, dry_run=dry_run, create_workspace=create_workspace
         )
     )
-    _print_response(response, loaded)
+    _print_response(response, loaded, server)
 
 
-def _print_response(response: Mapping[str, Any], loaded: LoadedInventory) -> None:
-    """Print the changes and the warnings that the server has returned."""
+def _print_response(response: Mapping[str, Any], loaded: LoadedInventory, server: Server) -> None:
+    """Print the changes, restored records and warnings that the server has returned."""
     for change in response["changes"]:
         fields = f" ({', '.join(change['fields'])})" if change["fields"] else ""
         typer.echo(f"{change['action']} {change['kind']}/{change['ref']}{fields}")
     if not response["changes"]:
         typer.echo("no changes")
+    _print_restored_records(response.get("restoredRecords", ()), server)
 
     # The server also returns the warnings that `_load_and_check` has printed. Skip those.
     printed = {warning.message for warning in loaded.warnings}
     for warning in response["warnings"]:
         if warning["message"] not in printed:
             typer.echo(f"warning: {Problem(**warning)}", err=True)
+
+
+def _print_restored_records(records: Sequence[Mapping[str, Any]], server: Server) -> None:
+    """Print each record and, except in a dry run, the commands that delete them."""
+    for record in records:
+        target = f"{record['environment']}/{record['resource']}"
+        version = abbreviate_version(record["tag"])
+        line = f"restore the record of {record['deployment']} on {target}: {version}"
+        typer.echo(escape_invisible(line))
+
+    paths = [record["deletePath"] for record in records if record["deletePath"]]
+    if paths:
+        typer.echo(
+            "\nIf a target no longer runs that version, for example because it was rebuilt, delete "
+            "its record:"
+        )
+    for path in paths:
+        url = shlex.quote(remove_credentials(server.url).rstrip("/") + path)
+        typer.echo(f'  curl -fsS -X DELETE {url} -H "Authorization: Bearer $FORETELL_TOKEN"')
 
 
 async def _put_inventory(

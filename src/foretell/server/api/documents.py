@@ -81,18 +81,40 @@ class TargetListDocument(Document, kw_only=True):
     targets: tuple[DeployedTargetDocument, ...]
 
 
+class RestoredRecordDocument(Document, kw_only=True):
+    """A recorded version that was restored, because a removed item has come back.
+
+    If the target no longer runs that version, send DELETE to `deletePath`. A dry run has no path.
+    """
+
+    deployment: str
+    environment: str
+    resource: str
+    tag: str
+    recorded_at: Time
+    delete_path: str | None
+
+
 class ItemDocument(Document, kw_only=True):
-    """An item in the format of inventory files, with its id."""
+    """An item in the format of inventory files, with its id.
+
+    `restoredRecords` is present in the response to a PUT that has restored any.
+    """
 
     id: Id
+    restored_records: tuple[RestoredRecordDocument, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class InventoryChangesDocument(Document, kw_only=True):
-    """The changes that were made to the inventory, or that a dry run would make."""
+    """The changes that were made to the inventory, or that a dry run would make.
+
+    `restoredRecords` is present if there are any.
+    """
 
     dry_run: bool
     changes: tuple[ItemChange, ...]
     warnings: tuple[Problem, ...]
+    restored_records: tuple[RestoredRecordDocument, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
 class HealthDocument(Document, kw_only=True):

@@ -5,14 +5,17 @@ An inventory's *items* are deployments, environments, resources, job agents and 
 
 An item that already exists keeps its stored id, because its plans refer to that id.
 
-Replacing an inventory warns about side effects that its list of changes doesn't show. Deleting an
-item also deletes the versions that were recorded as deployed for it. Referring to a repository that
-another workspace uses stops both workspaces from planning its pull requests.
+An item that comes back gets the records that it had: see `store/removed_records.py`.
+
+Replacing an inventory warns about side effects that its list of changes doesn't show. The records
+of a deleted item expire. Referring to a repository that another workspace uses stops both
+workspaces from planning its pull requests.
 """
 
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
+from datetime import datetime
 from typing import Any
 
 import structlog
@@ -52,6 +55,7 @@ from foretell.server.plans.outdated import mark_outdated
 from foretell.server.store.inventory import Workspace
 from foretell.server.store.item_ids import assign_ids, copy_with_id
 from foretell.server.store.postgres import Tx
+from foretell.server.store.removed_records import RETENTION, RestoredRecord
 from foretell.system.ids import new_id
 from foretell.text.wording import pluralize
 
@@ -101,6 +105,15 @@ class SavedItem(Frozen):
     item: InventoryItem
     is_new: bool
     warnings: list[Problem]
+    restored: list[RestoredRecord]
+
+
+class SavedInventory(Frozen):
+    """The result of `save_inventory`."""
+
+    changes: list[ItemChange]
+    warnings: list[Problem]
+    restored: list[RestoredRecord]
 
 
 @asynccontextmanager
@@ -141,13 +154,34 @@ async def save_item(
         old = lookup.find(inventory)
         item = copy_with_id(item, old.id if old else parse_uuid(lookup.ref) or new_id())
         await tx.put_items(workspace.id, [item])
-    return SavedItem(item, is_new=old is None, warnings=warnings)
+
+        now = services.clock.now()
+        if old and old.ref != item.ref:
+            await tx.rename_in_removed_records(
+                workspace.id, lookup.kind, old=old.ref, new=item.ref, now=now
+            )
+        restored = await tx.restore_records(workspace.id, now)
+    return SavedItem(item, is_new=old is None, warnings=warnings, restored=restored)
+
+
+async def remove_items(
+    tx: Tx,
+    workspace: Workspace,
+    kind: InventoryKind,
+    items: Sequence[InventoryItem],
+    *,
+    now: datetime,
+) -> None:
+    """Delete items of one kind, and keep their records. Call this within `edit_inventory`."""
+    if items:
+        await tx.keep_records(workspace.id, kind, [item.ref for item in items], now)
+        await tx.delete_items(workspace.id, kind, [item.id for item in items])
 
 
 async def save_inventory(
     services: Services, access: Access, text: str, *, dry_run: bool
-) -> tuple[list[ItemChange], list[Problem]]:
-    """Replace the inventory with the one in `text`, and return the changes and warnings.
+) -> SavedInventory:
+    """Replace the inventory with the one in `text`.
 
     With `dry_run` nothing is saved. Items that aren't in `text` are deleted, the others keep their
     ids. Raises InvalidRequest and Conflict.
@@ -163,13 +197,18 @@ async def save_inventory(
     async with edit_inventory(services, access) as (tx, old):
         _reject_deleting_all_deployments(old, new)
         changes = compare_inventories(old, new)
-        # Count the recorded versions first, because they are deleted with their items.
+        # Count the recorded versions first, because they are removed with their items.
         loss_warnings = await _find_lost_versions(tx, old, new)
         loss_warnings += await _find_shared_repositories(tx, services, workspace, new)
-        if not dry_run:
-            await _replace_inventory(tx, workspace, old=old, new=new, changes=changes)
 
-    return changes, [*loaded.warnings, *rule_warnings, *loss_warnings]
+        now = services.clock.now()
+        if dry_run:
+            restored = await tx.list_restorable_records(workspace.id, new, now)
+        else:
+            await _replace_inventory(tx, workspace, old=old, new=new, now=now)
+            restored = await tx.restore_records(workspace.id, now)
+
+    return SavedInventory(changes, [*loaded.warnings, *rule_warnings, *loss_warnings], restored)
 
 
 def _reject_deleting_all_deployments(old: Inventory, new: Inventory) -> None:
@@ -199,8 +238,8 @@ async def _find_lost_versions(tx: Tx, old: Inventory, new: Inventory) -> list[Pr
         for id, count in version_counts.items():
             message = (
                 f"deleting {deleted_refs_by_id[id]} also deletes "
-                f"{pluralize(count, 'deployed version')}. If it only has a new name, record what "
-                "is deployed again"
+                f"{pluralize(count, 'deployed version')} after {RETENTION.days} days, unless it "
+                "comes back. If it only has a new name, record what is deployed again"
             )
             warnings.append(Problem("body", str(kind), message))
     return warnings
@@ -266,17 +305,12 @@ def _collect_configs(inventory: Inventory) -> list[object]:
 
 
 async def _replace_inventory(
-    tx: Tx, workspace: Workspace, *, old: Inventory, new: Inventory, changes: list[ItemChange]
+    tx: Tx, workspace: Workspace, *, old: Inventory, new: Inventory, now: datetime
 ) -> None:
     for kind in InventoryKind:
-        old_items = index_items(old, kind)
-        deleted_ids = [
-            old_items[change.ref].id
-            for change in changes
-            if change.kind is kind and change.action is ItemAction.DELETE
-        ]
-        if deleted_ids:
-            await tx.delete_items(workspace.id, kind, deleted_ids)
+        new_items = index_items(new, kind)
+        removed = [item for ref, item in index_items(old, kind).items() if ref not in new_items]
+        await remove_items(tx, workspace, kind, removed, now=now)
 
     await tx.put_items(workspace.id, list_items(assign_ids(new, stored=old)))
 

@@ -163,7 +163,7 @@ def _describe_kept_snapshots(
     for target in recording.targets:
         ids = target.environment.id, target.resource.id
         is_rendered = bool(today[ids].agents)
-        if is_rendered and _differs(records[ids], replace(records[ids], snapshot=today[ids])):
+        if is_rendered and _digest_snapshot(records[ids].snapshot) != _digest_snapshot(today[ids]):
             names.append("/".join(target.key))
 
     if names:
@@ -172,6 +172,15 @@ def _describe_kept_snapshots(
             "which differs from today's inventory. If you have deployed today's inventory, record "
             "it again with --new-snapshot (`newSnapshot` in the API)"
         )
+
+
+def _digest_snapshot(snapshot: InventorySnapshot) -> str:
+    """Return a digest without the items' ids, which are new if a removed item has come back."""
+    fields = asdict(snapshot)
+    for name in ("deployment", "environment", "resource"):
+        fields[name] = {**fields[name], "id": None}
+    fields["agents"] = [{**agent, "id": None} for agent in fields["agents"]]
+    return digest("snapshot", fields)
 
 
 def _differs(old: Deployed | None, new: Deployed) -> bool:

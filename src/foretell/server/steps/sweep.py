@@ -26,6 +26,7 @@ async def sweep(
         await _stop_overdue_plans(tx, now)
         await tx.enqueue_missing_jobs()
         await tx.delete_expired(now)
+        await tx.delete_expired_records(now)
 
     async with store.begin() as tx:
         running_ids = await tx.list_unsettled_invocation_ids()

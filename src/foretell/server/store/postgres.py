@@ -32,6 +32,7 @@ from foretell.server.store.pages import Pages
 from foretell.server.store.plans import Plans
 from foretell.server.store.pull_requests import PullRequests
 from foretell.server.store.rate_limiter import PostgresRateLimiter
+from foretell.server.store.removed_records import RemovedRecords
 from foretell.server.store.reports import Reports
 from foretell.server.store.session import Connection, Pool, translate_errors
 from foretell.server.store.tokens import Tokens
@@ -103,7 +104,17 @@ async def open_store(dsn: str, *, size: int = 10, timeout: timedelta = CONNECT_T
     return Store(pool, dsn, clock)
 
 
-class Tx(Plans, Invocations, Inventories, Tokens, PullRequests, Installation, Reports, Pages):
+class Tx(
+    Plans,
+    Invocations,
+    Inventories,
+    RemovedRecords,
+    Tokens,
+    PullRequests,
+    Installation,
+    Reports,
+    Pages,
+):
     """All database operations of one transaction. Locks are held until it ends.
 
     Each base class adds the methods of one subject. They share the state of a single `Session`.

@@ -1,6 +1,7 @@
 """`foretell inventory` with a server, without a workspace, and without a server."""
 
 import asyncio
+import subprocess
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -8,6 +9,8 @@ import pytest
 
 from foretell.cli.app import run
 from tests.support.server.api_harness import ApiHarness, serve_locally
+from tests.support.server.database import execute
+from tests.support.waiting import TIMEOUT
 
 INVENTORY = "workspace: blog\nenvironments: [{name: production}]\n"
 
@@ -52,6 +55,31 @@ policies: [{name: guard, rules: [{planValidationOpa: {name: r, rego: DEAD}}]}]
         f"warning: {file}:4: deployments[0]: has no targets: the selectors match no resource",
         "warning: r:1: rego: dead",
     ]
+
+
+@pytest.mark.slow
+async def test_a_restored_record_is_printed_with_a_command_that_deletes_it(
+    file: str, idle_api: ApiHarness, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async def send(command: str, environment: str) -> list[str]:
+        items = "resources: [{identifier: eu-1}]\ndeployments: [{name: Web}]\n"
+        Path(file).write_text(f"workspace: shop\nenvironments: [{{name: {environment}}}]\n{items}")
+        assert await asyncio.to_thread(run, ["inventory", command, file]) == 0
+        return capsys.readouterr().out.splitlines()
+
+    await send("apply", "prod")
+    async with idle_api.client("recorder") as client:
+        await client.put("/v1/workspaces/shop/deployments/web/current", json={"tag": "v1"})
+    await send("apply", "prdo")
+
+    restored = "restore the record of web on prod/eu-1: v1"
+    assert (await send("diff", "prod"))[-1] == restored
+    *lines, command = await send("apply", "prod")
+    assert restored in lines
+
+    assert len(execute(idle_api.dsn, "TABLE deployed")) == 1
+    await asyncio.to_thread(subprocess.run, ["sh", "-c", command], check=True, timeout=TIMEOUT)
+    assert execute(idle_api.dsn, "TABLE deployed") == []
 
 
 @pytest.mark.slow

@@ -60,6 +60,13 @@ async def test_a_database_of_the_first_schema_keeps_its_plans_records_and_overri
         assert target["current"]["tag"] == "main"
         assert "no-deletes" in (await server.client.get("/v1/workspaces/shop/overrides")).text
 
+        environment = "/v1/workspaces/shop/environments/production"
+        await server.client.delete(environment)
+        (restored,) = (await server.client.put(environment, json={})).json()["restoredRecords"]
+        assert (restored["resource"], restored["tag"]) == ("eu", "main")
+        (returned,) = (await server.client.get(f"{WEB}/targets")).json()["targets"]
+        assert returned["current"] == target["current"]
+
 
 @pytest.mark.slow
 async def test_a_slug_from_before_the_upgrade_is_not_given_to_another_workspace(

@@ -9,6 +9,7 @@ The routes for single items are the same for each kind, so `_add_item_routes` ge
 import json
 from typing import Annotated, Any
 
+import msgspec
 from fastapi import APIRouter, HTTPException, Path, Query, Request, Response
 
 from foretell.inventory.changes import index_items
@@ -22,6 +23,7 @@ from foretell.server.api.items import (
     SINGULAR_NAMES,
     ItemLookup,
     edit_inventory,
+    remove_items,
     save_inventory,
     save_item,
 )
@@ -39,6 +41,7 @@ from foretell.server.api.requests import (
     read_media_type,
 )
 from foretell.server.api.responses import make_json_response
+from foretell.server.api.restored_records import describe_restored
 from foretell.server.api.services import get_services
 from foretell.server.auth.dependencies import Admin, Viewer
 
@@ -76,15 +79,20 @@ async def put_inventory(
 ) -> Response:
     """Items that aren't in the body are deleted with their plans. All others keep their ids.
 
+    The records of a deleted item are kept for 30 days, and restored if its name comes back.
+
     Rules must be in the body as text (`rego`). An empty inventory returns 422: use DELETE instead.
     """
     media_type = read_media_type(request)
     if media_type not in _INVENTORY_MEDIA_TYPES:
         raise HTTPException(415, f"expected the content type application/yaml, found {media_type}")
     text = decode_text(await read_body(request))
-    changes, warnings = await save_inventory(get_services(request), access, text, dry_run=dry_run)
+    saved = await save_inventory(get_services(request), access, text, dry_run=dry_run)
     document = InventoryChangesDocument(
-        dry_run=dry_run, changes=tuple(changes), warnings=tuple(warnings)
+        dry_run=dry_run,
+        changes=tuple(saved.changes),
+        warnings=tuple(saved.warnings),
+        restored_records=describe_restored(access.workspace, saved.restored) or msgspec.UNSET,
     )
     return make_json_response(encode(document))
 
@@ -100,11 +108,11 @@ async def put_inventory(
 )
 async def delete_inventory(request: Request, access: Admin) -> Response:
     """Deletes all items of the workspace and all plans. The workspace remains."""
-    async with edit_inventory(get_services(request), access) as (tx, inventory):
+    services = get_services(request)
+    async with edit_inventory(services, access) as (tx, inventory):
         for kind in InventoryKind:
-            ids = [item.id for item in index_items(inventory, kind).values()]
-            if ids:
-                await tx.delete_items(access.workspace.id, kind, ids)
+            items = list(index_items(inventory, kind).values())
+            await remove_items(tx, access.workspace, kind, items, now=services.clock.now())
     return Response(status_code=204)
 
 
@@ -145,12 +153,16 @@ def _add_item_routes(kind: InventoryKind) -> None:
     )
     async def put_item(request: Request, ref: ItemRef, access: Admin) -> Response:
         body = await read_json_object(request)
-        body.pop("id", None)  # GET returns an id, but inventory files have none
+        # A client can send a response back, but inventory files have neither of these keys.
+        body.pop("id", None)
+        body.pop("restoredRecords", None)
         lookup = ItemLookup(kind, ref)
         saved = await save_item(get_services(request), access, lookup, body)
 
-        status = 201 if saved.is_new else 200
-        response = make_json_response(encode(make_item_document(saved.item)), status)
+        document = make_item_document(saved.item)
+        if saved.restored:
+            document["restoredRecords"] = describe_restored(access.workspace, saved.restored)
+        response = make_json_response(encode(document), 201 if saved.is_new else 200)
         if saved.warnings:  # in the form that Kubernetes uses
             response.headers["Warning"] = f"299 - {json.dumps(str(saved.warnings[0]))}"
         return response
@@ -165,9 +177,10 @@ def _add_item_routes(kind: InventoryKind) -> None:
         tags=["inventory"],
     )
     async def delete_item(request: Request, ref: ItemRef, access: Admin) -> Response:
-        async with edit_inventory(get_services(request), access) as (tx, inventory):
+        services = get_services(request)
+        async with edit_inventory(services, access) as (tx, inventory):
             item = ItemLookup(kind, ref).get(inventory)
-            await tx.delete_items(access.workspace.id, kind, [item.id])
+            await remove_items(tx, access.workspace, kind, [item], now=services.clock.now())
         return Response(status_code=204)
 
 
