@@ -216,6 +216,22 @@ def copy_entries(source: Path, names: Iterable[str], destination: Path) -> None:
             copy.mkdir(parents=True, exist_ok=True)
 
 
+def link_tree(source: Path, destination: Path) -> None:
+    """Create a writable directory with a `link_or_copy` of each file below `source`.
+
+    `shutil.copytree` would raise an error without an `errno`, which hides that a disk is full.
+    """
+    destination.mkdir(parents=True)
+    for entry in list(os.scandir(source)):
+        copy = destination / entry.name
+        if entry.is_symlink():
+            copy.symlink_to(os.readlink(entry))
+        elif entry.is_dir():
+            link_tree(Path(entry), copy)
+        else:
+            link_or_copy(entry.path, str(copy))
+
+
 def link_or_copy(source: str, destination: str) -> None:
     """Create a hard link, or a copy if that fails. Never modify the new file in place."""
     try:

@@ -26,7 +26,7 @@ from foretell.frozen import Frozen, replace
 from foretell.model.digest import digest
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.reads import Reads
-from foretell.system.tree import is_inside_any, link_or_copy, safe_join
+from foretell.system.tree import is_inside_any, link_tree, safe_join
 from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
     VAR_FILE_SUFFIXES,
@@ -72,9 +72,7 @@ class JobFiles(Frozen):
         Raises AgentRejected if a prepared file leads to one that Terraform must not get.
         """
         overlay = Path(tempfile.mkdtemp(dir=get_scratch_directory()), "tree")
-        shutil.copytree(tree, overlay, symlinks=True, copy_function=link_or_copy)
-        for directory, _, _ in os.walk(overlay):
-            os.chmod(directory, 0o700)
+        link_tree(tree, overlay)
 
         for path in {path for pattern in self.sources for path in _find(self.checkout, pattern)}:
             original = self._resolve(path)
