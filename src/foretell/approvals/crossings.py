@@ -8,6 +8,8 @@ A merge *crosses* a pull request if it changes the stack's files after that one'
 The clone may lack the reviewed commit, as after a squash. So the reviewed files are rebuilt, by
 taking the commits between the two bases out of the merged commit. Their signed digest then proves
 that the merge added no edit of its own. Each other difference must come from a pull request.
+
+The stack's version pin counts as one of its files.
 """
 
 from collections.abc import Collection
@@ -18,7 +20,7 @@ from foretell.errors import ForetellError
 from foretell.frozen import Frozen
 from foretell.system.git.changes import list_commits_between, read_parents
 from foretell.terraform.cli_agent.version import StackVersion
-from foretell.terraform.plan.parts import digest_files
+from foretell.terraform.plan.parts import PIN_PATH, are_reviewed_files
 from foretell.text.wording import join_names
 
 
@@ -39,24 +41,29 @@ async def find_crossings(
 
     repository = reader.repository
     pull = discussion.pull
-    reviewed_digest = record.parts[name].files
+    parts = record.parts[name]
     try:
         files = await repository.read_files(repository.locate(end), version)
-        if digest_files(files) == reviewed_digest:
+        if are_reviewed_files(files, parts):
             return Crossings()
         rebuilt = await reader.rebase(pull, onto=record.base)
         reviewed = await repository.read_files(rebuilt, version)
     except ForetellError:  # for example a conflict, or a base that the clone lacks
         return Crossings(problem="its files differ from the reviewed ones")
-    if digest_files(reviewed) != reviewed_digest:
+    if not are_reviewed_files(reviewed, parts):
         return Crossings(problem="it was merged with other files than the reviewed ones")
 
     paths = {path for path, _ in files.items() ^ reviewed.items()}
-    return await _attribute(reader, discussion, paths, (record.base, end))
+    return await _attribute(reader, discussion, version, paths, span=(record.base, end))
 
 
 async def _attribute(
-    reader: MergeReader, own: Discussion, paths: Collection[str], span: tuple[str, str]
+    reader: MergeReader,
+    own: Discussion,
+    version: StackVersion,
+    paths: Collection[str],
+    *,
+    span: tuple[str, str],
 ) -> Crossings:
     """Return the other pull requests that change any of the paths between two commits."""
     repository = reader.repository
@@ -64,7 +71,12 @@ async def _attribute(
     commits = await list_commits_between(repository.root, cursor, end)
 
     async def select_changed(old: str, new: str) -> set[str]:
-        return set(paths) & await reader.list_changed(old, repository.locate(new))
+        changed = set(await reader.list_changed(old, repository.locate(new)))
+        if changed and PIN_PATH in paths:
+            pins = {await repository.read_pin(commit, version) for commit in (old, new)}
+            if len(pins) > 1:
+                changed.add(PIN_PATH)
+        return changed.intersection(paths)
 
     crossing = []
     explained: set[str] = set()
@@ -89,6 +101,8 @@ async def _attribute(
 
     pushed |= await select_changed(cursor, end)
     if unexplained := pushed | set(paths).difference(explained):
-        names = join_names(sorted(unexplained))
+        names = join_names(
+            sorted("the version pin" if one == PIN_PATH else one for one in unexplained)
+        )
         return Crossings(problem=f"a commit without a pull request changed {names} after the plan")
     return Crossings(tuple(crossing))

@@ -25,7 +25,7 @@ from foretell.forges.pipeline import PullRequestClient, retry_request
 from foretell.frozen import Frozen, replace
 from foretell.model.digest import abbreviate_plan_hashes, digest
 from foretell.model.override import Override, PlanOverride
-from foretell.model.plan import TargetId
+from foretell.model.plan import ResultId, TargetId
 from foretell.model.pull_request_history import CommentReaction, PullRequestComment, Vote
 from foretell.model.roles import Role
 from foretell.model.status.commit_report import CommitReport
@@ -38,6 +38,7 @@ from foretell.planning.risk import assess_risk
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.escape import TEXT_LIMIT, escape_inline, format_code
 from foretell.report.markdown.findings import format_text
+from foretell.terraform.cli_agent.version import PlanFacts
 from foretell.text.wording import format_count
 
 _TOKEN_HINT: Final = "On Gitea, give the job the `token` of an administrator of the repository"
@@ -171,13 +172,22 @@ def _list_blockers(report: CommitReport) -> list[_Blocker]:
     for plan in report.plans:
         for rollup in plan.targets:
             target = rollup.target
-            # Prefer a Terraform plan's keyed hash, which also covers the secrets that a diff masks.
-            changes = [report.approvals.get(result.id) or result.diff for result in rollup.results]
+            changes = [_find_hash(report, result.id) or result.diff for result in rollup.results]
             for verdict in (verdict for verdict in rollup.verdicts if verdict.blocks):
                 denials = sorted(verdict.list_digests())
                 key = digest("blocker1", plan.deployment_slug, target.ref, changes, denials)
                 blockers.append(_Blocker(target.id, names[target.id], verdict, key))
     return blockers
+
+
+def _find_hash(report: CommitReport, result_id: ResultId) -> str | None:
+    """Return a Terraform plan's keyed hash, which also covers the secrets that a diff masks.
+
+    It leaves out the pin, like the offers of earlier releases. A review still covers that.
+    """
+    approval = report.approvals.get(result_id)
+    facts = report.plan_facts.get(result_id)
+    return facts.pinless.approval if approval and isinstance(facts, PlanFacts) else approval
 
 
 def _find_offer(offer: OverrideOffer, conversation: Conversation) -> PullRequestComment | None:

@@ -41,6 +41,7 @@ from foretell.reasons import Reason
 from foretell.report.markdown.comment import COMMENT_LIMIT
 from foretell.report.markdown.commit import CommitComment, fit_commit_comment
 from foretell.report.markdown.escape import escape_inline
+from foretell.terraform.plan.fingerprint import digest_plan
 
 _MAX_EARLIER_HEADS: Final = 20
 _STEPS_LENGTH: Final = 2_000
@@ -75,7 +76,8 @@ async def sign_plans(
     cut = _list_cut_stacks(record, target_ids, fit_commit_comment(report, room, has_hashes=False))
     record = _omit_plans(record, cut)
 
-    previous = find_same_plans(record, signer, conversation.comments)
+    find_previous = partial(find_same_plans, signer=signer, comments=conversation.comments)
+    previous = find_previous(record) or find_previous(_omit_pins(record, stacks))
     if previous:
         record = continue_record(record, previous.record, previous.comment)
 
@@ -142,6 +144,18 @@ def _make_record(
         deleting=tuple(name for name, stack in stacks.items() if stack.deletes_objects),
         parts={name: stack.facts.parts for name, stack in stacks.items() if stack.facts},
     )
+
+
+def _omit_pins(record: PlanRecord, stacks: Mapping[str, PlannedStack]) -> PlanRecord:
+    """Return the record with the digests of earlier releases, whose reviews still count."""
+    plans = dict(record.stacks)
+    parts = dict(record.parts)
+    for name in record.parts:
+        if facts := stacks[name].facts:
+            parts[name] = structs.replace(parts[name], files=facts.pinless.files)
+            if plans[name] not in (None, NO_CHANGES):
+                plans[name] = digest_plan(facts.pinless.approval, None)
+    return structs.replace(record, stacks=plans, parts=parts)
 
 
 def find_same_plans(

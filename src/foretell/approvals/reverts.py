@@ -1,13 +1,13 @@
 """Decide whether an earlier pull request's change of a stack is gone again.
 
-It's *undone* once every file and setting that it changed is as before. Moving an added file has the
-same effect on its path, so the plan of the pull request that did so must confirm it.
+It's *undone* once every file, setting and pin that it changed is as before. Moving an added file
+has the same effect on its path, so the plan of the pull request that did so must confirm it.
 
 It's *overtaken* once a later plan leaves alone every object that its base would change, as after a
 revert among other edits, or an apply by hand.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -18,7 +18,7 @@ from foretell.frozen import Frozen
 from foretell.model.inputs.context import Checkout
 from foretell.system.git.changes import find_merge_base
 from foretell.terraform.cli_agent.version import StackVersion, list_settings
-from foretell.terraform.plan.parts import PlanParts
+from foretell.terraform.plan.parts import PIN_PATH, PlanParts
 
 
 class PlannedMerge(Frozen):
@@ -60,8 +60,15 @@ class RevertReader:
         pull = edit.discussion.pull
         base = await self.reader.find_base(pull)
         merged = repository.locate(pull.commit)
+        old_files = await self._read_files(version, repository.locate(base))
+        new_files = await self._read_files(version, merged)
+        if old_files and old_files.get(PIN_PATH) != new_files.get(PIN_PATH):
+            if old_files.get(PIN_PATH) != self.version.pin:
+                return False
+            keys.append(PIN_PATH)
+
         paths = await self.reader.list_changed(base, merged)
-        own_paths = paths & await self._list_files(version, repository.locate(base), merged)
+        own_paths = paths & {*old_files, *new_files}
         if own_paths or keys:  # otherwise, it reaches the stack through an upstream
             paths = own_paths
         if not (paths or keys) or paths & await self.reader.list_changed(base, self.now):
@@ -91,9 +98,7 @@ class RevertReader:
             return bool(kept.difference(*(one.parts.own for one in self.merges if one.parts)))
         return False
 
-    async def _list_files(self, version: StackVersion, *checkouts: Checkout) -> set[str]:
-        paths: set[str] = set()
-        for checkout in checkouts:
-            with suppress(ForetellError):  # the stack isn't there yet
-                paths.update(await self.reader.repository.read_files(checkout, version))
-        return paths
+    async def _read_files(self, version: StackVersion, checkout: Checkout) -> Mapping[str, str]:
+        with suppress(ForetellError):  # the stack isn't there yet
+            return await self.reader.repository.read_files(checkout, version)
+        return {}

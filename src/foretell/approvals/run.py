@@ -35,7 +35,7 @@ from foretell.approvals.schedule import (
 from foretell.forges.pipeline import RepositoryClient
 from foretell.frozen import Frozen
 from foretell.terraform.graph.expressions import is_known
-from foretell.terraform.plan.fingerprint import PlanDigests
+from foretell.terraform.plan.parts import CurrentPlan
 from foretell.text.wording import join_names
 
 
@@ -240,7 +240,7 @@ class ApplyRun:
         if isinstance(result, StackProgress):
             is_up_to_date = result.state is StackState.UP_TO_DATE
             return _StackResult(held, keeps_outputs=has_final_inputs and is_up_to_date)
-        if not (has_final_inputs or _is_plan_from_before_merge(stack, result.current.digests)):
+        if not (has_final_inputs or _is_plan_from_before_merge(stack, result.current)):
             return _StackResult(held)
 
         outcome = self._ask_for_approval(stack, result) if stack.judge(result.current) else held
@@ -302,11 +302,11 @@ def _combine_graphs(merges: Sequence[Merge], progress: BranchProgress) -> Graph:
     return graph
 
 
-def _is_plan_from_before_merge(stack: GuardedStack, plan: PlanDigests) -> bool:
+def _is_plan_from_before_merge(stack: GuardedStack, plan: CurrentPlan) -> bool:
     """Return whether the pull request showed this plan.
 
     That plan already used the upstreams' new outputs, so applying the upstreams won't change it.
     """
     record = stack.merge.discussion.head_record
     before_merge = record.stacks.get(stack.name) if record else None
-    return before_merge is not None and before_merge.approval == plan.approval
+    return before_merge is not None and plan.has_approval_of(before_merge)

@@ -179,6 +179,11 @@ class MergedRepository(Frozen):
         tree = await self._checkouts.check_out(checkout)
         return await version.read_files(tree, self.stack_runner.tools)
 
+    async def read_pin(self, commit: str, version: StackVersion) -> str:
+        """Return a stack's version pin at a commit. Raises ForetellError."""
+        tree = await self._checkouts.check_out(self.locate(commit))
+        return await version.read_pin(tree, self.stack_runner.tools)
+
     async def list_changed(self, commit: str, other: Checkout) -> set[str]:
         """Return the paths that differ between two commits. Raises ForetellError."""
         repository = LocalRepository.at(Path(other.repository).absolute())

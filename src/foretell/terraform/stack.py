@@ -74,6 +74,8 @@ class Stack(Frozen):
         own_sources: The sources that clone this repository, also those of a unit's upstreams.
         backend_config: The settings of `backend_files`, merged with those given directly.
         inputs: The values that the inventory gives to input variables.
+        pin: The tool and the request that apply to it, such as `tofu 1.9`, or "". An approval
+            covers this in place of a file that also pins other tools and stacks.
         prepared: Those of its files and backend files that the job prepares.
     """
 
@@ -89,6 +91,7 @@ class Stack(Frozen):
     backend_config: NoRepr[Mapping[str, Any]] = field(default_factory=dict)
     inputs: NoRepr[Mapping[str, str]] = field(default_factory=dict)
     workspace: str | None = None
+    pin: str = ""
     prepared: Mapping[str, PreparedFile] = field(default_factory=dict)
 
     @property
@@ -96,7 +99,9 @@ class Stack(Frozen):
         """The part of an approval's scope that is known before Terraform runs."""
         files = self.replace_prepared(self.files)
         prepared = {path: file.content for path, file in self.prepared.items()}
-        return make_file_scope(self.module, self.var_files, files, self.inputs, prepared=prepared)
+        return make_file_scope(
+            self.module, self.var_files, files, self.inputs, pin=self.pin, prepared=prepared
+        )
 
     def replace_prepared(self, digests: Mapping[str, str]) -> dict[str, str]:
         """Return the digests of some of its files, with the origins in place of prepared ones."""

@@ -2,10 +2,13 @@
 
 import json
 import os
+from collections.abc import Iterator
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
+from tests.support.terraform.http_backend import StateServer, serve_state
 from tests.support.terraform.team import LIST, Team, resource
 
 OLD = "1.9.1"
@@ -44,6 +47,12 @@ def tools(team: Team, real_tool, tmp_path: Path, monkeypatch) -> Path:
 def read_writer(team: Team, state: str) -> str:
     version: str = json.loads((team.states / state).read_text())["terraform_version"]
     return version
+
+
+def make_apply_by_hash(team: Team) -> str:
+    plans = json.loads(team.shop.run("plan --all -o json", only_stdout=True))["plans"]
+    plan_hash = plans[0]["targets"][0]["agents"][0]["results"][0]["contentHash"]
+    return f"apply live/dev/db --key-env FORETELL_PLAN_KEY --expect-plan {plan_hash}"
 
 
 def require(version: str) -> str:
@@ -134,11 +143,9 @@ def test_a_stack_without_its_version_does_not_run(team: Team, tools: Path) -> No
     team.write("db")
     team.stacks.write(".tool-versions", f"opentofu {OLD}\n")
     team.merge()
-    plans = json.loads(team.shop.run("plan --all -o json", only_stdout=True))["plans"]
-    plan_hash = plans[0]["targets"][0]["agents"][0]["results"][0]["contentHash"]
+    by_hash = make_apply_by_hash(team)
     (tools / f"tofu-{OLD}").unlink()
 
-    by_hash = f"apply live/dev/db --key-env FORETELL_PLAN_KEY --expect-plan {plan_hash}"
     for command in ("plan --all", "apply", by_hash):
         output = " ".join(team.shop.run(command, 1).split())
         assert f".tool-versions pins tofu {OLD}, which isn't installed (found: {NEW})" in output
@@ -177,3 +184,139 @@ def test_an_apply_does_not_download_opentofu(team: Team, tools: Path) -> None:
     (tools / "tofu").unlink()
 
     assert "tofu not found: install it on PATH" in team.shop.run("apply", 1)
+
+
+# An approval covers the pin
+
+
+@pytest.mark.parametrize(
+    ("reviewed", "pushed"),
+    [(f"opentofu {NEW}", f"opentofu {OLD}"), ("", f"opentofu {OLD}"), (f"opentofu {OLD}", "")],
+    ids=["changed", "added", "removed"],
+)
+def test_a_pushed_pin_voids_the_review_and_the_hash(
+    team: Team, tools: Path, reviewed: str, pushed: str
+) -> None:
+    team.stacks.write(".tool-versions", reviewed)
+    team.github.push()
+    team.write("db")
+    team.merge()
+    by_hash = make_apply_by_hash(team)
+
+    team.stacks.write(".tool-versions", pushed)
+    team.github.push()
+    team.shop.run("apply", None)
+
+    assert "without a pull request changed the version pin" in "".join(team.github.read(1))
+    assert "version pin: changed" in team.shop.run(by_hash, None)
+    assert not (team.states / "db").exists()
+
+
+def test_a_reaction_covers_the_pin_but_not_the_patch(team: Team, tools: Path) -> None:
+    team.write("db")
+    team.stacks.write(".tool-versions", f"opentofu {NEW}")
+    team.merge_unchecked(reviewer=None)
+    team.shop.run("apply", None)
+    team.github.react(1)
+
+    team.stacks.write(".tool-versions", "opentofu 1")
+    team.github.push()
+    team.shop.run("apply", None)
+    assert not (team.states / "db").exists()
+
+    team.github.react(1)
+    for name in ("tofu", f"tofu{NEW}"):
+        (tools / name).unlink()
+    team.shop.run("apply")
+    assert read_writer(team, "db") == OLD
+
+
+@pytest.mark.parametrize("reviewer", ["kim", None])
+def test_only_an_approved_merge_of_the_pin_keeps_a_review(
+    team: Team, tools: Path, reviewer: str | None
+) -> None:
+    team.write("db")
+    team.stacks.write(".tool-versions", f"opentofu {OLD}\n")
+    team.deploy()
+    team.shop.append("live/dev/db/main.tf", resource("cache"))
+    team.propose()
+
+    team.stacks.write(".tool-versions", f"opentofu {NEW}\n")
+    team.merge_unchecked(reviewer=reviewer)
+    team.shop.append(".tool-versions", "nodejs 22.1.0\n")
+    team.github.push()
+    team.github.merge(2)
+    team.shop.run("apply", None)
+
+    expected = (["cache", "db"], NEW) if reviewer else (["db"], OLD)
+    assert (team.list_resources("db"), read_writer(team, "db")) == expected
+
+
+def test_a_revert_that_keeps_the_pin_does_not_undo_a_merge(team: Team, tools: Path) -> None:
+    team.write("db")
+    team.stacks.write(".tool-versions", f"opentofu {OLD}\n")
+    team.deploy()
+    team.shop.append("live/dev/db/main.tf", resource("cache"))
+    team.stacks.write(".tool-versions", f"opentofu {NEW}\n")
+    team.merge_unchecked(reviewer=None)
+
+    team.write("db")
+    team.stacks.write("live/dev/db/queue.tf", resource("queue"))
+
+    assert "unapproved changes from pull request 2" in team.propose()
+
+
+# Comments that commit e59dd4387 has signed for a pinned stack
+
+RELEASED = json.loads(Path(__file__).with_name("released_comments.json").read_text())
+
+
+@pytest.fixture
+def released_state(team: Team, tools: Path, monkeypatch) -> Iterator[StateServer]:
+    """Start a history whose commits are the same in each run, with a stack in the work tree."""
+    for name in ("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"):
+        monkeypatch.setenv(name, "@1000000000 +0000")
+    team.stacks.git("update-ref", "-d", "refs/heads/main")
+    team.stacks.write("foretell.yaml", LIST.replace("{paths", "{env: [TF_HTTP_ADDRESS], paths"))
+    team.stacks.write(".tool-versions", f"opentofu {OLD}\n")
+    team.github.push()
+
+    team.stacks.write("live/dev/db/main.tf", 'terraform {\nbackend "http" {}\n}\n' + resource("db"))
+    with serve_state() as server:
+        monkeypatch.setenv("TF_HTTP_ADDRESS", server.url)
+        yield server
+
+
+def post_released(team: Team, name: str) -> None:
+    team.github.fake.add_comment("acme/shop", 1, "github-actions[bot]", RELEASED[name])
+
+
+@pytest.mark.parametrize("event", ["nothing", "another plan job"])
+def test_a_released_review_still_counts(
+    team: Team, released_state: StateServer, event: str
+) -> None:
+    fake = team.github.fake
+    team.github.open(1, is_planned=False, reviewer=None)
+    post_released(team, "plan")
+    pull = fake.pull(fake.repo("acme/shop"), 1)
+    (comment,) = fake.list_comments("acme/shop", 1)
+    comment.created_at = comment.updated_at = comment.created_at - timedelta(hours=2)
+    pull.reviews.append(("kim", "APPROVED", pull.sha, comment.created_at + timedelta(hours=1)))
+
+    if event == "another plan job":
+        assert team.github.plan_again(1, {}) != RELEASED["plan"]
+    team.github.merge(1)
+    team.shop.run("apply")
+
+    assert json.loads(released_state.state)["terraform_version"] == OLD
+
+
+def test_a_released_request_still_counts(team: Team, released_state: StateServer) -> None:
+    team.merge_unchecked(is_planned=False, reviewer=None)
+    for name in ("plan", "report", "request"):
+        post_released(team, name)
+
+    team.github.react(1)
+    team.shop.run("apply")
+
+    assert json.loads(released_state.state)["terraform_version"] == OLD

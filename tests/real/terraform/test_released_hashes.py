@@ -1,4 +1,4 @@
-"""The hashes that the release 0f7568eb3 printed still approve the same plans."""
+"""The hashes that the releases 0f7568eb3 and e59dd4387 printed still approve the same plans."""
 
 import json
 from pathlib import Path
@@ -55,17 +55,13 @@ OPTIONS = {"plain": "--var-file ../vars/prod.tfvars --backend-config path=prod.t
 
 
 @pytest.mark.usefixtures("tool")
-def test_plan_and_apply_keep_the_released_hashes(repository, plan, real_tool, monkeypatch) -> None:
+def test_an_apply_accepts_the_released_hashes(repository, real_tool, monkeypatch) -> None:
     monkeypatch.setenv("PATH", str(real_tool("terragrunt").parent), prepend=":")
     monkeypatch.setenv("FORETELL_PLAN_KEY", "k" * 32)
     repository.git("rm", "-rq", ".")
     commit_files(Path.cwd(), FILES)
     repository.write("README.md", "Stacks")
 
-    targets = plan("--all")
-
-    hashes = {name: targets[f"prod/{name}"]["agents"][0]["results"][0] for name in HASHES}
-    assert {name: result["contentHash"] for name, result in hashes.items()} == HASHES
     for name, plan_hash in HASHES.items():
         command = f"apply {name} --key-env PLAN_KEY --expect-plan {plan_hash} {OPTIONS[name]}"
         assert run(command.split()) == 0

@@ -34,6 +34,7 @@ from foretell.terraform.plan.approval import StateBackend
 from foretell.terraform.prepared import JobFiles
 from foretell.terraform.stack import DATA_DIR, Stack, is_generated
 from foretell.terraform.stack_search import read_stack
+from foretell.terraform.versions.needs import read_covered_pin
 from foretell.text.paths import join
 from foretell.text.wording import join_names
 
@@ -125,6 +126,10 @@ async def open_source(
         paths = [_locate_var_file(name, directory, tree, module) for name in var_files]
         paths_in_tree = [path for path in paths if not os.path.isabs(path)]
         stack = read_stack(tree, str(module), paths_in_tree)
+        workspace = os.environ.get("TF_WORKSPACE")
+        stack = replace(
+            stack, pin=read_covered_pin(stack.tree, stack.module, workspace, stack.unit)
+        )
         if job_files:
             names = (entry for entry in request.backend_config if "=" not in entry)
             backend_paths = tuple(join(stack.module, name) for name in names)

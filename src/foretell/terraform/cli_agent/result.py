@@ -27,16 +27,22 @@ from foretell.terraform.cli_agent.side import (
     check_out_tree,
     prepare_side,
 )
-from foretell.terraform.cli_agent.version import PlanFacts, read_version
+from foretell.terraform.cli_agent.version import PinlessPlan, PlanFacts, read_version
 from foretell.terraform.diagnostics import format_warnings
 from foretell.terraform.fingerprints import save_fingerprint
 from foretell.terraform.isolation import NOT_ISOLATED
-from foretell.terraform.plan.approval import Scope, compute_approval, has_resources, make_scope
+from foretell.terraform.plan.approval import (
+    Scope,
+    compute_approval,
+    has_resources,
+    make_scope,
+    omit_pin,
+)
 from foretell.terraform.plan.configuration import find_provisioned_changes
 from foretell.terraform.plan.fingerprint import Fingerprint, digest_plan, make_fingerprint
 from foretell.terraform.plan.hash import EMPTY_HASH, choose_plan_key
 from foretell.terraform.plan.parse import parse
-from foretell.terraform.plan.parts import PlanParts, split_by_origin
+from foretell.terraform.plan.parts import PlanParts, digest_files, select_files, split_by_origin
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.result import PlanResult, make_plan_result
 from foretell.terraform.plan.stack_result import (
@@ -138,6 +144,7 @@ class _MaskedRun(Frozen):
     plan_result: PlanResult
     fingerprint: Fingerprint | None = None
     parts: PlanParts | None = None
+    pinless: PinlessPlan | None = None
     has_resources: bool = False
     has_provisioners: bool = False
     has_actions: bool = False
@@ -146,7 +153,7 @@ class _MaskedRun(Frozen):
 async def _collect_facts(
     context: DispatchContext, run: StackRun, masked: _MaskedRun, tools: AgentTools
 ) -> PlanFacts | None:
-    if masked.parts is None:
+    if masked.parts is None or masked.pinless is None:
         return None
     result = masked.plan_result.result
     approval = result.approval
@@ -155,6 +162,7 @@ async def _collect_facts(
         await read_version(context, tools),
         masked.parts,
         digest_plan(approval, masked.fingerprint) if approval else None,
+        masked.pinless,
         is_only_upgrade=has_one_change and run.base.versions is not None,
         has_resources=masked.has_resources,
         runs_programs=masked.has_provisioners or bool(run.installation.apply_hooks),
@@ -208,9 +216,13 @@ def _read_run(
         provisioned = find_provisioned_changes(
             plan, has_removed_provisioner=run.installation.has_removed_provisioner
         )
+        pinless = omit_pin(scope)
         masked = replace(
             masked,
             parts=split_by_origin(plan, scope, run.base.pending, key.secret),
+            pinless=PinlessPlan(
+                compute_approval(plan, key.secret, pinless), digest_files(select_files(pinless))
+            ),
             has_resources=has_resources(plan),
             has_provisioners=bool(provisioned),
             has_actions=bool(plan.action_invocations),

@@ -44,6 +44,7 @@ from foretell.terraform.prepared import JobFiles
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
+from foretell.terraform.versions.needs import read_covered_pin
 from foretell.text.nested import find_maps
 
 _PUBLIC_BACKEND_SETTINGS = ("bucket", "key", "prefix", "path", "region", "container_name")
@@ -239,8 +240,12 @@ async def check_out_stack(
     )
 
     inputs = config.list_written_inputs(environment_name)
+    workspace = config.workspace
+    pin = await tools.isolation.run(
+        read_covered_pin, stack.tree, stack.module, workspace, stack.unit
+    )
     stack = replace(
-        stack, inputs=inputs, workspace=config.workspace, backend_config=config.backend_config
+        stack, inputs=inputs, workspace=workspace, pin=pin, backend_config=config.backend_config
     )
     if config.backend_files:
         stack = await tools.isolation.run(

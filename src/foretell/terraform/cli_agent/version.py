@@ -8,7 +8,7 @@ from pathlib import Path
 from foretell.engine.agent.interface import AgentTools
 from foretell.engine.targets.template_inputs import with_template_inputs
 from foretell.errors import AgentRejected
-from foretell.frozen import Frozen, NoRepr
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.inputs.context import DispatchContext, Side
 from foretell.terraform.cli_agent.job_files import add_job_files
 from foretell.terraform.cli_agent.side import find_side_files
@@ -16,10 +16,13 @@ from foretell.terraform.cli_agent.target_stack import locate_state, read_interfa
 from foretell.terraform.graph.expressions import is_known
 from foretell.terraform.graph.interface import StackInputs
 from foretell.terraform.graph.states import StateLocation
+from foretell.terraform.graph.units import Unit, read_unit
 from foretell.terraform.plan.fingerprint import PlanDigests
-from foretell.terraform.plan.parts import PlanParts
+from foretell.terraform.plan.parts import PlanParts, select_files
 from foretell.terraform.prepared import JobFiles
+from foretell.terraform.stack import DiskTree
 from foretell.terraform.stack_search import read_stack
+from foretell.terraform.versions.needs import read_covered_pin
 from foretell.text.nested import find_scalars
 
 
@@ -32,6 +35,7 @@ class StackVersion(Frozen):
         backend_settings: A text that changes with the backend's type, config or workspace.
         backend_code: The result of `read_backend_code`.
         job_files: The files that the job prepares, if any.
+        workspace, unit, pin: As in `Stack`.
     """
 
     directory: str
@@ -41,20 +45,37 @@ class StackVersion(Frozen):
     backend_settings: NoRepr[str] = ""
     backend_code: NoRepr[str | None] = None
     job_files: JobFiles | None = None
+    workspace: str | None = None
+    unit: NoRepr[Unit | None] = None
+    pin: str = ""
 
     async def read_files(self, committed: Path, tools: AgentTools) -> Mapping[str, str]:
-        """Return the digests of the files that an approval covers, in the checkout of a commit."""
+        """Return the `select_files` of an approval for the checkout of a commit."""
         tree = await add_job_files(self.job_files, committed, tools)
         stack = await asyncio.to_thread(read_stack, tree, self.directory or ".", self.var_files)
         if self.job_files:
             stack = await asyncio.to_thread(self.job_files.mark, stack, committed)
-        return stack.replace_prepared(stack.files)
+        pin = await self.read_pin(committed, tools)
+        return select_files(replace(stack, pin=pin).scope)
+
+    async def read_pin(self, committed: Path, tools: AgentTools) -> str:
+        """Return the `Stack.pin` in the checkout of a commit, even if that lacks the stack."""
+        tree = await add_job_files(self.job_files, committed, tools)
+        unit = await asyncio.to_thread(read_unit, DiskTree(tree), self.directory) or self.unit
+        return await asyncio.to_thread(read_covered_pin, tree, self.directory, self.workspace, unit)
 
     def has_state(self, state: StateLocation, backend_settings: str, *, is_namesake: bool) -> bool:
         """Return whether it continues another stack's state. An unknown one needs the same name."""
         if is_known(self.state.address):
             return self.state.is_certainly(state)
         return is_namesake and (state, backend_settings) == (self.state, self.backend_settings)
+
+
+class PinlessPlan(Frozen):
+    """A plan's approval and `PlanParts.files`, as earlier releases have signed them."""
+
+    approval: str
+    files: bytes
 
 
 class PlanFacts(Frozen):
@@ -71,6 +92,7 @@ class PlanFacts(Frozen):
     version: StackVersion
     parts: PlanParts
     digests: PlanDigests | None
+    pinless: PinlessPlan
     is_only_upgrade: bool
     has_resources: bool
     runs_programs: bool
@@ -90,6 +112,9 @@ async def read_version(context: DispatchContext, tools: AgentTools) -> StackVers
         interface.backend_settings,
         backend_code=await tools.isolation.run(read_backend_code, stack.tree, stack.module),
         job_files=find_side_files(context, context.side, side.config, tools),
+        workspace=stack.workspace,
+        unit=stack.unit,
+        pin=stack.pin,
     )
 
 

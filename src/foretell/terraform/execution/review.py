@@ -45,8 +45,8 @@ from foretell.terraform.plan.approval import (
     Scope,
     StackSetup,
     builds_from_nothing,
-    compute_approval,
     has_resources,
+    list_approvals,
     make_scope,
     select_file_scope,
 )
@@ -231,7 +231,7 @@ class _HashReview:
         key = self.run.apply.plan_key
         completed = add_encryption_change(plan)
         scope = self.run.make_scope(self.approval.stack, plan, plan_file)
-        hashes = compute_approval(completed, key, scope), hash_plan(completed, key)
+        hashes = *list_approvals(completed, key, scope), hash_plan(completed, key)
         return completed if any(map(self._is_approved_hash, hashes)) else plan
 
     async def approve(self, plan: ParsedPlan, plan_file: Path) -> Terraform:
@@ -246,7 +246,7 @@ class _HashReview:
         scope: Scope = {}
         if isinstance(self.approval, StackHash):
             scope = self.run.make_scope(self.approval.stack, plan, plan_file)
-            if self._is_approved_hash(compute_approval(plan, key, scope)):
+            if any(map(self._is_approved_hash, list_approvals(plan, key, scope))):
                 return
 
         if not self._is_approved_hash(hash_plan(plan, key)):

@@ -2,14 +2,17 @@
 
 A plan hash covers only the changes. The same changes can mean something else in another workspace,
 or with other code for a value that is known only after apply. So an approval also covers the
-plan's *scope*: the stack's files and variables, the backend's location, the workspace, the state's
-lineage, the providers and the downloaded modules.
+plan's *scope*: the stack's files, variables and version pin, the backend's location, the workspace,
+the state's lineage, the providers and the downloaded modules.
 
     approval = hash_plan(plan, key derived from the plan key and the scope)
 
 If any entry of the scope changes, even a comment in a file, so does the approval. The exception is
 a plan without changes, which always has `EMPTY_HASH`. The names of the entries are hashed too, so
 rewording one voids existing approvals. ADR 14 has the design.
+
+Earlier releases had no entry for the pin, so an apply also tries the scope without it. Every new
+scope has that entry, even if nothing is pinned, so that no new approval can match in this way.
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,8 +30,10 @@ LOCAL_BACKEND: Final = "local"
 LINEAGE: Final = "lineage of the state"
 """The name of the scope's entry for the unique id that Terraform gives to a new state."""
 FILE_PREFIX: Final = "file "
+PIN: Final = "version pin"
+"""The name of the scope's entry for `Stack.pin`."""
 VARIABLE_PREFIXES: Final = ("list of variables files", "variable ", "prepared file ")
-_FILE_SCOPE_PREFIXES: Final = ("root module", FILE_PREFIX, *VARIABLE_PREFIXES)
+_FILE_SCOPE_PREFIXES: Final = ("root module", FILE_PREFIX, PIN, *VARIABLE_PREFIXES)
 """The beginnings of all names in `make_file_scope`."""
 _LOCATION_SETTINGS: Final = frozenset(
     {"path", "workspace_dir", "address", "bucket", "key", "prefix", "workspace_key_prefix"}
@@ -102,12 +107,23 @@ def compute_approval(plan: ParsedPlan, plan_key: bytes, scope: Scope) -> str:
     return hash_plan(plan, scope_key)
 
 
+def omit_pin(scope: Scope) -> Scope:
+    """Return the scope as earlier releases have hashed it."""
+    return {name: value for name, value in scope.items() if name != PIN}
+
+
+def list_approvals(plan: ParsedPlan, plan_key: bytes, scope: Scope) -> list[str]:
+    """Return the approvals that match a plan: its own, and that of earlier releases."""
+    return [compute_approval(plan, plan_key, one) for one in (scope, omit_pin(scope))]
+
+
 def make_file_scope(
     module: str,
     var_files: Sequence[str],
     files: Mapping[str, str],
     inputs: Mapping[str, str],
     *,
+    pin: str,
     prepared: Mapping[str, str | None],
 ) -> Scope:
     """Return the part of a scope that is known before Terraform runs.
@@ -116,12 +132,14 @@ def make_file_scope(
         module: The directory of the root module.
         files: A digest of each file, by path.
         inputs: The values of variables that don't come from a file, such as those of `-var`.
+        pin: See `Stack.pin`.
         prepared: A digest of each file that the job has prepared. Only keyed hashes cover these.
     """
     return {
         "root module": module,
         "list of variables files": var_files,
         **{f"{FILE_PREFIX}{path}": content for path, content in files.items()},
+        PIN: pin,
         **{f"variable {name}": value for name, value in inputs.items()},
         **{f"prepared file {path}": content for path, content in prepared.items()},
     }

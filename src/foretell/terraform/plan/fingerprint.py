@@ -26,7 +26,7 @@ from foretell.secrets.sensitivity import (
     normalize_flags,
     truncate_sensitive_path,
 )
-from foretell.terraform.plan.approval import Scope, select_file_scope
+from foretell.terraform.plan.approval import PIN, Scope, select_file_scope
 from foretell.terraform.plan.compare import VALUES_DIFFER, Difference, format_path
 from foretell.terraform.plan.hash import (
     find_changed_leaves,
@@ -232,6 +232,8 @@ def compare_scopes(approved: Mapping[str, str], current: Mapping[str, str]) -> l
     """Return the entries that differ between two results of `digest_scope`, sorted by name."""
     differences = []
     for name in _list_differing_keys(approved, current):
+        if name == PIN and name not in approved:  # the approval is from an earlier release
+            continue
         if name not in approved:
             differences.append(Difference(name, "added"))
         elif name not in current:

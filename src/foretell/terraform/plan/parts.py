@@ -20,10 +20,12 @@ from foretell.model.digest import digest, digest_with_key
 from foretell.terraform.plan.approval import (
     FILE_PREFIX,
     LINEAGE,
+    PIN,
     VARIABLE_PREFIXES,
     Scope,
     compute_approval,
     has_resources,
+    omit_pin,
 )
 from foretell.terraform.plan.fingerprint import (
     PlanDigests,
@@ -43,6 +45,9 @@ from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.remainder import list_unknown_paths, make_unknown
 from foretell.text.exact_json import dump_canonical
 
+PIN_PATH: Final = "/pin"
+"""Stands for the version pin among a stack's files. No file has an absolute path."""
+
 _DIGEST_HEX_DIGITS: Final = 16
 _SOURCE: Final = ("(source)",)
 """Stands for the path of a move or an import."""
@@ -54,7 +59,7 @@ _SETUP_KINDS: Final = {
     "downloaded modules": ("module ",),
     "state": ("",),  # all other entries
 }
-"""The beginnings of the scope's names, except those of files. Records keep this order."""
+"""The beginnings of the scope's names, except for files and the pin. Records keep this order."""
 
 UnknownValues = Mapping[bytes, tuple[bytes, ...]]
 """For the digest of a change's address, the digests of paths that are known only after apply."""
@@ -64,7 +69,7 @@ class PlanParts(msgspec.Struct, frozen=True, array_like=True):
     """The plan that a review was given for, by origin. It's stored as an array.
 
     Attributes:
-        files: A digest of the stack's files.
+        files: A digest of the stack's files and its pin.
         setup: A digest of each of the `_SETUP_KINDS`.
         own: The parts that the pull request causes. If the base has no plan, all parts.
         pending: The other parts.
@@ -88,6 +93,7 @@ class CurrentPlan(Frozen):
         setups: Likewise for `PlanParts.setup`, the exact one first.
         deletions: Those of the `parts` that delete or replace an object.
         has_resources: Whether its state has resources, apart from those that it imports.
+        pinless_approval: Its `PlanDigests.approval` in a record of an earlier release.
     """
 
     digests: PlanDigests
@@ -96,15 +102,19 @@ class CurrentPlan(Frozen):
     parts: frozenset[bytes] = frozenset()
     deletions: frozenset[bytes] = frozenset()
     has_resources: bool = False
+    pinless_approval: bytes | None = None
+
+    def has_approval_of(self, plan: PlanDigests) -> bool:
+        return plan.approval in (self.digests.approval, self.pinless_approval)
 
     def equals(self, plan: PlanDigests) -> bool:
         """Return whether a plan has the same approval, or the same changes, scope and result."""
         has_same_effect = plan.scope in self.scopes and plan.changes == self.digests.changes
-        return plan.approval == self.digests.approval or has_same_effect
+        return self.has_approval_of(plan) or has_same_effect
 
     def has_scope_of(self, plan: PlanDigests) -> bool:
         """Return whether a plan has the same scope and result. Its changes are NOT compared."""
-        return plan.approval == self.digests.approval or plan.scope in self.scopes
+        return self.has_approval_of(plan) or plan.scope in self.scopes
 
     def list_setup_differences(self, reviewed: PlanParts) -> list[str]:
         """Return the conditions that differ from those of the review, such as "providers"."""
@@ -135,10 +145,8 @@ def split_by_origin(
         if pending and paths:
             unknown[_digest_subject(change, key)] = tuple(_digest(key, path) for path in paths)
 
-    names = (name for name in scope if name.startswith(FILE_PREFIX))
-    files = {name.removeprefix(FILE_PREFIX): scope[name] for name in names}
     return PlanParts(
-        files=digest_files(files),
+        files=digest_files(select_files(scope)),
         setup=_digest_setup(scope, key),
         own=tuple(sorted(own)),
         pending=tuple(sorted(others)),
@@ -166,26 +174,44 @@ def describe_current_plan(
 
     # A plan for an empty state is approved without a lineage, and the state gets one with the
     # first applied change. So also accept the current scope with its lineage cleared.
-    cleared = replace(fingerprint, scope=fingerprint.scope | digest_scope({LINEAGE: ""}, key))
+    scopes = [scope, {**scope, LINEAGE: ""}]
+    fingerprints = (
+        replace(fingerprint, scope=digest_scope(one, key))
+        for one in (*scopes, *map(omit_pin, scopes))
+    )
     return CurrentPlan(
         digests,
-        scopes=(digests.scope, digest_plan(approval, cleared).scope),
-        setups=(_digest_setup(scope, key), _digest_setup({**scope, LINEAGE: ""}, key)),
+        scopes=tuple(digest_plan(approval, one).scope for one in fingerprints),
+        setups=tuple(_digest_setup(one, key) for one in scopes),
         parts=frozenset(parts),
         deletions=frozenset(deletions),
         has_resources=has_resources(plan),
+        pinless_approval=digest_plan(compute_approval(plan, key, omit_pin(scope)), None).approval,
     )
 
 
+def select_files(scope: Scope) -> dict[str, str]:
+    """Return the digests of a scope's files by path, and its pin at `PIN_PATH`."""
+    names = (name for name in scope if name.startswith(FILE_PREFIX))
+    files = {name.removeprefix(FILE_PREFIX): scope[name] for name in names}
+    return files | {PIN_PATH: scope[PIN]} if PIN in scope else files
+
+
 def digest_files(files: Mapping[str, str]) -> bytes:
-    """Return the `PlanParts.files` for the digests of a stack's files. They need no key."""
+    """Return the `PlanParts.files` for a result of `select_files`. It needs no key."""
     return bytes.fromhex(digest("files1", dict(files)).partition(":")[2])
+
+
+def are_reviewed_files(files: Mapping[str, str], reviewed: PlanParts) -> bool:
+    """Return whether a review was given for these files. Earlier releases left out the pin."""
+    pinless = {path: content for path, content in files.items() if path != PIN_PATH}
+    return reviewed.files in (digest_files(files), digest_files(pinless))
 
 
 def _digest_setup(scope: Scope, key: bytes) -> tuple[bytes, ...]:
     entries: dict[str, dict[str, object]] = {kind: {} for kind in _SETUP_KINDS}
     for name, value in scope.items():
-        if not name.startswith(FILE_PREFIX):
+        if not name.startswith(FILE_PREFIX) and name != PIN:
             kind = next(kind for kind, starts in _SETUP_KINDS.items() if name.startswith(starts))
             entries[kind][name] = value
     return tuple(_digest(key, values) for values in entries.values())

@@ -2,11 +2,13 @@
 
 import posixpath
 from collections.abc import Iterable
+from pathlib import Path
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, replace
 from foretell.terraform.cli import find_required_tool
 from foretell.terraform.graph.configuration import find_local_calls, parse_module
+from foretell.terraform.graph.units import Unit
 from foretell.terraform.stack import DiskTree, Stack
 from foretell.terraform.versions.atlantis import ATLANTIS_FILES
 from foretell.terraform.versions.constraints import join_constraints, read_required_versions
@@ -40,19 +42,25 @@ def read_needs(stack: Stack) -> VersionNeeds:
     for module in sorted(modules):
         constraints += read_required_versions(stack.read_directory(module))
 
-    needs = _read_pin(stack)
+    needs = _read_pin(stack.tree, stack.module, stack.workspace, stack.unit)
     pin = needs.pin and replace(needs.pin, required=join_constraints(constraints))
     return VersionNeeds(pin, needs.problem, tuple(constraints))
 
 
-def _read_pin(stack: Stack) -> VersionNeeds:
+def read_covered_pin(tree: Path, module: str, workspace: str | None, unit: Unit | None) -> str:
+    """Return the `Stack.pin` for a directory, which may be missing. Approvals cover this text."""
+    needs = _read_pin(tree, module, workspace, unit)
+    return "invalid" if needs.problem else needs.pinned or ""
+
+
+def _read_pin(tree: Path, module: str, workspace: str | None, unit: Unit | None) -> VersionNeeds:
     try:
         pin = find_pin(
-            DiskTree(stack.tree),
-            stack.module,
-            workspace=stack.workspace,
-            required_tool=find_required_tool(stack.tree / stack.module, stack.unit),
-            default_tool="tofu" if stack.unit else "terraform",
+            DiskTree(tree),
+            module,
+            workspace=workspace,
+            required_tool=find_required_tool(tree / module, unit),
+            default_tool="tofu" if unit else "terraform",
         )
     except AgentRejected as error:
         return VersionNeeds(problem=error.message)
@@ -64,11 +72,13 @@ def list_changed_pin_files(base: Stack, head: Stack) -> list[str]:
 
     These aren't among the stack's files, because they also pin other tools and stacks.
     """
+    if base.pin == head.pin:
+        return []
+
     directories = {base.module, head.module, *list_parents(base.module), *list_parents(head.module)}
     paths = [posixpath.join(directory, name) for directory in directories for name in PIN_FILES]
     old = DiskTree(base.tree)
     new = DiskTree(head.tree)
-    edited = [
+    return [
         path for path in (*paths, *ATLANTIS_FILES) if old.read_text(path) != new.read_text(path)
     ]
-    return edited if edited and _read_pin(base).pinned != _read_pin(head).pinned else []
