@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import Frozen, replace
-from foretell.server.auth.provider_errors import ProviderError, describe_error, is_oauth_error
+from foretell.server.auth.provider_errors import ProviderError, is_oauth_error
 from foretell.system.clock import Clock
 from foretell.system.net.allowed_servers import UNRESTRICTED, Network
 from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
@@ -148,7 +148,7 @@ class Issuer:
         with suppress(ForetellError):
             value = response.json()
         if isinstance(value, dict) and is_oauth_error(value):
-            raise ProviderError(f"{method} {url}", describe_error(value, secrets))
+            raise ProviderError(f"{method} {url}", value, secrets)
         if response.status != 200:
             raise Unavailable(f"{method} {url}: status {response.status}")
         if not isinstance(value, dict):

@@ -19,11 +19,17 @@ _ERROR_CODE = re.compile(r"[a-z]+(?:_[a-z]+)+")
 
 
 class ProviderError(Unavailable):
-    """An endpoint has returned an OAuth error. `reason` is the part for the sign-in page."""
+    """An endpoint has returned an OAuth error.
 
-    def __init__(self, request: str, reason: str) -> None:
-        super().__init__(f"{request}: {reason}")
-        self.reason = reason
+    Attributes:
+        reason: The part of the message for the sign-in page.
+        is_invalid_grant: The provider works, but has rejected the code, as it does for a used one.
+    """
+
+    def __init__(self, request: str, response: Mapping[str, Any], secrets: Iterable[str]) -> None:
+        self.reason = describe_error(response, secrets)
+        self.is_invalid_grant = response.get("error") == "invalid_grant"
+        super().__init__(f"{request}: {self.reason}")
 
 
 def is_oauth_error(response: Mapping[str, Any]) -> bool:

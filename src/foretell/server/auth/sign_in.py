@@ -2,7 +2,8 @@
 
 1. The browser gets a random *secret* in a cookie, and goes to `make_authorization_url`.
 2. The person signs in there, and the provider redirects the browser back with a *code*.
-3. `identify` exchanges the code for an *ID token*, which has the person's name and groups.
+3. `read_code` checks that redirect.
+4. `identify` exchanges the code for an *ID token*, which has the person's name and groups.
 
 Only the browser that started an attempt can finish it. Three values, each a different hash of the
 secret, ensure that:
@@ -42,7 +43,7 @@ from foretell.server.auth.issuer import (
     make_network,
 )
 from foretell.server.auth.oidc import OidcCaller
-from foretell.server.auth.provider_errors import describe_error
+from foretell.server.auth.provider_errors import ProviderError, describe_error
 from foretell.server.auth.sessions import CALLBACK_PATH
 from foretell.server.auth.tokens import hash_token
 from foretell.server.store.tokens import UserIdentity
@@ -84,19 +85,31 @@ class IdentityProvider:
             code_challenge_method="S256",
         )
 
-    async def identify(self, secret: str, query: Mapping[str, str]) -> UserIdentity:
-        """Return who has signed in. `query` has the parameters of the provider's redirect.
-
-        Raises Forbidden if the person can't sign in, and Unavailable if the provider fails.
-        """
+    def read_code(self, secret: str, query: Mapping[str, str]) -> str:
+        """Return the code in the parameters of the provider's redirect. Raises Forbidden."""
         state = query.get("state", "").encode(errors="replace")
         if not secret or not hmac.compare_digest(state, _derive("state", secret).encode()):
             raise Forbidden("This sign-in has expired, or was started in another tab. Try again.")
         if "error" in query or "code" not in query:
             reason = describe_error(query, [self._client_secret, query.get("code", "")])
             raise Forbidden(f"{self.host} didn't sign you in: {reason}")
+        return query["code"]
 
-        tokens = await self._redeem_code(query["code"], secret)
+    async def identify(self, secret: str, code: str) -> UserIdentity:
+        """Return who has signed in. The provider accepts a code only once.
+
+        Raises Forbidden if the person can't sign in, and Unavailable if the provider fails.
+        """
+        try:
+            tokens = await self._redeem_code(code, secret)
+        except ProviderError as error:
+            if error.is_invalid_grant:
+                raise Forbidden(
+                    f"This sign-in was already used, or has expired. Try again. {self.host} "
+                    f"reported {error.reason}"
+                ) from None
+            raise
+
         try:
             claims = await self._verify_id_token(tokens, secret)
         except InvalidToken as error:

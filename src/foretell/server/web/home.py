@@ -10,6 +10,8 @@ from foretell.report.html.paging import select_page
 from foretell.report.html.query import Query
 from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.services import get_services
+from foretell.server.auth.oidc import OidcCaller
+from foretell.server.auth.tokens import Caller
 from foretell.server.store.inventory import Workspace
 from foretell.server.web.access import authenticate
 from foretell.server.web.base import render_response
@@ -44,6 +46,9 @@ async def show_home(request: Request) -> Response:
             for workspace in await tx.list_workspaces()
             if caller.can_see(workspace)
         }
+        if not workspaces and (missing := _list_granted_workspaces(caller)):
+            return _render_no_role(request, missing)
+
         deployment_counts = await tx.count_deployments(list(workspaces))
         plans = await tx.get_newest_workspace_plans(list(workspaces))
         plan_rows = await load_plan_rows(tx, list(plans.values()), now)
@@ -73,6 +78,24 @@ async def show_home(request: Request) -> Response:
         page=select_page(rows, query.page, PAGE_SIZE),
         query=query,
         exceeded_limit=MAX_PULL_REQUESTS if len(pulls) > MAX_PULL_REQUESTS else None,
+    )
+
+
+def _list_granted_workspaces(caller: Caller | OidcCaller) -> list[str]:
+    """Return the workspaces that a person's grants name. Empty for a token or a grant for `*`."""
+    if not isinstance(caller, OidcCaller):
+        return []
+    names = {grant.workspace for grant in caller.grants}
+    return [] if "*" in names else sorted(names)
+
+
+def _render_no_role(request: Request, missing_workspaces: Sequence[str]) -> Response:
+    return render_response(
+        request,
+        "no_role.html",
+        missing_workspaces=missing_workspaces,
+        provider=request.app.state.authentication.provider,
+        public_url=get_services(request).public_url,
     )
 
 

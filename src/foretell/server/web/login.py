@@ -38,12 +38,17 @@ from foretell.server.web.access import (
     uses_https,
 )
 from foretell.server.web.base import read_form, redirect, render_response
+from foretell.text.wording import truncate
 
 if TYPE_CHECKING:
     from foretell.server.auth.sign_in import IdentityProvider
 
 _ATTEMPT_COOKIE = "foretell_sign_in"
 """Holds `SECRET.NEXT_PATH` while the person signs in at the provider. The path is URL-encoded."""
+_REFUSAL_COOKIE = "foretell_refusal"
+"""Holds `STATE.REASON` of the last refused attempt. The reason is URL-encoded."""
+_MAX_REASON_BYTES = 1000
+"""URL-encoding can triple the length, and browsers drop cookies above 4 KB."""
 _ATTEMPT_SECONDS = 15 * 60
 _ATTEMPT_SECRET_BYTES = 32
 _MAX_COOKIE_PATH_LENGTH = 3000
@@ -101,12 +106,24 @@ async def finish_at_provider(request: Request) -> Response:
     services = get_services(request)
     provider = _require_provider(request)
 
-    # Without the cookie, the secret is empty, which `identify` rejects.
+    # Without the cookie, the secret is empty, which `read_code` rejects.
     attempt = request.cookies.get(choose_cookie_name(request, _ATTEMPT_COOKIE), "")
     attempt_secret, _, encoded_path = attempt.partition(".")
     next_path = _restrict_to_local_path(unquote(encoded_path))
+    if refusal := _read_refusal(request):
+        return _render_form(request, HTTPStatus.FORBIDDEN, refusal, next_path)
+
     try:
-        identity = await provider.identify(attempt_secret, request.query_params)
+        code = provider.read_code(attempt_secret, request.query_params)
+    except Forbidden as error:
+        return _render_provider_error(request, error, next_path)
+
+    try:
+        identity = await provider.identify(attempt_secret, code)
+    except Forbidden as error:
+        response = _render_provider_error(request, error, next_path)
+        _save_refusal(request, response, error.message)
+        return response
     except ForetellError as error:
         return _render_provider_error(request, error, next_path)
 
@@ -117,6 +134,21 @@ async def finish_at_provider(request: Request) -> Response:
     _log.info("sign_in", person=identity.name, id=identity.id, groups=identity.groups)
     _set_cookie(request, response, _ATTEMPT_COOKIE, "", max_age=0)  # deletes the cookie
     return response
+
+
+def _save_refusal(request: Request, response: Response, reason: str) -> None:
+    """Keep the reason for a reload of the page, which can't redeem the code a second time."""
+    start = truncate(reason, _MAX_REASON_BYTES)
+    encoded_reason = quote(reason if start == reason else f"{start}…", safe="")
+    refusal = f"{request.query_params['state']}.{encoded_reason}"
+    _set_cookie(request, response, _REFUSAL_COOKIE, refusal, max_age=_ATTEMPT_SECONDS)
+
+
+def _read_refusal(request: Request) -> str | None:
+    """Return why the attempt in the URL was refused, if this browser has tried it before."""
+    refusal = request.cookies.get(choose_cookie_name(request, _REFUSAL_COOKIE), "")
+    state, _, encoded_reason = refusal.partition(".")
+    return unquote(encoded_reason) if state and state == request.query_params.get("state") else None
 
 
 async def sign_out(request: Request) -> Response:

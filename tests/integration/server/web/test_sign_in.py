@@ -23,8 +23,9 @@ from foretell.server.setup import open_backend, serve_api
 from foretell.system.net.allowed_servers import UNRESTRICTED, Network
 from foretell.system.net.http import HttpClient, HttpOptions, RetryPolicy
 from foretell.system.settings import make_settings, read_settings
+from tests.support.server.database import execute
 from tests.support.server.fleet import SAME_ORIGIN, Fleet
-from tests.support.server.pages import find_target
+from tests.support.server.pages import find_target, read_page
 from tests.support.server.signing_keys import KEY, OTHER_KEY, make_jwk
 
 ISSUER = "https://login.example.com"
@@ -182,6 +183,49 @@ async def test_a_person_without_a_role_sees_all_their_groups(login: FakeLogin) -
     assert expected in html.unescape(page.text)
     assert "<b>" not in page.text
     assert any(expected in entry.get("error", "") for entry in log)
+
+
+async def test_a_reload_after_a_refusal_repeats_the_reason(login: FakeLogin) -> None:
+    browser = login.open_browser()
+    callback = await login.authorize(browser, "/w/shop", groups=["<b>guests", "ü" * 5000])
+    await browser.get(callback)
+    login.outage = httpx.Response(400, json={"error": "invalid_request"})
+
+    page = await browser.get(callback)
+
+    assert page.status_code == 403
+    assert "kim is in no group that has a role" in page.text
+    assert "&lt;b&gt;guests" in page.text
+    assert 'href="/login/start?next=%2Fw%2Fshop"' in page.text
+    assert len(browser.cookies["foretell_refusal"]) < 4000
+
+    login.outage = None
+    assert (await browser.get(await login.authorize(browser))).is_redirect
+
+
+async def test_a_used_code_is_not_an_outage(login: FakeLogin) -> None:
+    """The provider has redeemed the code if only the request for the user info has failed."""
+    used = httpx.Response(400, json={"error": "invalid_grant"})  # RFC 6749, section 5.2
+    login.responders["/token_endpoint"] = lambda _: used
+
+    assert "This sign-in was already used, or has expired" in await login.read_refusal()
+
+
+async def test_a_person_whose_workspaces_are_missing_sees_the_reason(login: FakeLogin) -> None:
+    login.restart_server(sign_in_grants=[GRANTS[0] | {"workspace": "<b>shpo"}, GRANTS[1]])
+    browser = await login.sign_in()
+
+    page = await read_page(browser, "/")
+
+    assert "Your groups have roles only in workspaces that don't exist: <b>shpo" in page
+    assert "No workspaces yet" not in page
+    assert "rival" not in page
+    assert 'href="/login/start"' in (await browser.get("/")).text
+
+    await browser.get(await login.authorize(browser, groups=["staff"]))
+    assert "rival" in await read_page(browser, "/")
+    execute(login.fleet.api.dsn, "DELETE FROM workspace")
+    assert "No workspaces yet" in await read_page(browser, "/")
 
 
 async def test_an_ended_session_stays_ended_when_its_grant_returns(login: FakeLogin) -> None:
