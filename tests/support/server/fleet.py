@@ -172,9 +172,9 @@ class Fleet:
         async with self.api.store.begin() as tx:
             await tx.put_items(self.api.workspaces["shop"].id, list(items))
 
-    async def record(self, deployment: str, tag: str, selector: str = "") -> None:
+    async def record(self, deployment: str, tag: str, selector: str = "", **fields: Any) -> None:
         """Record a version on the selected targets, with the canary in its config."""
-        body = {"tag": tag, "resourceSelector": selector, "config": {"note": CANARY}}
+        body = {"tag": tag, "resourceSelector": selector, "config": {"note": CANARY}, **fields}
         path = f"/v1/workspaces/shop/deployments/{deployment}/current"
         response = await self.api.client("admin").put(path, json=body)
         assert response.is_success, response.text

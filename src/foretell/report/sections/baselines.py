@@ -27,13 +27,7 @@ def describe_baselines(targets: Sequence[TargetRollup], destinations: Destinatio
 
 
 def _join_baselines(targets: Iterable[TargetRollup], destinations: Destinations) -> str:
-    targets_by_name = defaultdict[str, list[TargetRollup]](list)
-    for rollup in targets:
-        for agent in rollup.agents:
-            compared = agent.invocation.evidence.compared
-            if compared.baseline:
-                targets_by_name[_name_baseline(compared)].append(rollup)
-
+    targets_by_name = _group_by_baseline(list(targets))
     if len(targets_by_name) == 1:
         return next(iter(targets_by_name))
 
@@ -47,6 +41,30 @@ def _join_baselines(targets: Iterable[TargetRollup], destinations: Destinations)
     if count := len(targets_by_name) - len(phrases):
         phrases.append(format_count(count, "other version"))
     return join_with_and(phrases)
+
+
+def _group_by_baseline(targets: Sequence[TargetRollup]) -> dict[str, list[TargetRollup]]:
+    """Return the targets by their baseline's name, which has the commit if a tag has several."""
+    invocations = [(rollup, agent.invocation) for rollup in targets for agent in rollup.agents]
+
+    # Two agents can read the same tag from different repositories.
+    commits = defaultdict[tuple[str, str], set[str]](set)
+    for _, invocation in invocations:
+        compared = invocation.evidence.compared
+        if compared.baseline is Baseline.DEPLOYED and compared.current_commit:
+            commits[invocation.agent.name, compared.version].add(compared.current_commit)
+
+    targets_by_name = defaultdict[str, list[TargetRollup]](list)
+    for rollup, invocation in invocations:
+        compared = invocation.evidence.compared
+        if not compared.baseline:
+            continue
+
+        name = _name_baseline(compared)
+        if compared.current_commit and len(commits[invocation.agent.name, compared.version]) > 1:
+            name += f" at {quote_name(compared.current_commit)}"
+        targets_by_name[name].append(rollup)
+    return targets_by_name
 
 
 def _name_baseline(compared: ComparedRevisions) -> str:

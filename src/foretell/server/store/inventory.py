@@ -17,7 +17,7 @@ from foretell.engine.planned import PlanInputs
 from foretell.errors import Conflict, NotFound
 from foretell.frozen import Frozen, asdict, replace
 from foretell.inventory.identity import parse_uuid
-from foretell.model.inputs.context import Deployed
+from foretell.model.inputs.context import Deployed, Version
 from foretell.model.inputs.inventory import (
     AgentSpec,
     Deployment,
@@ -28,6 +28,7 @@ from foretell.model.inputs.inventory import (
     Policy,
     Resource,
 )
+from foretell.model.inputs.revision import choose_revision
 from foretell.model.inputs.target import TargetIds
 from foretell.model.plan import DeploymentId, EnvironmentId, JsonObject, ResourceId, WorkspaceId
 from foretell.server.store.adapters import Json
@@ -44,13 +45,18 @@ class Workspace(Frozen):
 
 
 class RecordedVersion(Frozen):
-    """The version that a client has reported as deployed on a target."""
+    """The version that a client has reported as deployed on a target.
+
+    Attributes:
+        commit: The commit that was found in git or, failing that, named in the metadata.
+    """
 
     environment_id: EnvironmentId
     resource_id: ResourceId
     tag: str
     recorded_at: datetime
     recorded_by: str
+    commit: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -178,9 +184,9 @@ class Inventories(Session):
     async def list_recorded_versions(
         self, deployment_id: DeploymentId
     ) -> Sequence[RecordedVersion]:
-        """Return the tag that `save_records` has saved for each target."""
+        """Return the version that `save_records` has saved for each target."""
         rows = await self.fetch_rows("recorded_versions", {"deployment_id": deployment_id})
-        return [RecordedVersion(**row) for row in rows]
+        return list(map(_decode_recorded_version, rows))
 
     async def list_observed_targets(
         self, deployment_id: DeploymentId, *, lock: bool = False
@@ -233,6 +239,19 @@ def _make_target_params(
         "environment_ids": [environment_id for environment_id, _ in targets],
         "resource_ids": [resource_id for _, resource_id in targets],
     }
+
+
+def _decode_recorded_version(row: Row) -> RecordedVersion:
+    version = decode(Version, row["version"])
+    named_commit = choose_revision(version, None, is_deployed=True, is_tag_in_git=False)
+    return RecordedVersion(
+        environment_id=row["environment_id"],
+        resource_id=row["resource_id"],
+        tag=version.tag,
+        recorded_at=row["recorded_at"],
+        recorded_by=row["recorded_by"],
+        commit=row["commit"] or named_commit or None,
+    )
 
 
 def _decode_records(rows: Iterable[Row]) -> Mapping[TargetIds, Deployed]:

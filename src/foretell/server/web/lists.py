@@ -179,7 +179,8 @@ def _search_targets(rows: Sequence[DeployedTarget], search: str) -> list[Deploye
     matching = []
     for row in rows:
         names = row.environment_name, row.resource_name, row.resource_identifier, row.deployment
-        if has_words(search, *names, "not recorded" if row.is_unrecorded else row.version):
+        version = "not recorded" if row.is_unrecorded else row.version
+        if has_words(search, *names, version, row.label and row.label.full):
             matching.append(row)
     return sorted(matching, key=_rank_target)
 

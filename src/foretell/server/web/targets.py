@@ -16,7 +16,8 @@ from foretell.model.inputs.inventory import Inventory
 from foretell.model.plan import EnvironmentId
 from foretell.server.api.services import Services
 from foretell.server.store.inventory import ObservedTarget, RecordedVersion
-from foretell.text.version_labels import VersionLabel, label_versions
+from foretell.server.web.versions import label_deployed_versions
+from foretell.text.version_labels import VersionLabel
 
 
 class DeployedTarget(Frozen):
@@ -25,6 +26,7 @@ class DeployedTarget(Frozen):
     Attributes:
         resource_name: It includes the identifier if another target would look the same.
         deployment: The deployment's slug, if it comes from a repository's own inventory.
+        commit: The commit of a recorded version, if it's known.
         label: The version for display and comparison. It's set if `version` is.
         known_at: The time at which the version was recorded or observed.
     """
@@ -36,6 +38,7 @@ class DeployedTarget(Frozen):
     deployment: str | None = None
     needs_record: bool = False
     version: str | None = None
+    commit: str | None = None
     label: VersionLabel | None = None
     known_at: datetime | None = None
     recorded_by: str | None = None
@@ -133,9 +136,9 @@ def _make_list(
     observations = {(seen.environment_id, seen.resource_id): seen for seen in observed}
 
     # Include the environments that aren't shown, so that a version has one label on every page.
-    versions = [record.tag for record in recorded]
-    versions += [seen.version for seen in observed if seen.version]
-    labels = label_versions(versions)
+    versions = [(record.tag, record.commit) for record in recorded]
+    versions += [(seen.version, None) for seen in observed if seen.version]
+    labels = label_deployed_versions(versions)
 
     rows = []
     for ids, needs_record in selected.needs_record.items():
@@ -148,7 +151,9 @@ def _make_list(
             needs_record=needs_record,
         )
         row = _add_version(row, records.get(ids), observations.get(ids))
-        rows.append(replace(row, label=labels[row.version]) if row.version else row)
+        if row.version:
+            row = replace(row, label=labels[row.version, row.commit])
+        rows.append(row)
     return TargetList(_qualify_equal_names(rows), selected.error)
 
 
@@ -171,6 +176,10 @@ def _add_version(
         return replace(row, version=seen.version, known_at=seen.observed_at, is_observed=True)
     if record:
         return replace(
-            row, version=record.tag, known_at=record.recorded_at, recorded_by=record.recorded_by
+            row,
+            version=record.tag,
+            commit=record.commit,
+            known_at=record.recorded_at,
+            recorded_by=record.recorded_by,
         )
     return row

@@ -11,6 +11,7 @@ from foretell.server.web import workspace
 from foretell.system.ids import new_id
 from tests.support.canary import assert_absent
 from tests.support.server.api_harness import CANARY
+from tests.support.server.database import execute
 from tests.support.server.fleet import CLUSTERS, Fleet
 from tests.support.server.pages import read_page
 
@@ -53,6 +54,31 @@ async def test_a_commit_and_its_short_form_are_one_version(fleet: Fleet) -> None
     assert "9 targets: 9 with 04e7f92." in await read_page(client, "/w/shop/storefront")
     production = await read_page(client, "/w/shop/storefront?environment=production")
     assert "7 targets: 7 with 04e7f92." in production
+
+
+async def test_a_tag_at_different_commits_is_mixed(fleet: Fleet) -> None:
+    old, new = "04e7f92c5b" * 4, "9b1d3a77e0" * 4
+    await fleet.record("storefront", "main")
+    # The agent has no repository. These are the commits that a lookup in git would have stored.
+    execute(fleet.api.dsn, f"""UPDATE deployed SET body = body::jsonb || '{{"commit": "{old}"}}'""")
+    assert (await read_matrix(fleet))["Storefront"] == ["main 2 targets", "main 7 targets"]
+
+    await fleet.record(
+        "storefront",
+        "main",
+        'resource.name == "stage-01"',
+        metadata={"commit": new},
+        newSnapshot=True,
+    )
+
+    staging, production = (await read_matrix(fleet))["Storefront"]
+    assert staging == "main @ 9b1d3a7 (1) main @ 04e7f92 (1) Mixed 2 targets"
+    assert production == "main @ 04e7f92 7 targets"
+    client = await fleet.sign_in()
+    page = await read_page(client, "/w/shop/storefront")
+    assert "Mixed 9 targets: 8 with main @ 04e7f92, 1 with main @ 9b1d3a7." in page
+    assert "stage-01 staging main @ 9b1d3a7" in page
+    assert "1 target: 1 with main @ 9b1d3a7" in await read_page(client, "/w/shop/storefront?q=9b1d")
 
 
 async def test_build_numbers_that_look_like_commits_stay_distinct(fleet: Fleet) -> None:

@@ -131,8 +131,8 @@ DO UPDATE SET body = EXCLUDED.body, recorded_at = EXCLUDED.recorded_at
 WHERE deployed.recorded_at <= EXCLUDED.recorded_at
 
 -- name: recorded_versions
-SELECT environment_id, resource_id, body #>> '{version,tag}' AS tag, recorded_at,
-    body ->> 'recorded_by' AS recorded_by
+SELECT environment_id, resource_id, body -> 'version' AS version, body ->> 'commit' AS commit,
+    recorded_at, body ->> 'recorded_by' AS recorded_by
 FROM deployed WHERE deployment_id = %(deployment_id)s
 
 -- name: count_recorded_versions
