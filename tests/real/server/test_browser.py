@@ -19,10 +19,10 @@ from foretell.model.results.change import Action, ResourceChange
 from foretell.model.results.result import Done, Kind, KindResult
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.plan_report import PlanReport
-from foretell.operator.decisions.crd import StoredPlan, parse_plan
+from foretell.operator.decisions.crd import parse_plan
 from foretell.report.html.files import render_comparison_file, render_plan_file
 from foretell.report.html.render import load_assets
-from foretell.server.api.approvals import ApprovalReader
+from foretell.server.api.approvals import ApprovalReader, PlanListing
 from foretell.server.auth.dependencies import Access
 from foretell.server.auth.sessions import SESSION_TTL
 from foretell.system.ids import new_id
@@ -68,17 +68,18 @@ def make_change(name: str, before: str, after: str) -> ResourceChange:
 class FixedApprovals(ApprovalReader):
     """A pending and an approved plan. test_operator_pages.py reads them from a real cluster."""
 
-    async def list_unfinished(self, access: Access) -> list[StoredPlan]:
+    async def list_unfinished(self, access: Access) -> PlanListing:
         summary = {"delete": 2, "resources": ["aws_vpc.main (delete)"], "truncated": True}
         documents = {
             "pending": admission_cases.plan(summary=summary, planHash=f"p2:{'a' * 64}"),
             "approved": admission_cases.plan("Approved", "alice"),
         }
         metadata = {"namespace": "infra", "creationTimestamp": "2026-01-01T00:00:00Z"}
-        return [
+        plans = [
             parse_plan(document | {"metadata": metadata | {"name": name}})
             for name, document in documents.items()
         ]
+        return PlanListing(plans, unreadable_namespaces=["edge"])
 
 
 def write_html_files(directory: Path, report: PlanReport) -> list[str]:

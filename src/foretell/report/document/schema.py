@@ -319,9 +319,10 @@ class PlanDocument(Document, kw_only=True):
     `lastPush` is set in completed plans, if an earlier push of the pull request was planned.
     `changeGroups` groups the targets of a completed plan by their changes, the most dangerous
     first. `images` lists its image changes, such as `prometheus v3.8.0 → v3.14.0`. `terraformPlans`
-    lists the unfinished TerraformPlans whose hash matches a result. It's null if the server can't
-    read the cluster. `outdated` is set if a deployed version, the inventory or a policy has
-    changed since the plan was requested. On a server, a plan with `github` has `delivery`.
+    lists the unfinished TerraformPlans whose hash matches a result. If the server can't read a
+    namespace, `unreadableNamespaces` has its name, and `terraformPlans` is null instead of empty.
+    `outdated` is set if a deployed version, the inventory or a policy has changed since the plan
+    was requested. On a server, a plan with `github` has `delivery`.
 
     In the API, a completed plan has the report's first line as `headline`, the check's
     `conclusion` and the `risk`. The plan of a whole repository also has `changedFiles`. The output
@@ -339,6 +340,7 @@ class PlanDocument(Document, kw_only=True):
     change_groups: tuple[ChangeGroupDocument, ...] = ()
     targets: tuple[TargetDocument, ...]
     terraform_plans: Omittable[tuple[TerraformPlanDocument, ...] | None] = UNSET
+    unreadable_namespaces: Omittable[tuple[str, ...]] = UNSET
     files: Omittable[tuple[ChangedFileDocument, ...]] = field(name="changedFiles", default=UNSET)
     ambiguities: Omittable[tuple[str, ...]] = UNSET
     inventory_changes: Omittable[tuple[str, ...]] = UNSET

@@ -40,6 +40,13 @@ _PLAN_HASH_FIELD: Final = re.compile(rb'"contentHash":"(p2:[0-9a-f]{64})"')
 _log = structlog.get_logger()
 
 
+class PlanListing(Frozen):
+    """The plans of the readable namespaces. Show the others too: an outage isn't "no plans"."""
+
+    plans: Sequence[StoredPlan] = ()
+    unreadable_namespaces: Sequence[str] = ()
+
+
 class ApprovalReader(Frozen):
     """Reads the TerraformPlans of the workspace that a request has `Access` to.
 
@@ -59,31 +66,41 @@ class ApprovalReader(Frozen):
         """Return the namespaces whose TerraformPlans the workspace can see."""
         return self.namespaces.get(access.workspace.slug, ())
 
-    async def list_unfinished(self, access: Access) -> list[StoredPlan] | None:
+    async def list_unfinished(self, access: Access) -> PlanListing:
         """Return the plans that aren't applied, superseded or failed.
 
-        Returns None if the cluster can't be read, so that an outage doesn't look like "no plans".
         Raises NotFound if no namespaces are configured for the workspace.
         """
         if self.client is None or not self.has_namespaces(access):
             raise NotFound("to see approvals, add this workspace to FORETELL_APPROVAL_NAMESPACES")
 
-        plans: list[StoredPlan] = []
-        try:
-            async with asyncio.timeout(_TIMEOUT_SECONDS):
-                for namespace in self.get_namespaces(access):
-                    plans += await list_plans(self.client, namespace)
-        except (ForetellError, OSError) as error:
-            _log.warning("approvals.unreadable", error=str(error) or "timed out")
-            return None
-        return sort_for_review(plans)
+        namespaces = self.get_namespaces(access)
+        results = await asyncio.gather(*(_read_namespace(self.client, name) for name in namespaces))
 
-    async def find_matching(self, access: Access, hashes: set[str]) -> list[StoredPlan] | None:
-        """Return the unfinished plans with one of the hashes, or None after an error."""
-        plans = await self.list_unfinished(access)
-        if plans is None:
-            return None
-        return [stored for stored in plans if stored.plan.plan_hash in hashes]
+        plans: list[StoredPlan] = []
+        unreadable = []
+        for namespace, result in zip(namespaces, results, strict=True):
+            if result is None:
+                unreadable.append(namespace)
+            else:
+                plans += result
+        return PlanListing(sort_for_review(plans), unreadable)
+
+    async def find_matching(self, access: Access, hashes: set[str]) -> PlanListing:
+        """Return the unfinished plans with one of the hashes."""
+        listing = await self.list_unfinished(access)
+        matching = [stored for stored in listing.plans if stored.plan.plan_hash in hashes]
+        return PlanListing(matching, listing.unreadable_namespaces)
+
+
+async def _read_namespace(client: KubernetesClient, namespace: str) -> list[StoredPlan] | None:
+    """Return the namespace's unfinished plans, or None if they can't be read."""
+    try:
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
+            return await list_plans(client, namespace)
+    except (ForetellError, OSError) as error:
+        _log.warning("approvals.unreadable", namespace=namespace, error=str(error) or "timed out")
+        return None
 
 
 def get_approval_reader(request: Request) -> ApprovalReader:
@@ -98,8 +115,9 @@ async def link_terraform_plans(
     """Add `terraformPlans` to the JSON of a Foretell plan, and update the ETag.
 
     The field lists the unfinished TerraformPlans in Kubernetes that have the same plan hash as one
-    of the plan's results. It's null if the cluster can't be read. It's omitted if the workspace has
-    no namespaces, or the plan has no plan hashes.
+    of the plan's results. It's omitted if the workspace has no namespaces, or the plan has no plan
+    hashes. If a namespace can't be read, it's null instead of empty, and `unreadableNamespaces` is
+    added too.
     """
     reader = get_approval_reader(request)
     if not reader.has_namespaces(access):
@@ -110,10 +128,14 @@ async def link_terraform_plans(
     if not hashes:
         return document
 
-    plans = await reader.find_matching(access, hashes)
+    listing = await reader.find_matching(access, hashes)
     page_url = f"{get_services(request).public_url}/approvals/{access.workspace.slug}"
-    links = None if plans is None else [_make_plan_link(page_url, plan) for plan in plans]
-    return add_etag(add_field(document.body, "terraformPlans", links))
+    links = [_make_plan_link(page_url, plan) for plan in listing.plans]
+    if not listing.unreadable_namespaces:
+        return add_etag(add_field(document.body, "terraformPlans", links))
+
+    body = add_field(document.body, "terraformPlans", links or None)
+    return add_etag(add_field(body, "unreadableNamespaces", listing.unreadable_namespaces))
 
 
 def _make_plan_link(page_url: str, stored_plan: StoredPlan) -> TerraformPlanDocument:
@@ -128,17 +150,15 @@ def _make_plan_link(page_url: str, stored_plan: StoredPlan) -> TerraformPlanDocu
     )
 
 
-async def find_terraform_plans(
-    request: Request, access: Access, report: PlanReport
-) -> list[StoredPlan] | None:
-    """Return the unfinished TerraformPlans of a report, or None if the cluster can't be read."""
+async def find_terraform_plans(request: Request, access: Access, report: PlanReport) -> PlanListing:
+    """Return the unfinished TerraformPlans of a report."""
     reader = get_approval_reader(request)
     if not reader.has_namespaces(access):
-        return []
+        return PlanListing()
 
     digests = (result.content_hash for target in report.targets for result in target.results)
     hashes = {digest for digest in digests if digest.startswith("p2:")}
-    return await reader.find_matching(access, hashes) if hashes else []
+    return await reader.find_matching(access, hashes) if hashes else PlanListing()
 
 
 @asynccontextmanager

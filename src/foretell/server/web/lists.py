@@ -155,16 +155,19 @@ async def show_pull_request(request: Request) -> Response:
 async def list_approvals(request: Request) -> Response:
     """List unfinished TerraformPlans, each with the CLI command that approves it."""
     access = await authorize(request)
-    plans = await get_approval_reader(request).list_unfinished(access)
-    has_failed = plans is None  # the cluster couldn't be read
-    status = HTTPStatus.BAD_GATEWAY if has_failed else HTTPStatus.OK
+    reader = get_approval_reader(request)
+    listing = await reader.list_unfinished(access)
+    unreadable = listing.unreadable_namespaces
+    readable = [name for name in reader.get_namespaces(access) if name not in unreadable]
+    status = HTTPStatus.BAD_GATEWAY if unreadable and not readable else HTTPStatus.OK
     return render_response(
         request,
         "approvals.html",
         status,
         workspace=access.workspace,
-        plans=plans,
-        namespaces=get_approval_reader(request).get_namespaces(access),
+        plans=listing.plans,
+        readable_namespaces=readable,
+        unreadable_namespaces=unreadable,
     )
 
 

@@ -22,7 +22,6 @@ from foretell.model.plan import Plan, PlanStatus, ResultId, make_page_path
 from foretell.model.roles import Role
 from foretell.model.status.plan_report import OUTDATED_NOTE
 from foretell.model.status.wait import describe_waits
-from foretell.operator.decisions.crd import StoredPlan
 from foretell.report.diffs.listing import Gap, Listing
 from foretell.report.html.group_view import GroupView, find_inline_group, list_shared_objects
 from foretell.report.html.plan_rows import TargetRow
@@ -31,7 +30,7 @@ from foretell.report.html.query import Query
 from foretell.report.html.stored_text import TextRef
 from foretell.report.html.syntax import ColorBudget
 from foretell.report.sections.headline_model import DisplayStatus
-from foretell.server.api.approvals import find_terraform_plans
+from foretell.server.api.approvals import PlanListing, find_terraform_plans
 from foretell.server.api.bodies import OverrideBody
 from foretell.server.api.requests import validate
 from foretell.server.api.routes.overrides import require_person
@@ -187,7 +186,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
     query = Query.parse(request.query_params)
     view = await load_view(request, access, plan)
 
-    terraform_plans: list[StoredPlan] | None = []
+    terraform_plans = PlanListing()
     state = PlanState()
     if is_page:
         terraform_plans = await find_terraform_plans(request, access, view.report)
