@@ -183,7 +183,7 @@ def _search_targets(rows: Sequence[DeployedTarget], search: str) -> list[Deploye
     for row in rows:
         names = row.environment_name, row.resource_name, row.resource_identifier, row.deployment
         version = "not recorded" if row.is_unrecorded else row.version
-        if has_words(search, *names, version, row.label and row.label.full):
+        if has_words(search, *names, version, row.label.full if row.label else None):
             matching.append(row)
     return sorted(matching, key=_rank_target)
 

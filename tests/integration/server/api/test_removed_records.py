@@ -162,8 +162,8 @@ async def test_the_newer_of_two_removed_records_is_restored(shop: Shop) -> None:
     await shop.client.delete(f"{SHOP}/resources/eu")
     await shop.rename("environments", "typo", name="prod")
 
-    for query in ({"dryRun": True}, {}):
-        assert [record["tag"] for record in await shop.apply(**query)] == ["v2"]
+    for dry_run in (True, False):
+        assert [record["tag"] for record in await shop.apply(dryRun=dry_run)] == ["v2"]
 
 
 async def test_a_removed_record_follows_a_rename_of_its_other_items(shop: Shop) -> None:
