@@ -20,6 +20,7 @@ from itertools import product
 
 from foretell.discovery.apps import AppList
 from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.discovery.terraform.prepared_sources import SourceProblems
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RepositoryFiles
 from foretell.text.paths import join
@@ -36,11 +37,13 @@ class ListProblems(Frozen):
         new: The change causes them.
         preexisting: Both revisions have them.
         repaired: The change removes them from the list, but they're still in the target branch's.
+        sources: The mistakes in `discovery.stacks.prepared`.
     """
 
     new: tuple[str, ...] = ()
     preexisting: tuple[str, ...] = ()
     repaired: tuple[str, ...] = ()
+    sources: SourceProblems = SourceProblems()
 
 
 class ListReview(Frozen):

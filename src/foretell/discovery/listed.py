@@ -18,6 +18,7 @@ from foretell.discovery.guess.values_files import list_other_values
 from foretell.discovery.list_edits import ListProblems, classify_problems, pair_targets
 from foretell.discovery.scan.graph import SourceGraph
 from foretell.discovery.target import DiscoveredTarget, Tool
+from foretell.discovery.terraform.prepared_sources import compare_sources
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RevisionIndex
@@ -76,7 +77,9 @@ def find_list_problems(
         for revision, settings in enumerate(revision_settings)
     ]
     if len(lists) > 1:
-        return classify_problems(lists[BASE], lists[HEAD])
+        old, new = (settings.prepared_files for settings in revision_settings)
+        sources = compare_sources(old, new, graph.layout.files)
+        return replace(classify_problems(lists[BASE], lists[HEAD]), sources=sources)
 
     (apps,) = lists
     return ListProblems(new=tuple(apps.find_problems(BASE).values()) if apps else ())

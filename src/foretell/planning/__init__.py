@@ -14,6 +14,7 @@ separates a pull request's own change from those of the pull requests below it.
 After `planner.py` has planned the known targets, these run in order:
 
     unseen_edits.py     accepts the edits that another target shows
+    missing_sources.py  makes a stack Unknown if its `prepared` entry may miss an edit
     reverts.py          unblocks the revert of a change that the cluster has refused
     other_policies.py   notes the admission policies that other deployments may enforce
     guessed_targets.py  removes the targets that discovery guessed wrongly

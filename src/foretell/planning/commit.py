@@ -34,6 +34,7 @@ from foretell.planning.guessed_targets import (
     remove_unproven_targets,
     remove_unused_defaults,
 )
+from foretell.planning.missing_sources import flag_missing_sources
 from foretell.planning.named_part import attribute_to_others, find_named_part
 from foretell.planning.options import (
     LocalPlanOptions,
@@ -114,6 +115,7 @@ async def conclude_commit(
 
     whole = await _plan_whole_change(change, planner, first_round, is_whole=is_whole)
     change, reports = await accept_shown_edits(change, planner, first_round)
+    reports = await flag_missing_sources(change, planner, reports)
     reports = [await exempt_reverts(change, planner, report) for report in reports]
     reports = await note_other_policies(change, planner, reports)
 

@@ -13,6 +13,7 @@ from functools import cache
 from foretell.discovery.guess.environments import build_graph
 from foretell.discovery.guess.values_files import read_chart_keys, resembles_values
 from foretell.discovery.scan.graph import SourceGraph
+from foretell.discovery.terraform.prepared_sources import PREPARED_KEY
 from foretell.engine.coverage.calculator import CoverageCalculator
 from foretell.engine.coverage.checkouts import ComparedCheckouts
 from foretell.engine.coverage.file_types import InputType, classify_file, may_set_variable
@@ -272,12 +273,13 @@ def _list_declared_names(change: PlannedChange) -> set[str]:
 def list_entry_problems(
     change: PlannedChange, files: Sequence[ChangedFile]
 ) -> tuple[EntryProblem, ...]:
-    """Return the mistakes in `discovery.apps`, given the result of `compute_coverage`.
+    """Return the mistakes in the inventory's lists, given the result of `compute_coverage`.
 
-    A mistyped entry may stand for any path. So it also fails a change that didn't cause it, if that
-    changes deployment input which the target branch's list doesn't cover.
+    A mistyped entry of `discovery.apps` may stand for any path. So it also fails a change that
+    didn't cause it, if that changes deployment input which the target branch's list doesn't cover.
     """
     problems = change.list_review.problems
+    sources = problems.sources
     may_hide_change = any(
         file.coverage is Coverage.NOT_COVERED or file.is_newly_listed for file in files
     )
@@ -287,6 +289,10 @@ def list_entry_problems(
     return (
         *(EntryProblem(message, fails=True) for message in problems.new),
         *(EntryProblem(message, fails=may_hide_change) for message in old_messages),
+        *(
+            EntryProblem(missing.describe(), fails=missing in sources.new, key=PREPARED_KEY)
+            for missing in (*sources.new, *sources.preexisting)
+        ),
     )
 
 

@@ -63,6 +63,38 @@ def test_a_review_applies_a_stack_with_a_generated_backend(generated: Team) -> N
     assert generated.list_resources("db") == ["replica"]
 
 
+def test_a_misspelled_source_makes_its_stack_unknown(team: Team) -> None:
+    entry = '"live/dev/db/size.auto.tfvars": [tools/%s]'
+    team.stacks.write("foretell.yaml", LIST % ("", entry % "size.py"))
+    team.stacks.write(".gitignore", "*.auto.tfvars\n")
+    team.stacks.write("tools/sizes.py", "print(1)\n")
+    team.stacks.write("live/dev/db/size.auto.tfvars", "")
+    for name in ("db", "dns"):
+        team.write(name, "# no resources\n")
+    team.github.push()
+    warning = "the source tools/size.py isn't in git"
+
+    team.shop.append("tools/sizes.py", "print(2)\n")
+    comment = team.propose()
+    assert warning in comment
+    assert "**Unknown**" in comment
+    assert "size.auto.tfvars may change" in comment
+    assert "dns" not in comment
+
+    team.write("dns")
+    comment = team.propose()
+    assert warning in comment
+    assert "Unknown" not in comment
+
+    team.stacks.write("foretell.yaml", LIST % ("", entry % "sizes.py"))
+    comment = team.merge()
+    assert "isn't in git" not in comment
+    assert "Unknown" not in comment
+
+    team.stacks.git("mv", "tools/sizes.py", "tools/size.py")
+    assert "the source tools/sizes.py isn't in git" in team.propose(code=1)
+
+
 def test_pending_changes_are_marked_until_a_source_changes(generated: Team) -> None:
     generated.stacks.write("live/dev/db/main.tf", resource("db") + resource("pending"))
     generated.github.push()

@@ -16,7 +16,6 @@ environment's credentials (`may_use_credentials`).
 import posixpath
 from collections.abc import Iterator, Sequence
 from functools import cached_property
-from itertools import chain
 
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.scan.layout import RepositoryLayout
@@ -29,6 +28,7 @@ from foretell.discovery.terraform.detected import StackDetector
 from foretell.discovery.terraform.directories import StackDirectories
 from foretell.discovery.terraform.guesses import VariantGuesser
 from foretell.discovery.terraform.listed import StackList
+from foretell.discovery.terraform.prepared_sources import PREPARED_KEY, list_missing_sources
 from foretell.discovery.terraform.variants import FoundStack
 from foretell.frozen import replace
 from foretell.inventory.load.schema import DiscoveryModel, StackListModel
@@ -184,9 +184,8 @@ class RepositoryStackFinder:
                     "list the files that your job generates in `discovery.stacks.prepared`"
                 )
             yield f"discovery.stacks.paths: {pattern} {problem}"
-        for source in sorted(set(chain(*self._prepared.values()))):
-            if not self._files.expand([source]):
-                yield f"discovery.stacks.prepared: the source {source} isn't in git"
+        for missing in list_missing_sources(self._prepared, self._files.paths):
+            yield f"{PREPARED_KEY}: {missing.describe()}"
 
         stacks = (stack for found in self.stacks.values() for stack in found.get(newest, ()))
         for path in (path for stack in stacks for path in stack.variant.files):

@@ -55,6 +55,8 @@ class RoundHints:
         enforcing_deployments: The slugs of other deployments that may enforce admission policies
             in the same cluster.
         shown_files: The changed files that an earlier round has seen an effect of, on any target.
+        uncertain_prepared: The patterns of `prepared` whose files the change may affect through a
+            source that their entry gets wrong.
     """
 
     is_base_config: bool = False
@@ -64,6 +66,7 @@ class RoundHints:
     cluster_peers: tuple[ListedPath, ...] = ()
     enforcing_deployments: tuple[str, ...] = ()
     shown_files: tuple[str, ...] = ()
+    uncertain_prepared: tuple[str, ...] = ()
 
     @property
     def own_path(self) -> str:
