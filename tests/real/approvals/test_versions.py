@@ -82,6 +82,21 @@ def test_an_upgrade_is_one_pull_request(team: Team, tools: Path, file: str) -> N
     assert read_writer(team, "db") == NEW
 
 
+def test_a_comment_names_the_versions_of_a_provider(team: Team) -> None:
+    lock = 'provider "registry.opentofu.org/hashicorp/random" {\n  version = "%s"\n}\n'
+    team.write("db", "# no resources\n")
+    team.stacks.write("live/dev/db/.terraform.lock.hcl", lock % "3.6.0")
+    team.github.push()
+
+    team.stacks.write("live/dev/db/.terraform.lock.hcl", lock % "3.7.2")
+    comment = team.merge()
+
+    assert "-hashicorp/random 3.6.0\n+hashicorp/random 3.7.2" in comment
+    assert "No changes" not in comment
+    assert "Up to date" in team.shop.run("apply")
+    assert "🚀" not in comment
+
+
 def test_each_side_runs_with_its_own_version(team: Team, tools: Path) -> None:
     team.write("db", require(OLD) + resource("db"))
     team.deploy()

@@ -4,7 +4,7 @@ Terraform compares the head's code with a state, and never sees the base's code.
 doesn't mention that a pull request:
 
 - points the backend at another state, or edits a state file that is in git,
-- changes the tool or its version,
+- changes the tool, its version or that of a provider,
 - removes `prevent_destroy` from a resource, or
 - changes how OpenTofu encrypts the state.
 
@@ -55,6 +55,7 @@ from foretell.terraform.prepared import may_prepare_backend
 from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
 from foretell.terraform.versions.needs import read_needs
+from foretell.terraform.versions.providers import compare_providers
 
 
 class _NoBase(Enum):
@@ -156,11 +157,18 @@ class BaseComparer(Frozen):
             return BaseFindings(comparison, secrets)
         return BaseFindings(comparison)
 
-    async def _compare_versions(self, base: _Base) -> VersionChange | None:
-        """Return the tool and version of each revision if those differ, or else their pins."""
+    async def _compare_versions(self, base: _Base) -> dict[str, VersionChange]:
+        """Return the `BaseComparison.versions`."""
         if not base.stack.has_code():
-            return None
+            return {}
 
+        tool = await self._compare_tools(base)
+        providers = await self._tools.isolation.run(compare_providers, base.stack, self.head_stack)
+        versions = {"version": tool} if tool else {}
+        return versions | {f"provider {name}": change for name, change in providers.items()}
+
+    async def _compare_tools(self, base: _Base) -> VersionChange | None:
+        """Return the tool and version of each revision if those differ, or else their pins."""
         needs = await self._tools.isolation.run(read_needs, base.stack)
         executable = base.prepared.config.bin
         try:

@@ -183,13 +183,13 @@ async def _collect_facts(
         return None
     result = masked.plan_result.result
     approval = result.approval
-    has_one_change = len(result.resources) == 1 and not (approval or run.base.is_unreadable)
+    has_only_upgrades = 0 < len(run.base.versions) == len(result.resources)
     return PlanFacts(
         await read_version(context, tools),
         masked.parts,
         digest_plan(approval, masked.fingerprint) if approval else None,
         masked.pinless,
-        is_only_upgrade=has_one_change and run.base.versions is not None,
+        is_only_upgrade=has_only_upgrades and not (approval or run.base.is_unreadable),
         has_resources=masked.has_resources,
         runs_programs=masked.has_provisioners or bool(run.installation.apply_hooks),
         is_refused=masked.has_actions or bool(run.installation.backend.relative_state_path),

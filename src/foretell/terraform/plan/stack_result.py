@@ -1,13 +1,13 @@
 """Add facts about a stack to its plan's result, where Terraform's plan doesn't show them.
 
 A stack's plan can show "No changes" although the pull request points it to another backend, edits a
-committed state file or upgrades Terraform. `add_stack_facts` adds those as changes, and adds notes
-about an empty state and about programs that run, such as provisioners.
+committed state file, or upgrades Terraform or a provider. `add_stack_facts` adds those as changes,
+and adds notes about an empty state and about programs that run, such as provisioners.
 
 An "upstream" is another stack whose outputs this one reads.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Any, Final
 
@@ -75,7 +75,7 @@ class NoBasePlan(StrEnum):
 
 
 class VersionChange(Frozen):
-    """The tool and version of the base and of the head, as text for a diff."""
+    """A tool or provider with its version in the base and in the head, as text for a diff."""
 
     old: str
     new: str
@@ -92,6 +92,7 @@ class BaseComparison(Frozen):
         is_state_edited: The state is a file in git, which differs between the revisions.
         changes_encryption: The settings of OpenTofu's state encryption differ.
         unguarded: The resource blocks that have `prevent_destroy` only in the base.
+        versions: The upgrades of the tool and of providers, by the name of their change.
         pending: None if the base wasn't planned for the same state. An empty plan needs no base.
         no_plan: Why it wasn't.
         is_head: Both revisions are the same, so all changes are pending, and none is marked.
@@ -106,7 +107,7 @@ class BaseComparison(Frozen):
     is_state_edited: bool = False
     changes_encryption: bool = False
     unguarded: frozenset[str] = frozenset()
-    versions: VersionChange | None = None
+    versions: Mapping[str, VersionChange] = field(default_factory=dict)
     pending: PendingChanges | None = None
     no_plan: NoBasePlan | None = None
     is_head: bool = False
@@ -201,8 +202,8 @@ def add_stack_facts(
     if run.base.is_state_edited:
         result = _add_change(result, "state", "", "# the state file is edited\n")
 
-    if versions := run.base.versions:
-        result = _add_change(result, "version", f"{versions.old}\n", f"{versions.new}\n")
+    for name, versions in reversed(list(run.base.versions.items())):
+        result = _add_change(result, name, f"{versions.old}\n", f"{versions.new}\n")
 
     diagnostics = plan_result.diagnostics
     if run.base.is_unreadable:

@@ -12,4 +12,6 @@ Start reading at `choice.py`, which combines the other modules:
     requests      Which versions a pin's text allows.
     constraints   Version numbers, and whether they meet `required_version`.
     installed     The executables on PATH and in the directories of version managers.
+
+`providers.py` compares the versions in two revisions of a lock file, for the report.
 """
