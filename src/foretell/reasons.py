@@ -183,6 +183,13 @@ class Reason(StrEnum):
 
     Add the setting that the message names to the [deployment's
     config](../guides/discovery.md#change-a-deployments-config)."""
+    UNDECLARED_FILE = "undeclared-file", _HIDDEN, "a script needs a file outside of its stack"
+    """A script or another tool that a Terraform stack runs has opened a file that isn't one of [the
+    stack's files](terraform.md#the-files-of-a-stack). It didn't get that file's content.
+
+    `a tool that this stack runs opens people/ann.txt, which the stack's files don't include`
+
+    Add the `# reads` comment from the message. It can also name a whole directory."""
     MISSING_STATE = "missing-state", _HIDDEN, "the stack's local state isn't in git"
     """An existing Terraform stack keeps its state in a local file that the repository lacks,
     usually because git ignores it. A plan would show every resource as new, and no deletion.

@@ -106,7 +106,7 @@ class JobFiles(Frozen):
             for path in sorted(paths)
             if matches_any(path, self.sources)
         }
-        return replace(stack, prepared=prepared)
+        return replace(stack, committed_tree=committed, prepared=prepared)
 
     def _list_expected(self, stack: Stack, committed: Path) -> Iterator[str]:
         """Yield the files that a stack's modules must have. A missing one could delete resources.

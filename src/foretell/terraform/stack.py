@@ -77,6 +77,7 @@ class Stack(Frozen):
         pin: The tool and the request that apply to it, such as `tofu 1.9`, or "". An approval
             covers this in place of a file that also pins other tools and stacks.
         prepared: Those of its files and backend files that the job prepares.
+        committed_tree: The checkout without prepared files, if `tree` may have some.
     """
 
     tree: Path
@@ -93,6 +94,7 @@ class Stack(Frozen):
     workspace: str | None = None
     pin: str = ""
     prepared: Mapping[str, PreparedFile] = field(default_factory=dict)
+    committed_tree: Path | None = None
 
     @property
     def scope(self) -> Scope:

@@ -7,7 +7,8 @@
 
 `read_stack` starts at the root module, and follows the paths in the code and the links. Terraform
 runs in a copy that has only these files. So an approval covers each file of the repository that
-Terraform can read: if the search misses a file, Terraform doesn't get it either.
+Terraform can read: if the search misses a file, Terraform doesn't get it either. Scripts aren't
+searched, but `stand_ins/` notices if one needs a missing file.
 
 A *unit* is a directory that Terragrunt runs, and its *upstreams* are the units that it depends on.
 UNKNOWN marks a part of a path that only Terraform can compute.
@@ -113,17 +114,20 @@ def read_stack(
 
 
 def _add_unit(stack: Stack, unit: Unit, all_units: Sequence[Unit]) -> Stack:
-    """Return the stack with its `unit`, which also gets the states and markers of `all_units`."""
+    """Return the stack with its `unit`, and with what running it needs of `all_units`."""
     markers = {path: DIRECTORY_DIGEST for member in all_units for path in member.markers}
     state_paths = {path for member in all_units for path in member.states}
     autoincludes = {path for member in all_units for path in member.autoincludes}
+    source_roots = dict(item for member in all_units for item in member.source_roots.items())
     disk = DiskTree(stack.tree)
     states = {path: digest_entry(stack.tree / path) for path in state_paths if disk.find_file(path)}
     return replace(
         stack,
         files={**stack.files, **markers},
         states={**stack.states, **states},
-        unit=replace(unit, states=state_paths, autoincludes=autoincludes),
+        unit=replace(
+            unit, states=state_paths, autoincludes=autoincludes, source_roots=source_roots
+        ),
     )
 
 

@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from foretell.errors import Unavailable
+from foretell.frozen import Frozen
 from foretell.system.isolation import landlock_child
 
 ELF_MAGIC = b"\x7fELF"
@@ -25,12 +26,14 @@ ELF_MAGIC = b"\x7fELF"
 _LOADERS = ("/lib64/ld-linux-x86-64.so.2", "/lib/ld-linux-aarch64.so.1")
 
 # <linux/inotify.h>
+_IN_CLOSE_WRITE = 0x8
 _IN_OPEN = 0x20
 _IN_Q_OVERFLOW = 0x4000
 _IN_ISDIR = 0x40000000
 _EVENT_HEADER = struct.Struct("iIII")
 """`struct inotify_event`: watch, mask, cookie, and the length of the name that follows."""
-_FAILED_WATCH = -1
+_FAILED = -1
+_LIMIT_REACHED = "cannot watch more directories: raise the limits in fs.inotify"
 _READ_BYTES = 65_536
 
 
@@ -71,6 +74,13 @@ def confine(
     return [sys.executable, "-I", "-S", script, *arguments]
 
 
+class FileEvent(Frozen):
+    """A file was opened or, with `ends_write`, closed after it had been opened for writing."""
+
+    path: str
+    ends_write: bool
+
+
 class OpenedFiles:
     """Records which files in some directories below `root` any process opens. Source: inotify(7).
 
@@ -78,15 +88,30 @@ class OpenedFiles:
     """
 
     def __init__(self, root: Path, directories: Iterable[str]) -> None:
-        libc = ctypes.CDLL(None)
-        self._descriptor = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
-        self._directory_by_watch = {
-            libc.inotify_add_watch(self._descriptor, bytes(root / directory), _IN_OPEN): directory
-            for directory in directories
-        }
-        if _FAILED_WATCH in self._directory_by_watch:
+        self._root = root
+        self._libc = ctypes.CDLL(None)
+        self._descriptor: int = self._libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+        self._directory_by_watch: dict[int, str] = {}
+        try:
+            if self._descriptor == _FAILED:
+                raise Unavailable(_LIMIT_REACHED)
+            self.watch(directories)
+        except Unavailable:
             self.close()
-            raise Unavailable("cannot watch more directories: raise the limits in fs.inotify")
+            raise
+
+    def watch(self, directories: Iterable[str]) -> None:
+        """Record the files in these directories too."""
+        for directory in directories:
+            path = bytes(self._root / directory)
+            watch = self._libc.inotify_add_watch(self._descriptor, path, _IN_OPEN | _IN_CLOSE_WRITE)
+            if watch == _FAILED:
+                raise Unavailable(_LIMIT_REACHED)
+            self._directory_by_watch[watch] = directory
+
+    def fileno(self) -> int:
+        """Return a file descriptor that is readable while `read_events` has any."""
+        return self._descriptor
 
     def close(self) -> None:
         """Stop recording."""
@@ -95,14 +120,15 @@ class OpenedFiles:
 
     def list_paths(self) -> set[str]:
         """Return the files that were opened since the last call, relative to the root."""
-        paths = set[str]()
+        return {event.path for event in self.read_events()}
+
+    def read_events(self) -> Iterator[FileEvent]:
+        """Yield the events since the last call."""
         with suppress(BlockingIOError):  # raised when no event is left
             while True:
-                paths.update(self._parse_events(os.read(self._descriptor, _READ_BYTES)))
-        return paths
+                yield from self._parse_events(os.read(self._descriptor, _READ_BYTES))
 
-    def _parse_events(self, events: bytes) -> Iterator[str]:
-        """Yield the path of each file that the events report as opened."""
+    def _parse_events(self, events: bytes) -> Iterator[FileEvent]:
         position = 0
         while position < len(events):
             watch, mask, _cookie, name_length = _EVENT_HEADER.unpack_from(events, position)
@@ -111,6 +137,7 @@ class OpenedFiles:
 
             if mask & _IN_Q_OVERFLOW:
                 raise Unavailable("too many files were opened: raise the limits in fs.inotify")
-            if mask & _IN_OPEN and not mask & _IN_ISDIR:
+            if mask & (_IN_OPEN | _IN_CLOSE_WRITE) and not mask & _IN_ISDIR:
                 name = os.fsdecode(events[name_start:position].rstrip(b"\0"))
-                yield posixpath.join(self._directory_by_watch[watch], name)
+                path = posixpath.join(self._directory_by_watch[watch], name)
+                yield FileEvent(path, ends_write=bool(mask & _IN_CLOSE_WRITE))

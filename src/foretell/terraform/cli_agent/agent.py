@@ -76,6 +76,7 @@ from foretell.terraform.plan.stack_result import StackOutcome, StackRun
 from foretell.terraform.prepared import UNPREPARED, list_prepared_secrets
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.terraform.stack import Stack
+from foretell.terraform.stand_ins.watch import UNDECLARED_FILE
 from foretell.terraform.terragrunt.copy import EXCLUDED
 from foretell.text.nested import find_maps, get_map
 
@@ -212,6 +213,9 @@ class TerraformAgent(Agent):
         except AgentRejected as error:
             if error.reason == EXCLUDED:  # Terragrunt's config excludes this stack
                 return StackOutcome(None, (error.message,)), target
+            if error.reason == UNDECLARED_FILE:
+                diagnostic = Diagnostic(Reason.UNDECLARED_FILE, error.message)
+                return StackOutcome(diagnostics=(diagnostic,)), target
             if isinstance(error.__cause__, UpstreamUnavailableError):
                 diagnostic = Diagnostic(Reason.OTHER_STACK, error.__cause__.message)
                 return StackOutcome(diagnostics=(diagnostic,)), target
@@ -280,7 +284,8 @@ class TerraformAgent(Agent):
         try:
             return await self._plans.run(context.invocation_id, list_state())
         except AgentRejected as error:
-            if error.reason == UNPREPARED:  # a job doesn't prepare the files of a removed stack
+            # A removed stack gets neither prepared files nor a new comment.
+            if error.reason in (UNPREPARED, UNDECLARED_FILE):
                 return None
             raise
 

@@ -15,6 +15,7 @@ comparison is then `is_unreadable`. In a `DispatchContext`, `current` is the bas
 the head. A *unit* is a Terragrunt stack.
 """
 
+import asyncio
 import filecmp
 import posixpath
 from enum import Enum, auto
@@ -27,8 +28,8 @@ from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import digest
 from foretell.model.inputs.context import ComparisonMode, DispatchContext, Side
-from foretell.system.tree import safe_join
-from foretell.terraform.cli_agent.commands import PlanCommands, PlanEnvironment
+from foretell.system.tree import join_without_links, safe_join
+from foretell.terraform.cli_agent.commands import PlanEnvironment
 from foretell.terraform.cli_agent.environment import EnvironmentMaker
 from foretell.terraform.cli_agent.job_files import add_job_files
 from foretell.terraform.cli_agent.planner import StackPlanner, find_state_file
@@ -52,8 +53,9 @@ from foretell.terraform.plan.stack_result import (
     VersionChange,
 )
 from foretell.terraform.prepared import may_prepare_backend
-from foretell.terraform.stack import Stack
+from foretell.terraform.stack import Stack, digest_entry
 from foretell.terraform.stack_search import read_stack
+from foretell.terraform.stand_ins.watch import UNDECLARED_FILE
 from foretell.terraform.versions.needs import read_needs
 from foretell.terraform.versions.providers import compare_providers
 
@@ -245,14 +247,26 @@ class BaseComparer(Frozen):
             environment = self.environment
 
         secrets = base.prepared.secrets
-        async with self.planner.plans.create_directory(
-            self.context.invocation_id, base.stack, environment.unit_tools
-        ) as directory:
-            terraform = PlanCommands(directory, environment, config.variable_options)
-            backend = await terraform.find_backend(base.stack.backend_config, config.workspace)
-            if directory.unit:
-                secrets |= directory.unit.read_secrets()
+        stack = await asyncio.to_thread(_add_files_of_head, base.stack, self.head_stack)
+        try:
+            async with self.planner.open_commands(
+                self.context, config, stack, environment
+            ) as terraform:
+                backend = await terraform.find_backend(stack.backend_config, config.workspace)
+                if unit := terraform.directory.unit:
+                    secrets |= unit.read_secrets()
+        except AgentRejected as error:
+            if error.reason != UNDECLARED_FILE:
+                raise
+            backend = None
         return backend, secrets
+
+
+def _add_files_of_head(base: Stack, head: Stack) -> Stack:
+    """Return the base with its versions of the head's files, for a new `# reads` comment."""
+    paths = (path for path in head.files if join_without_links(base.tree, path))
+    added = {path: digest_entry(base.tree / path) for path in paths if (base.tree / path).is_file()}
+    return replace(base, files={**added, **base.files})
 
 
 async def changes_encryption(context: DispatchContext, stack: Stack, tools: AgentTools) -> bool:

@@ -56,6 +56,7 @@ from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import StackRun
 from foretell.terraform.stack import DATA_DIR, read_module_files
+from foretell.terraform.stand_ins.watch import StandIns
 from foretell.terraform.terragrunt.copy import UnitTools, reject_removed_options
 from foretell.terraform.versions.needs import VersionNeeds
 from foretell.terraform.working_directory import WorkingDirectory
@@ -148,7 +149,9 @@ class PlanCommands:
         directory: WorkingDirectory,
         environment: PlanEnvironment,
         variable_options: Sequence[str],
+        stand_ins: StandIns,
     ) -> None:
+        self.stand_ins = stand_ins
         self._variable_options = variable_options
         self.cli = environment.cli
         self.directory = directory
@@ -188,14 +191,15 @@ class PlanCommands:
 
         unit = self.directory.unit
         try:
-            if unit:
-                await unit.evaluate(terraform)
-            await self._init(terraform, backend_files, workspace, "-reconfigure")
+            async with self.stand_ins.add_around_init():
+                if unit:
+                    await unit.evaluate(terraform)
+                await self._init(terraform, backend_files, workspace, "-reconfigure")
+                if unit:
+                    unit.check_module()
         except CommandFailed as failure:
             raise self._explain(failure) from failure
 
-        if unit:
-            unit.check_module()
         if backend and not read_backend(self.directory.data_dir, None).type:
             raise AgentRejected(
                 "backendConfig is set, but the configuration has no backend block: add "
@@ -222,14 +226,14 @@ class PlanCommands:
         """Return the backend, or None if `init` can't set it up. Downloads nothing."""
         with suppress(AgentRejected):  # `init` then fails, if the backend needs those commits
             await self.directory.copy_history(self._checkout)
-        if (unit := self.directory.unit) and unit.unit.secret_generators:
-            with suppress(CommandFailed, AgentRejected):  # it's only needed for `read_secrets`
-                await unit.evaluate(self._terraform)
-
         files = self.directory.write_backend_config(config)
         options = "-get=false", f"-plugin-dir={self.directory.plugin_cache}"
         try:
-            await self._init(self._terraform, files, workspace, *options)
+            async with self.stand_ins.add_around_init():
+                if (unit := self.directory.unit) and unit.unit.secret_generators:
+                    with suppress(CommandFailed, AgentRejected):  # only `read_secrets` needs it
+                        await unit.evaluate(self._terraform)
+                await self._init(self._terraform, files, workspace, *options)
         except AgentError:  # the HCP workspace is missing, or runs remotely
             return None
         except CommandFailed:

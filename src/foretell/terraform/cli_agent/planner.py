@@ -15,7 +15,8 @@ The order of the steps matters:
 import asyncio
 import posixpath
 import shutil
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
@@ -38,6 +39,7 @@ from foretell.terraform.plan.stack_result import (
     StackRun,
 )
 from foretell.terraform.stack import Stack
+from foretell.terraform.stand_ins.watch import NOT_WATCHED, reject_opened_stand_ins
 from foretell.terraform.terragrunt.copy import EXCLUDED
 from foretell.terraform.versions.choice import describe_override
 from foretell.terraform.working_directory import WorkingDirectory
@@ -65,10 +67,8 @@ class StackPlanner(Frozen):
             ForetellError: A command failed. The error has Terraform's message.
         """
         isolation = self.tools.isolation
-        async with self.plans.create_directory(
-            context.invocation_id, stack, environment.unit_tools
-        ) as directory:
-            terraform = PlanCommands(directory, environment, config.variable_options)
+        async with self.open_commands(context, config, stack, environment) as terraform:
+            directory = terraform.directory
             unit = directory.unit  # set only for a Terragrunt stack
             if unit:
                 # Terragrunt resolves its `dependency` blocks before it runs `init`.
@@ -81,9 +81,10 @@ class StackPlanner(Frozen):
 
             run = await terraform.plan(installation, destroy=context.destroys)
             override = describe_override(environment.cli, environment.needs.pin)
-            run = replace(
-                run, notes=(override,) if override else (), lacks_state_file=lacks_state_file
-            )
+            notes = [override] if override else []
+            if terraform.stand_ins.is_unwatched:
+                notes.append(NOT_WATCHED)
+            run = replace(run, notes=tuple(notes), lacks_state_file=lacks_state_file)
             if unit:
                 await isolation.run(unit.check_paths, run.document)
                 providers = await isolation.run(unit.list_generated_providers, stack)
@@ -98,19 +99,36 @@ class StackPlanner(Frozen):
         environment: PlanEnvironment,
     ) -> list[str] | None:
         """Return the unmasked addresses in the stack's state, or None if it can't be read."""
-        async with self.plans.create_directory(
-            context.invocation_id, stack, environment.unit_tools
-        ) as directory:
-            terraform = PlanCommands(directory, environment, config.variable_options)
+        async with self.open_commands(context, config, stack, environment) as terraform:
             try:
                 installation = await self._open_state(terraform, config, stack)
-                if _lacks_state_file(stack, installation.backend, directory):
+                if _lacks_state_file(stack, installation.backend, terraform.directory):
                     return None
                 return await terraform.list_state()
             except AgentError as error:
                 if error.reason == EXCLUDED:
                     raise
                 return None
+
+    @asynccontextmanager
+    async def open_commands(
+        self,
+        context: DispatchContext,
+        config: TerraformConfig,
+        stack: Stack,
+        environment: PlanEnvironment,
+    ) -> AsyncIterator[PlanCommands]:
+        """Yield the commands for a new copy of the stack, and delete that copy afterward.
+
+        Raises AgentRejected with the reason UNDECLARED_FILE if a tool needed a file that it lacks.
+        """
+        async with (
+            self.plans.create_directory(
+                context.invocation_id, stack, environment.unit_tools
+            ) as directory,
+            reject_opened_stand_ins(stack, directory) as stand_ins,
+        ):
+            yield PlanCommands(directory, environment, config.variable_options, stand_ins)
 
     async def _open_state(
         self, terraform: PlanCommands, config: TerraformConfig, stack: Stack

@@ -53,6 +53,7 @@ from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules
 from foretell.terraform.plan.stack_result import StackOutcome, StackRun
+from foretell.terraform.stand_ins.watch import UNDECLARED_FILE
 from foretell.terraform.terragrunt.copy import EXCLUDED
 
 RunStack = Callable[[DispatchContext, UpstreamEffect], Awaitable[StackRun]]
@@ -179,6 +180,9 @@ class StackSchedule:
         except (AgentRejected, MachineFailure) as error:
             if error.reason == EXCLUDED:  # Terragrunt's config excludes this stack
                 return _StackResult(StackOutcome(notes=(error.message,)))
+            if error.reason == UNDECLARED_FILE:
+                diagnostic = Diagnostic(Reason.UNDECLARED_FILE, error.message)
+                return _StackResult(StackOutcome(diagnostics=(diagnostic,)), _UNKNOWN_OUTPUTS)
             reasons = (f"This stack {reason}" for reason in effect.reasons)
             message = "\n".join((error.message, *reasons))
             raise AgentRejected(message, reason=error.reason) from error

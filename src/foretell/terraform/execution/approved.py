@@ -6,7 +6,8 @@ Planning already runs the repository's code, so the order of the steps matters:
 
 1. If the digests of the approved files are in the cache, compare them. Changed code isn't planned.
 2. Copy the stack (the root module and the files that it reads) to a new directory. Terraform runs
-   there, so it doesn't get files of the repository that the approval doesn't cover.
+   there, so it doesn't get files of the repository that the approval doesn't cover. If a script
+   opens one of those, the apply fails; see `watched_review.py`.
 3. Choose the confinement, before any code runs that could plant links. It hides the plan key, with
    which that code could compute a matching hash. See `terraform/isolation.py`.
 4. Run `init` and `plan`, let `review.py` check the plan, and only then run `apply`. See
@@ -18,7 +19,7 @@ Step 1 is only an early refusal: the approval that step 4 checks covers the file
 import os
 import re
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -29,6 +30,7 @@ from msgspec import structs
 from foretell.errors import AgentError, AgentRejected
 from foretell.frozen import replace
 from foretell.system.agent_settings import AgentSettings
+from foretell.system.cache_errors import explain_write_errors
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.scratch import make_staging_dir, make_tool_tmp_dir
 from foretell.system.net.allowed_servers import Network
@@ -65,6 +67,7 @@ from foretell.terraform.execution.state import (
     WORKSPACES_DIR,
     keep_errored_state,
 )
+from foretell.terraform.execution.watched_review import WatchedReview, add_opened_stand_ins
 from foretell.terraform.graph.hcp import HCP_BACKENDS
 from foretell.terraform.initialization import Initializer
 from foretell.terraform.installation import find_workspace, get_data_dir, read_installation
@@ -80,6 +83,7 @@ from foretell.terraform.plan.approval import StackSetup
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.remainder import ChangePattern, make_patterns
 from foretell.terraform.prepared import list_prepared_secrets, read_variable_strings
+from foretell.terraform.stand_ins.watch import NOT_WATCHED, StandIns
 from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy
 from foretell.terraform.versions.choice import describe_override
 from foretell.terraform.working_directory import set_up_directory
@@ -117,6 +121,7 @@ class _Setup:
     root: RootModule
     backend_config: tuple[str, ...]
     unit: UnitCopy | None = None
+    stand_ins: StandIns | None = None
 
 
 async def apply_approved(
@@ -142,6 +147,7 @@ async def apply_approved(
         control.log(f"warning: {override}" if override else pin.describe())
 
     with ExitStack() as cleanup:
+        cleanup.enter_context(explain_write_errors(settings.cache_dir))
         staging = cleanup.enter_context(make_staging_dir(settings.cache_dir / "terraform/applies"))
         tmp = cleanup.enter_context(make_tool_tmp_dir())
         is_confined = await can_isolate()
@@ -155,6 +161,7 @@ async def apply_approved(
             setup = await _set_up_copy(apply, approval, staging, tmp, confine=confine)
         # Cleanups run in reverse order, so this one runs before `staging` is deleted.
         cleanup.callback(keep_errored_state, setup.root.directory, apply.directory)
+        stand_ins = cleanup.enter_context(setup.stand_ins or nullcontext())
 
         top = Path("/") if isinstance(approval, DirectoryHash) else setup.work
         initializer = Initializer(top, setup.unit, Network.from_settings(settings))
@@ -163,16 +170,18 @@ async def apply_approved(
             # Read this first, because `init` selects the workspace that a `cloud` block names.
             workspace = _find_workspace(apply, terraform)
             try:
-                terraform = await initializer.init(
-                    terraform, setup.backend_config, workspace=workspace
-                )
+                async with stand_ins.add_around_init() if stand_ins else nullcontext():
+                    terraform = await initializer.init(
+                        terraform, setup.backend_config, workspace=workspace
+                    )
             except AgentError as error:
                 raise RunFailed(ErrorKind.BLOCKED, masker.mask_errors(error.message)) from error
             installation = await _finish_setup(
                 apply, initializer, masker, terraform, workspace=workspace
             )
             run = ReviewedRun(apply, installation, terraform, masker)
-            return start_review(run, control.log, settings.cache_dir)
+            started = start_review(run, control.log, settings.cache_dir)
+            return WatchedReview(started, stand_ins) if stand_ins else started
 
         options = _make_options(apply, setup.backend_config)
         request = RunRequest(Operation.APPLY, RequireReview(review), options)
@@ -182,6 +191,10 @@ async def apply_approved(
         result = await runner.execute()
         if setup.unit:
             result = _correct_unit_result(result, setup.unit, masker)
+        if stand_ins:
+            result = add_opened_stand_ins(result, stand_ins)
+            if stand_ins.is_unwatched:
+                control.log(f"warning: {NOT_WATCHED}")
         return _make_outcome(apply, runner, result)
 
 
@@ -208,7 +221,7 @@ async def _set_up_copy(
     else:
         backend_config = approval.backend_config
     root = copy.make_root_module(apply.cli.path, apply.environment, confine(copy.root))
-    return _Setup(copy.root, root, backend_config, copy.unit)
+    return _Setup(copy.root, root, backend_config, copy.unit, StandIns(approval.stack, copy))
 
 
 def _set_up_in_place(

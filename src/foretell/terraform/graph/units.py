@@ -59,6 +59,8 @@ class Unit(Frozen):
         paths: The other files and directories that it reads. "" is the whole repository.
         markers: Directories that only have to exist, for `find_in_parent_folders`.
         sources: The local root modules that `terraform.source` may name.
+        source_roots: The directories that Terragrunt copies for the `sources`, by the unit's
+            directory. For `modules//app`, that is `modules`.
         own_sources: The candidates for `terraform.source` that clone this repository.
         states: Its local state files.
         dependencies: The outputs that it reads, by the other unit's directory. None means any.
@@ -85,6 +87,7 @@ class Unit(Frozen):
     paths: set[str] = field(default_factory=set)
     markers: set[str] = field(default_factory=set)
     sources: set[str] = field(default_factory=set)
+    source_roots: dict[str, set[str]] = field(default_factory=dict)
     has_remote_source: bool = False
     own_sources: frozenset[OwnSource] = frozenset()
     states: set[str] = field(default_factory=set)
@@ -148,6 +151,7 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
     hooks = read_hooks(merged)
     source = read_source(merged, directory)
     sources = set(loader.resolver.resolve(directory, source.local_paths))
+    source_roots = (path.partition("//")[0] for path in source.local_paths)
 
     # These include the files that the settings above have read with `read_terragrunt_config`.
     loaded = loader.list_loaded()
@@ -171,6 +175,7 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
         paths=reads.paths | named.paths | templates.includable_files,
         markers=reads.markers,
         sources=sources | templates.sources,
+        source_roots={directory: set(loader.resolver.resolve(directory, source_roots))},
         has_remote_source=source.may_be_remote,
         own_sources=source.own_sources,
         states=named.states,
