@@ -169,6 +169,16 @@ def test_a_refusal_says_why_it_cannot_list_differences(foretell: Foretell, monke
 
 
 @OPENTOFU_ONLY
+def test_an_empty_plan_logs_only_its_steps(foretell: Foretell) -> None:
+    foretell(f"apply infra --expect-plan {hash_plan(foretell)}")
+
+    log = foretell(f"apply infra --expect-plan {EMPTY_HASH}")
+
+    assert "Applying" not in log
+    assert "debug" not in log
+
+
+@OPENTOFU_ONLY
 def test_the_tool_does_not_get_the_key(foretell: Foretell) -> None:
     dump = 'provisioner local-exec { command = "env > ../environment; env; false" }'
     MODULE.write_text(f"resource terraform_data a {{\n{dump}\n}}")

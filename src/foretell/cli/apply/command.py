@@ -18,6 +18,7 @@ import typer
 
 from foretell.approvals.by_hash.apply import make_masker, prepare_apply
 from foretell.approvals.by_hash.request import HashApplyRequest
+from foretell.cli.shared.log import show_warnings
 from foretell.cli.shared.options import EXIT_ERROR, CommandExit, is_on_command_line
 from foretell.cli.shared.signals import make_stop_event
 from foretell.cli.terraform.plan_output import ShowOutput, format_plan
@@ -176,6 +177,7 @@ def apply(  # noqa: PLR0913 - a command's options are its parameters
         lock_timeout=lock_timeout,
     )
     settings = read_settings()
+    show_warnings(settings)
     rules = make_masking_rules(mask_env, mask_regex, mask_path, schemas)
     masker = make_masker(request, replace(rules, names=SecretNames(tuple(mask_names or ()))))
 

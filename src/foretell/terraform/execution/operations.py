@@ -304,7 +304,6 @@ class Runner:
 
         if not isinstance(check, GuardDeletes):
             _reject_provider_actions(plan)
-            self._log("Applying approved plan")
         elif not check.allows_deletes:
             self._reject_deletions(plan)
 
@@ -312,10 +311,11 @@ class Runner:
         self._result = replace(self._result, plan=None)
         if actual_hash == EMPTY_HASH and not plan.action_invocations:
             self._result = replace(self._result, changes=ApplyCounts(add=0, change=0, destroy=0))
-        else:
-            await self._apply_or_destroy(
-                "apply", *self._options.apply_options, str(self._plan_file)
-            )
+            return
+
+        if not isinstance(check, GuardDeletes):
+            self._log("Applying approved plan")
+        await self._apply_or_destroy("apply", *self._options.apply_options, str(self._plan_file))
 
     def _reject_deletions(self, plan: ParsedPlan) -> None:
         if deletions := [change for change in plan.changes if "delete" in change.actions]:
