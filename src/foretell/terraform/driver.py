@@ -217,6 +217,14 @@ class Terraform:
         arguments = "state", "push", *self._basic_options, self._lock_option, ERRORED_STATE
         await replace(self, supervisor=None)._run_step("state-push", *arguments)
 
+    async def try_to_show_state(self) -> bytes:
+        """Return the state as JSON, or b"" if that fails or the run is stopping."""
+        try:
+            shown = await self._run("show", "-json", *self._basic_options)
+        except ProcessError:
+            return b""
+        return shown.stdout
+
     async def _show_incomplete_plan(self, file: Path) -> bytes:
         """Return the JSON of a failed plan, or b"". This runs even if the run is stopping."""
         if not file.exists():

@@ -315,7 +315,14 @@ class Runner:
 
         if not isinstance(check, GuardDeletes):
             self._log("Applying approved plan")
-        await self._apply_or_destroy("apply", *self._options.apply_options, str(self._plan_file))
+        try:
+            await self._apply_or_destroy(
+                "apply", *self._options.apply_options, str(self._plan_file)
+            )
+        except RunFailed:
+            if review and not self.progress.has_started:
+                self.progress.compare_states(plan, await self._terraform.try_to_show_state())
+            raise
 
     def _reject_deletions(self, plan: ParsedPlan) -> None:
         if deletions := [change for change in plan.changes if "delete" in change.actions]:

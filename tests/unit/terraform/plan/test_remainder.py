@@ -1,5 +1,6 @@
 """What may differ between a plan whose apply has failed, and the plan that finishes it."""
 
+import json
 from typing import Any
 
 import pytest
@@ -104,6 +105,30 @@ def test_completed_steps_are_known_only_from_familiar_output(
     for line in output.splitlines():
         progress.read_line(line)
     assert progress.list_completed(replace(EMPTY, changes=(APPROVED,)), error) == expected
+
+
+@pytest.mark.parametrize(
+    ("state", "expected"),
+    [
+        ({"address": "b", "mode": "managed", "values": {"size": 1}}, set()),
+        ({"address": "b", "mode": "managed", "values": {"size": 2}}, None),
+        ({"address": "c", "mode": "data"}, None),
+    ],
+    ids=["unchanged", "updated", "deleted"],
+)
+def test_a_silent_apply_has_completed_nothing_only_if_its_state_is_unchanged(
+    state: dict[str, Any], expected: set[tuple[str, str]] | None
+) -> None:
+    def wrap(resource: dict[str, Any]) -> dict[str, Any]:
+        return {"values": {"root_module": {"resources": [resource]}}}
+
+    prior = wrap({"address": "b", "mode": "managed", "values": {"size": 1}})
+    plan = replace(EMPTY, changes=(APPROVED,), document={"prior_state": prior})
+    progress = ApplyProgress()
+
+    progress.compare_states(plan, json.dumps(wrap(state)).encode())
+
+    assert progress.list_completed(plan, "the cloud is down") == expected
 
 
 def test_a_deletion_that_timed_out_does_not_cover_a_restored_object() -> None:
