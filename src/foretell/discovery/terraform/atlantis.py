@@ -63,6 +63,8 @@ class _Project(msgspec.Struct):
     name: str = ""
     workspace: str = DEFAULT_WORKSPACE
     workflow: str = ""
+    depends_on: list[str | int] = []
+    execution_order_group: int = 0
 
     def __post_init__(self) -> None:
         self.dir = join(self.dir)  # `./db` is `db`
@@ -85,6 +87,7 @@ class AtlantisProject(Frozen):
         name: Distinguishes a directory's projects. Empty for the only one in the default workspace.
         unsupported_settings: Settings that affect the plan but aren't reproduced, like `-target`.
         server_workflow: The name of its workflow, if that is neither built in nor in the file.
+        declared_name: Its `name` in the file, to which the `depends_on` of others refers.
     """
 
     name: str
@@ -92,6 +95,9 @@ class AtlantisProject(Frozen):
     flags: tuple[_Flag, ...]
     unsupported_settings: tuple[str, ...]
     server_workflow: str | None
+    declared_name: str = ""
+    depends_on: tuple[str, ...] = ()
+    execution_order_group: int = 0
 
     def make_variant(self, directory: str, revision: RevisionTree) -> StackVariant:
         """Return the Terraform options of this project, which is in `directory`."""
@@ -173,7 +179,7 @@ def _parse_config(document: object) -> _Config:
         for key, value in list(project.items()):
             if value is None:
                 del project[key]
-            elif type(value) in (int, float):
+            elif type(value) in (int, float) and key != "execution_order_group":
                 project[key] = str(value)
     return msgspec.convert(document or {}, _Config)
 
@@ -249,6 +255,9 @@ def _read_project(project: _Project, config: _Config) -> AtlantisProject:
         flags=_find_flags(command),
         unsupported_settings=tuple(_UNSUPPORTED_SETTING.findall(command)),
         server_workflow=None if is_defined else workflow,
+        declared_name=project.name,
+        depends_on=tuple(map(str, project.depends_on)),
+        execution_order_group=project.execution_order_group,
     )
 
 
