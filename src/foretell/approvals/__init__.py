@@ -16,6 +16,8 @@ To audit this, start reading at the top of this list:
       crossings     the merges that have changed its files since the review,
       new_stacks    the pull request that has added the stack,
       promotion     and what has become of each change in earlier environments.
+    withdrawal    The facts that void approvals, such as a failure in staging.
+    order         The order of the stacks. Both jobs ask this too.
     finder        Apply job: find the unfinished pull requests (`MergeFinder.find`).
     run           Apply job: process their stacks in order (`ApplyRun.execute`).
     permits       Turn a stack's standing into a permit, and use up its approvals.
@@ -23,10 +25,10 @@ To audit this, start reading at the top of this list:
 
 The plan job reads the open pull request with `conversation`, signs its `planned_stacks` with
 `plan_record`, and lifts blocks with `overrides`. `outlook` predicts the apply, and `next_steps`
-describes it. `ci/publish.py` runs these steps, and `merged` those of the apply job. `by_hash/` is
-the alternative without a pull request: it applies the plan that has a given hash.
+and `order_summary` describe it. `ci/publish.py` runs these steps, and `merged` those of the apply
+job. `by_hash/` is the alternative without a pull request: it applies the plan with a given hash.
 
 `contributors` and `protection` determine whose approvals count, and `resume` which job may continue
-a failed apply. `stacks` lists the stacks, `skips` rules some out, `schedule` orders the others,
+a failed apply. `stacks` lists the stacks, `skips` rules some out, `schedule` has their states,
 `reporter` posts the results, and `comments` formats them.
 """

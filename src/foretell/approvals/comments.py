@@ -5,7 +5,7 @@ record from the same plans, and signs them together. A `limit` is a number of ch
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec import structs
@@ -18,8 +18,9 @@ from foretell.approvals.records import (
     measure_record,
 )
 from foretell.approvals.schedule import ShownPlan, StackProgress, StackState, format_stack_name
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.model.digest import abbreviate_plan_hashes, digest
+from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.pull_request_history import Vote
 from foretell.report.diffs.diff_groups import DiffGroup
 from foretell.report.markdown.budget import join_lines_within_limit
@@ -29,10 +30,11 @@ from foretell.report.markdown.next_steps import format_manual_apply, format_next
 from foretell.report.markdown.truncation import append_diffs_within_limit, measure_diffs
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.text.diff.hunks import Patch
-from foretell.text.wording import pluralize
+from foretell.text.wording import join_names, pluralize
 
 _ERROR_LIMIT: Final = 2_000
 _MAX_NOTES: Final = 10
+_MAX_APPROVERS: Final = 10
 _MAX_RECORDED_CHANGES: Final = 1_000
 _HEADING_LENGTH: Final = 100
 """The room for the heading of a report, and the blank lines between its sections."""
@@ -55,6 +57,7 @@ class WaitingPlan(Frozen):
         reason: Why no existing approval covers the plan.
         is_removed: Whether the plan destroys a stack that the pull request removed.
         repository: Such as `acme/shop`. Only used to shorten the stack's name.
+        rules: The approver rules of the changes that lack approvals.
     """
 
     request: Approval
@@ -62,6 +65,7 @@ class WaitingPlan(Frozen):
     plan: ShownPlan
     is_removed: bool = False
     repository: str = ""
+    rules: Collection[ApproverRule] = ()
 
     @property
     def label(self) -> str:
@@ -108,36 +112,55 @@ def format_progress_comment(
 ) -> str:
     """Return the report on the stacks of a pull request. With `record`, it fits in `limit`."""
     link = f" See the [job's log]({job_url})." if job_url else ""
-    summary = f"**{pluralize(len(outcomes), 'stack')}: {summarize_outcomes(outcomes)}.**{link}"
+    shown = {name: _keep_failure(name, outcome, record) for name, outcome in outcomes.items()}
+    summary = f"**{pluralize(len(outcomes), 'stack')}: {summarize_outcomes(shown)}.**{link}"
     rerun_url = _choose_rerun_url(outcomes, record, job_url)
-    next_steps = format_next_steps(_list_steps(outcomes, rerun_url), limit // 8)
+    next_steps = format_next_steps(_list_steps(outcomes, record, rerun_url), limit // 8)
 
     text_limit = limit - measure_record(record)
-    errors = _format_errors(outcomes, repository)
+    errors = _format_errors(outcomes, record, repository)
     if len(errors) > text_limit // 2:
         errors = "The job's log has the errors."
 
     table_limit = text_limit - len(summary + next_steps + errors) - _HEADING_LENGTH
-    table = _format_table(outcomes, repository, table_limit)
+    table = _format_table(outcomes, shown, repository, table_limit)
     sections = "### Foretell Apply", summary, table, errors, next_steps
     return abbreviate_plan_hashes("\n\n".join(filter(None, sections)))
 
 
-def _format_errors(outcomes: Mapping[str, StackProgress], repository: str) -> str:
+def _keep_failure(name: str, outcome: StackProgress, record: ApplyRecord) -> StackProgress:
+    """Return the outcome to show. A failed stack stays so, even if no run has to look at it."""
+    is_abandoned = outcome.state is StackState.SKIPPED and not outcome.is_rejected
+    is_unproven = outcome.state is StackState.UP_TO_DATE and record.failures.get(name)
+    if (is_abandoned and name in record.failures) or is_unproven:
+        return replace(outcome, state=StackState.FAILED)
+    return outcome
+
+
+def _format_errors(
+    outcomes: Mapping[str, StackProgress], record: ApplyRecord, repository: str
+) -> str:
     blocks = []
     for name, outcome in outcomes.items():
-        if outcome.has_failed and outcome.detail:
+        if error := outcome.detail if outcome.has_failed else record.errors.get(name):
             label = escape_inline(format_stack_name(name, repository))
-            blocks.append(f"**{label}**\n\n{format_code_block(shorten_error(outcome.detail))}")
+            blocks.append(f"**{label}**\n\n{format_code_block(shorten_error(error))}")
     return "\n\n".join(blocks)
 
 
-def _format_table(outcomes: Mapping[str, StackProgress], repository: str, limit: int) -> str:
+def _format_table(
+    outcomes: Mapping[str, StackProgress],
+    shown: Mapping[str, StackProgress],
+    repository: str,
+    limit: int,
+) -> str:
     """Return a row for each stack. If not all fit, the finished stacks are left out first."""
     positions = {name: position for position, name in enumerate(outcomes)}
-    unfinished_first = sorted(outcomes, key=lambda name: outcomes[name].is_finished)
+    unfinished_first = sorted(outcomes, key=lambda name: shown[name].is_finished)
     rows = {
-        positions[name]: _format_row(format_stack_name(name, repository), outcomes[name])
+        positions[name]: _format_row(
+            format_stack_name(name, repository), outcomes[name], shown[name].state
+        )
         for name in unfinished_first
     }
     return join_lines_within_limit(
@@ -168,17 +191,22 @@ def _choose_rerun_url(
     return job_url
 
 
-def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str]:
+def _list_steps(
+    outcomes: Mapping[str, StackProgress], record: ApplyRecord, job_url: str
+) -> list[str]:
     states = {outcome.state for outcome in outcomes.values() if not outcome.is_finished}
     if not states:
         return []
 
     steps = []
-    if any(outcome.has_failed for outcome in outcomes.values()):
+    if failed := [name for name, outcome in outcomes.items() if outcome.has_failed]:
+        effect = "That applies only the approved changes that didn't complete."
+        if not all(_is_remainder_known(name, record) for name in failed):
+            effect = f"Changes that are left may need a new approval, with {Vote.APPROVE}."
         steps.append(
             "If the cause of a failure is outside of the repository, fix it and run the job "
-            "again. That applies only the approved changes that didn't complete. Otherwise, fix "
-            "or revert the change in a new pull request, which then takes over the stack."
+            f"again. {effect} Otherwise, fix or revert the change in a new pull request, which "
+            "then takes over the stack."
         )
         steps.append(
             "To cancel all that is left, for example after a manual rollback, react to this "
@@ -196,6 +224,12 @@ def _list_steps(outcomes: Mapping[str, StackProgress], job_url: str) -> list[str
     if states == {StackState.HELD}:
         steps.append("Finish the stacks that the table names first.")
     return [*steps, f"To continue, {_describe_rerun(job_url)}"]
+
+
+def _is_remainder_known(name: str, record: ApplyRecord) -> bool:
+    """Return whether a failed stack's approval is unused, or covers the changes that are left."""
+    failed = record.failed_applies.get(name)
+    return name not in record.open_applies and (failed is None or bool(failed.patterns))
 
 
 def _describe_rerun(job_url: str) -> str:
@@ -257,10 +291,13 @@ def _format_title(plans: Sequence[WaitingPlan]) -> str:
 def _list_approval_steps(plans: Sequence[WaitingPlan], job_url: str) -> list[str]:
     them = "all these plans" if len(plans) > 1 else "this plan"
     stacks = "the stacks as they are" if len(plans) > 1 else "the stack as it is"
+    rules = sorted({rule for waiting in plans for rule in waiting.rules})
+    who = "An approver" if all(waiting.rules for waiting in plans) else "Somebody with write access"
+    limits = "".join(f" {_describe_approvers(rule)}" for rule in rules[:_MAX_APPROVERS])
     steps = [
-        f"Somebody with write access reacts to this comment with {Vote.APPROVE} to apply {them}, "
-        f"or with {Vote.SKIP} to leave {stacks}. Nobody counts for a pull request that they opened "
-        f"or committed to. After that, {_describe_rerun(job_url)}"
+        f"{who} reacts to this comment with {Vote.APPROVE} to apply {them}, or with {Vote.SKIP} to "
+        f"leave {stacks}.{limits} Nobody counts for a pull request that they opened or committed "
+        f"to. After that, {_describe_rerun(job_url)}"
     ]
     if not plans[0].is_removed:  # the branch no longer has the files of a removed stack
         manual = format_manual_apply([waiting.plan.apply_command for waiting in plans])
@@ -270,6 +307,11 @@ def _list_approval_steps(plans: Sequence[WaitingPlan], job_url: str) -> list[str
             "commands for those that were waiting for them.\n\n</details>"
         )
     return steps
+
+
+def _describe_approvers(rule: ApproverRule) -> str:
+    approvers = join_names(rule.approvers, _MAX_APPROVERS)
+    return escape_inline(f"For {rule.environment}, only these approvers count: {approvers}.")
 
 
 def _describe_plan(waiting: WaitingPlan) -> str:
@@ -285,7 +327,7 @@ def _make_diff(waiting: WaitingPlan) -> DiffGroup:
     return DiffGroup(f"Plan {waiting.code}: {waiting.label}", Patch.read(waiting.plan.text))
 
 
-def _format_row(name: str, outcome: StackProgress) -> str:
-    state = f"{_SYMBOLS.get(outcome.state, '')} {outcome.state}".lstrip()
+def _format_row(name: str, outcome: StackProgress, shown_state: StackState) -> str:
+    state = f"{_SYMBOLS.get(shown_state, '')} {shown_state}".lstrip()
     detail = "" if outcome.has_failed else escape_inline(outcome.detail)
     return f"| {escape_inline(name)} | {state} | {detail} | {outcome.plan} |"

@@ -27,6 +27,7 @@ from msgspec import field, structs
 
 from foretell.approvals.discussion import Discussion
 from foretell.approvals.records import Approval, PlanRecord
+from foretell.approvals.withdrawal import StackLabel
 from foretell.frozen import Frozen, replace
 from foretell.model.inputs.approvers import ApproverRule, TeamMembers
 from foretell.model.pull_request_history import (
@@ -39,6 +40,7 @@ from foretell.model.pull_request_history import (
 
 _BOT: Final = re.compile(r"\[bot\]$|^(?:project|group)_\d++_bot|^service_account_")
 """Matches the names that GitHub gives to Apps, and GitLab to access tokens and service accounts."""
+_NO_WRITER: Final = "only people with confirmed write access can approve"
 
 
 class PlanVote(NamedTuple):
@@ -46,6 +48,13 @@ class PlanVote(NamedTuple):
 
     approval: Approval
     person: str
+
+
+class IgnoredVote(NamedTuple):
+    """A 🚀 that counts for no change. `reason` is a clause such as "it has expired"."""
+
+    vote: PlanVote
+    reason: str
 
 
 class Votes(Frozen):
@@ -75,6 +84,11 @@ class Requirements(Frozen):
         shortfalls = [rule.explain_shortfall(people, self.teams) for rule in sorted(self.rules)]
         return [shortfall for shortfall in shortfalls if shortfall]
 
+    def accepts(self, person: str) -> bool:
+        """Return whether a person's approval counts for any of the rules, or there are none."""
+        rules = self.with_one_approver().rules
+        return not rules or any(not one.explain_shortfall([person], self.teams) for one in rules)
+
     def with_one_approver(self) -> Requirements:
         """Return the rules with the same people, of whom one is enough."""
         return replace(self, rules={replace(rule, count=1) for rule in self.rules})
@@ -88,6 +102,7 @@ class Approvals(Frozen):
         reviewers: The people whose reviews count. If it had no plan, those of its last commit.
         objection: Why no review counts for a plan, or "" if one does.
         reaction_votes: The approvals that were given with 🚀, even by its `authors`.
+        ignored_votes: Each other 🚀.
         pending: The plans of each comment that can still get approvals.
         skipped: By stack, who chose not to apply it.
         canceled_by: Who chose not to apply any of the remaining stacks.
@@ -98,15 +113,20 @@ class Approvals(Frozen):
     reviewers: Collection[str]
     objection: str
     reaction_votes: Sequence[PlanVote]
+    ignored_votes: Sequence[IgnoredVote]
     pending: Sequence[Sequence[Approval]]
     skipped: Mapping[str, str]
     canceled_by: str | None
     overridden: Mapping[str, Sequence[str]]
 
-    def is_pending(self, plans: Iterable[Approval]) -> bool:
-        """Return whether one comment already asks to approve exactly these plans."""
-        keys = {plan.key for plan in plans}
-        return any(keys == {plan.key for plan in posted} for posted in self.pending)
+    def is_pending(self, plans: Iterable[Approval], label: StackLabel) -> bool:
+        """Return whether one comment already asks for the same approvals."""
+        withdrawals = {plan.key: plan.withdrawals or () for plan in plans}
+        return any(
+            withdrawals.keys() == {plan.key for plan in posted}
+            and all(plan.knows(withdrawals[plan.key], label) for plan in posted)
+            for posted in self.pending
+        )
 
     def find_rejecter(self, name: str) -> str | None:
         """Return who has chosen not to apply a stack."""
@@ -141,6 +161,7 @@ def read_approvals(
         reviewers=by_review.reviewers,
         objection=by_review.objection,
         reaction_votes=by_reaction.votes,
+        ignored_votes=by_reaction.ignored,
         pending=by_reaction.pending,
         skipped=by_reaction.skipped,
         canceled_by=_find_canceler(discussion, votes),
@@ -203,6 +224,7 @@ class _ReactionResult(Frozen):
     """The effect of the reactions to posted plans. `Approvals` describes the fields."""
 
     votes: Sequence[PlanVote]
+    ignored: Sequence[IgnoredVote]
     pending: Sequence[Sequence[Approval]]
     skipped: Mapping[str, str]
 
@@ -222,22 +244,27 @@ def _evaluate_reactions(
     }
 
     votes: list[PlanVote] = []
+    ignored: list[IgnoredVote] = []
     pending = dict(discussion.posted_plans)
     skipped: dict[str, str] = {}
     for reaction in reactions:
         plans = discussion.posted_plans.get(reaction.comment_id, ())
-        if reaction.vote is Vote.APPROVE and reaction.author in may_approve:
-            if reaction.created_at >= cutoff:
-                votes += [PlanVote(plan, reaction.author) for plan in plans]
-            else:  # the approval has expired, so the plans have to be posted again
+        if reaction.vote is Vote.APPROVE:
+            new_votes = [PlanVote(plan, reaction.author) for plan in plans]
+            if reaction.author not in may_approve:
+                ignored += (IgnoredVote(vote, _NO_WRITER) for vote in new_votes)
+            elif reaction.created_at < cutoff:  # the plans have to be posted again
+                ignored += (IgnoredVote(vote, "it has expired") for vote in new_votes)
                 pending.pop(reaction.comment_id, None)
-        elif reaction.vote is Vote.SKIP and reaction.author in may_skip:
+            else:
+                votes += new_votes
+        elif reaction.author in may_skip:
             pending.pop(reaction.comment_id, None)
             for plan in plans:
                 # Rejecting a plan that a later comment has replaced doesn't skip the stack.
                 if newest_comment_ids[plan.stack] == reaction.comment_id:
                     skipped[plan.stack] = reaction.author
-    return _ReactionResult(votes, list(pending.values()), skipped)
+    return _ReactionResult(votes, ignored, list(pending.values()), skipped)
 
 
 def _find_canceler(discussion: Discussion, votes: Votes) -> str | None:

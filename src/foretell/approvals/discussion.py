@@ -164,6 +164,14 @@ class Discussion(Frozen):
         started = (*self.progress.failed_applies, *self.progress.open_applies)
         return {**self.progress.failures, **dict.fromkeys(started, True)}
 
+    @property
+    def errors(self) -> dict[str, str]:
+        """The `ApplyRecord.errors`. Older reports have only those of their failed applies."""
+        if self.progress is None:
+            return {}
+        errors = {name: failed.error for name, failed in self.progress.failed_applies.items()}
+        return {**errors, **self.progress.errors}
+
     def has_other_plan(self, name: str) -> bool:
         """Return whether the first attempt to apply a stack lacked the reviewed changes."""
         record = self.head_record

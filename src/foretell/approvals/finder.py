@@ -22,6 +22,7 @@ from functools import partial
 
 from foretell.approvals.decisions import Approvals
 from foretell.approvals.discussion import Discussion, select_unfinished
+from foretell.approvals.order import ApplyOrder
 from foretell.approvals.origins import OriginReader
 from foretell.approvals.reader import MergeReader
 from foretell.approvals.records import FailedApply, RecordSigner
@@ -52,9 +53,9 @@ class Merge(Frozen):
         targets: The stacks that are left to apply.
         finished: The stacks that an earlier run has finished, or that have to be skipped.
         to_destroy: The stacks that it asks to destroy, including the finished ones.
-        graph: The dependencies between the stacks at the branch's tip.
-        ranks: The position of each stack's environment in the order of environments. Includes the
-            stacks that a newer pull request has claimed.
+        upstreams: For each stack at the branch's tip, those whose outputs it reads.
+        order: The rules for the order of the stacks at the tip.
+        affected: All stacks that it changes, even those that a newer pull request has claimed.
     """
 
     discussion: Discussion
@@ -66,8 +67,9 @@ class Merge(Frozen):
     targets: Mapping[str, MergedTarget]
     finished: Mapping[str, StackProgress]
     to_destroy: frozenset[str]
-    graph: Graph
-    ranks: Mapping[str, int]
+    upstreams: Graph
+    order: ApplyOrder
+    affected: Collection[str]
 
     def format_name(self, name: str) -> str:
         """Return a stack's name for comments and logs."""
@@ -260,6 +262,8 @@ class MergeFinder:
         origins = OriginReader(reader, self.repository.locate(self.tip.commit), targets.keys())
         standings = await origins.read_merged(discussion, at_merge, targets, self.cutoff)
         for name, target in targets.items():
+            precursors = at_tip.order.list_precursors(name)
+            standings[name] = replace(standings[name], precursors=precursors)
             if standings[name].is_new or (record and name in record.shared_states):
                 targets[name] = replace(target, may_take_over=True)
 
@@ -279,8 +283,9 @@ class MergeFinder:
             targets=targets,
             finished=finished,
             to_destroy=to_destroy,
-            graph=at_tip.order,
-            ranks=at_tip.rank(names),
+            upstreams=at_tip.upstreams,
+            order=at_tip.order,
+            affected=names,
         )
 
     async def _compare(self, base: str, head: str, deleted: Collection[str] = ()) -> ComparedStacks:

@@ -4,12 +4,13 @@ The comment promises an apply only if `outlook` has found that a review is enoug
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Final
 
 from foretell.approvals.conversation import Conversation
 from foretell.approvals.decisions import explain_void_review, list_effective_reviews
+from foretell.approvals.order_summary import summarize_order
 from foretell.approvals.outlook import Outlook
 from foretell.approvals.planned_stacks import PlannedStack
 from foretell.approvals.pull_change import UNPROVEN_DELETION
@@ -49,6 +50,14 @@ _PROGRAMS_STEP: Final = (
 _SKIPPED_STEP: Final = (
     f"The apply job will skip {_STACKS}. If anything should change there, apply it yourself."
 )
+_CONTRADICTED_STEP: Final = (
+    f"The apply job will hold {_STACKS}, because {{cycle}} wait for each other. Correct their "
+    "declared order."
+)
+_RECHECK_STEP: Final = (
+    f"An apply has failed in {_STACKS}. With a review, the merge applies the empty plan there, "
+    "which shows whether that is fixed."
+)
 _UNREAD_STEP: Final = (
     f"This job can't read the earlier merges, so only the apply job can tell whether a review is "
     f"enough for {_STACKS}. This job's log says why."
@@ -67,22 +76,24 @@ async def list_next_steps(
     cut: Collection[str],
 ) -> list[str]:
     """Explain what the apply job will do. The comment has too little room for the `cut` stacks."""
+    label = partial(format_stack_name, repository=conversation.signer.repository)
 
     def describe(names: Iterable[str]) -> str:
-        labels = [format_stack_name(name, conversation.signer.repository) for name in names]
-        return escape_inline(join_names(labels, _MAX_NAMES))
+        return escape_inline(join_names(list(map(label, names)), _MAX_NAMES))
 
     obstacles = {}
     for name, stack in stacks.items():
         too_long = ["this comment has too little room"] if name in cut else []
-        if step := _choose_step(stack, [*outlook.holds.get(name, ()), *too_long]):
+        if cycle := outlook.order.contradictions.get(name):
+            obstacles[name] = _CONTRADICTED_STEP.format(cycle=describe(cycle))
+        elif step := _choose_step(stack, [*outlook.holds.get(name, ()), *too_long]):
             obstacles[name] = step
     reviewable = [
         name for name in stacks if name not in obstacles and stacks[name].plan != NO_CHANGES
     ]
 
     # This merge takes over the stacks that it affects, so only the others keep waiting.
-    waiting = {name: pull for name, pull in (outlook.waiting or {}).items() if name not in stacks}
+    waiting = (outlook.waiting or {}).keys() - stacks.keys()
     held = {name for name in obstacles if not stacks[name].is_skipped}
     for name in reviewable:
         facts = stacks[name].facts
@@ -95,7 +106,7 @@ async def list_next_steps(
             obstacles.setdefault(name, _UNREAD_STEP)
         elif blockers:
             step = f"The apply of {_STACKS} waits for that of {describe(blockers)}."
-            if waiting.keys() & blockers:  # it was planned with their outputs as they're now
+            if waiting.intersection(blockers):  # it was planned with their outputs as they're now
                 step += f" If that changes its plan, a new comment asks for a {Vote.APPROVE}."
             obstacles.setdefault(name, step)
 
@@ -110,18 +121,39 @@ async def list_next_steps(
         step = step if promised else f"An apply needs {_APPROVER}"
         steps.append(f"{step} {await _describe_reviews(record, conversation)}".rstrip())
 
+    changing = [
+        name for name, stack in stacks.items() if stack.plan != NO_CHANGES and not stack.is_skipped
+    ]
+    steps += map(escape_inline, summarize_order(outlook.order, changing, label))
+
     names_by_step = defaultdict[str, list[str]](list)
-    for name, step in obstacles.items():
+    for name, step in (*obstacles.items(), *_list_earlier_steps(stacks, outlook, describe)):
         names_by_step[step].append(name)
+    return steps + [step.replace(_STACKS, describe(names)) for step, names in names_by_step.items()]
+
+
+def _list_earlier_steps(
+    stacks: Mapping[str, PlannedStack], outlook: Outlook, describe: Callable[[Iterable[str]], str]
+) -> Iterator[tuple[str, str]]:
+    """Yield a stack and its step for each failed or unapplied change of an earlier merge."""
+    failures = outlook.open_failures
+    for name, failure in failures.items():
+        if failure.has_started and name in stacks and stacks[name].plan == NO_CHANGES:
+            yield name, _RECHECK_STEP
+
+    waiting = outlook.waiting or {}
     for name, pull in waiting.items():
+        if name in stacks:
+            continue
         step = f"Pull request {pull} has yet to be applied to {_STACKS}."
-        if taken := [one for one in stacks if (outlook.waiting or {}).get(one) == pull]:
+        if name in failures and failures[name].number == pull:
+            step = f"The apply of pull request {pull} has failed in {_STACKS}."
+        if taken := [one for one in stacks if waiting.get(one) == pull]:
             step += (
                 f" This merge takes over {describe(taken)}. If that change failed there, or this "
                 "one undoes it, later environments need a new approval."
             )
-        names_by_step[step].append(name)
-    return steps + [step.replace(_STACKS, describe(names)) for step, names in names_by_step.items()]
+        yield name, step
 
 
 def _choose_step(stack: PlannedStack, holds: Collection[str]) -> str | None:

@@ -195,6 +195,9 @@ class OriginReader:
             plan=record.stacks.get(name) if record else None,
             parts=edit.parts,
             votes=[vote for vote in approvals.reaction_votes if vote.approval.stack == name],
+            ignored_votes=[
+                one for one in approvals.ignored_votes if one.vote.approval.stack == name
+            ],
             crossed_by=tuple(other.pull.number for other in crossings.discussions),
             files_problem=crossings.problem,
             known_failures=record.known_failures if record else (),
@@ -205,14 +208,14 @@ class OriginReader:
         discussion = edit.discussion
         compared = edit.compared
         if compared is None:
-            return Rollout({}, {}, {})
+            return Rollout({}, {})
 
         if discussion.pull.number not in self._rollouts:
             record = discussion.head_record
             affected = self.reader.select_affected(compared, record.stacks if record else ())
-            self._rollouts[discussion.pull.number] = Rollout.from_ranks(
+            self._rollouts[discussion.pull.number] = Rollout.from_order(
                 compared.order,
-                compared.rank(affected),
+                affected,
                 {name: target.edited_files for name, target in compared.targets.items()},
                 empty=set(filter(discussion.has_empty_plan, affected)),
             )

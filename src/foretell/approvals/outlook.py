@@ -7,20 +7,21 @@ Only the target branch's commits are read here. The pull request's own files are
 that is known about them comes from its plans, and from git.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 
 from msgspec import field
 
 from foretell.approvals.conversation import Conversation
-from foretell.approvals.discussion import select_unfinished
+from foretell.approvals.discussion import Discussion, select_unfinished
+from foretell.approvals.order import ApplyOrder, OrderedStack
 from foretell.approvals.origins import (
     OriginReader,
     Subject,
     explain_restriction,
 )
-from foretell.approvals.planned_stacks import PlannedStack
-from foretell.approvals.promotion import BranchProgress, PullProgress, Rollout
+from foretell.approvals.planned_stacks import PlannedStack, find_stacks
+from foretell.approvals.promotion import BranchProgress, Failure, PullProgress, Rollout
 from foretell.approvals.protection import StackIdentity
 from foretell.approvals.pull_change import PullChange
 from foretell.approvals.reader import MergeReader
@@ -33,7 +34,9 @@ from foretell.engine.local import TrustedFiles, open_runner
 from foretell.errors import ForetellError, InvalidRequest
 from foretell.forges.history import BranchTip
 from foretell.frozen import Frozen, replace
+from foretell.model.inputs.apply_order import OrderSettings
 from foretell.model.inputs.context import Checkout
+from foretell.model.status.commit_report import CommitReport
 from foretell.planning.local import locate_inventory, read_origin
 from foretell.planning.options import LocalPlanOptions
 from foretell.reasons import Reason
@@ -49,30 +52,33 @@ class Outlook(Frozen):
         waiting: The stacks that earlier merges have yet to apply, each with its pull request. None
             if the job can't read those merges.
         holds: Why a review won't be enough.
+        order: The rules for the order of its stacks, after the merge.
         predecessors: The stacks that have to be applied first, if they have changes.
+        open_failures: The last failure of each stack that has yet to recover.
         failures: The `PlanRecord.known_failures`.
         settled: The stacks for which no earlier merge is pending.
     """
 
     waiting: Mapping[str, int] | None
     holds: Mapping[str, Collection[str]]
+    order: ApplyOrder = field(default_factory=ApplyOrder)
     predecessors: Mapping[str, Collection[str]] = field(default_factory=dict)
+    open_failures: Mapping[str, Failure] = field(default_factory=dict)
     failures: tuple[tuple[int, str], ...] = ()
     settled: Collection[str] = ()
 
 
 async def read_outlook(
-    stacks: Mapping[str, PlannedStack],
+    report: CommitReport,
     conversation: Conversation,
     settings: Settings,
     *,
-    base: str,
     options: LocalPlanOptions,
     log: Callable[[str], None],
 ) -> Outlook:
-    """Return the outlook for a pull request's affected `stacks`, which were planned for `base`."""
-    number = conversation.signer.number
-    changes = {name: _describe_change(number, stack) for name, stack in stacks.items()}
+    """Return the outlook for the stacks in a pull request's report."""
+    base = report.base
+    all_stacks = find_stacks(report)
     root, locator = locate_inventory(options.inventory)
     history = conversation.client.history
 
@@ -89,14 +95,19 @@ async def read_outlook(
         async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
             repository = MergedRepository(root, await read_origin(root), locator, runner)
             reader = MergeReader(history, repository, window, make_signer, log, options.deployment)
-            return await _predict(reader, stacks, changes, conversation)
+            return await _predict(reader, all_stacks, conversation, report.order)
     except ForetellError as error:
         log(f"warning: cannot tell what earlier merges have left to apply: {error.message}")
 
-    alone = {name: Standing([change], change) for name, change in changes.items()}
-    return Outlook(
-        None, {name: one.predict(has_resources=False).holds for name, one in alone.items()}
-    )
+    holds = {}
+    for name, stack in _select_affected(all_stacks).items():
+        change = _describe_change(conversation.signer.number, stack)
+        holds[name] = Standing([change], change).predict(has_resources=False).holds
+    return Outlook(None, holds, _make_order(all_stacks, report.order, at_tip=None))
+
+
+def _select_affected(stacks: Mapping[str, PlannedStack]) -> dict[str, PlannedStack]:
+    return {name: stack for name, stack in stacks.items() if stack.is_affected}
 
 
 def _describe_change(number: int, stack: PlannedStack) -> PullChange:
@@ -111,22 +122,30 @@ def _describe_change(number: int, stack: PlannedStack) -> PullChange:
 
 async def _predict(
     reader: MergeReader,
-    stacks: Mapping[str, PlannedStack],
-    changes: Mapping[str, PullChange],
+    all_stacks: Mapping[str, PlannedStack],
     conversation: Conversation,
+    order_settings: OrderSettings,
 ) -> Outlook:
+    stacks = _select_affected(all_stacks)
     waiting = await _list_waiting(reader)
+    open_failures = _list_open_failures(reader, all_stacks)
     if not any(stack.facts for stack in stacks.values()):
-        return Outlook(waiting, {})
+        order = _make_order(all_stacks, order_settings, at_tip=None)
+        return Outlook(waiting, {}, order, open_failures=open_failures)
 
     tip = reader.window.tip.commit
-    at_tip = await reader.compare_some(tip, tip, stacks)
-    rollout = _order_environments(stacks, at_tip)
+    # A declared order can lead through any stack.
+    is_declared = bool(order_settings.entries or order_settings.base_entries)
+    at_tip = await (
+        reader.compare(tip, tip) if is_declared else reader.compare_some(tip, tip, stacks)
+    )
+    order = _make_order(all_stacks, order_settings, at_tip)
+    rollout = _make_rollout(stacks, order, at_tip)
     failures = tuple(
         (discussion.pull.number, name)
         for discussion in reader.window.discussions
         for name in sorted(discussion.failures.keys() & stacks.keys())
-        if not discussion.has_applied(name)
+        if not discussion.has_carried_out(name)
     )
     own = []
     for name, stack in stacks.items():
@@ -136,7 +155,7 @@ async def _predict(
         environment = stack.target.environment_name
         identity = StackIdentity(environment, version.state.address, version.backend_settings)
         change = replace(
-            rollout.describe(changes[name], name),
+            rollout.describe(_describe_change(conversation.signer.number, stack), name),
             known_failures=failures,
             requirements=await reader.read_requirements(None, [(name, identity)]),
         )
@@ -153,33 +172,54 @@ async def _predict(
     holds = {}
     predecessors = {}
     label = partial(format_stack_name, repository=conversation.signer.repository)
+    sequence = order.sequence(stacks)
     for name, standing in standings.items():
         facts = stacks[name].facts
         has_resources = facts is not None and facts.has_resources
-        holds[name] = standing.update(progress, label).predict(has_resources=has_resources).holds
+        updated = replace(standing, precursors=order.list_precursors(name)).update(progress, label)
+        holds[name] = updated.predict(has_resources=has_resources).holds
         awaited = (stack for _, stack in standing.list_awaited(progress))
-        predecessors[name] = {
-            *standing.own.earlier,
-            *awaited,
-            *list_reachable([name], at_tip.order),
-        }
+        predecessors[name] = {*awaited, *list_reachable([name], sequence)}
     settled = [
         name
         for name, standing in standings.items()
         if not any(one.is_pending and one is not standing.own for one in standing.changes)
     ]
-    return Outlook(waiting, holds, predecessors, failures, settled)
+    return Outlook(
+        waiting,
+        holds,
+        order,
+        predecessors=predecessors,
+        open_failures=open_failures,
+        failures=failures,
+        settled=settled,
+    )
 
 
-def _order_environments(stacks: Mapping[str, PlannedStack], at_tip: ComparedStacks) -> Rollout:
-    rank_by_environment = {one.identity.environment: one.rank for one in at_tip.targets.values()}
-    ranks = {}
+def _make_order(
+    stacks: Mapping[str, PlannedStack], settings: OrderSettings, at_tip: ComparedStacks | None
+) -> ApplyOrder:
+    """Return the order after the merge. The tip supplies what only the stacks' files show."""
+    ordered = {}
+    for name, stack in stacks.items():
+        old = at_tip.order.stacks.get(name) if at_tip else None
+        location = stack.facts.version if stack.facts else old
+        ordered[name] = OrderedStack(
+            stack.coordinates.deployment_slug,
+            stack.coordinates.environment,
+            stack.coordinates.resource,
+            directory=location.directory if location else None,
+            workspace=location.workspace if location else None,
+            is_removed=stack.is_removed,
+        )
+    return ApplyOrder.from_settings(ordered, at_tip.upstreams if at_tip else {}, settings)
+
+
+def _make_rollout(
+    stacks: Mapping[str, PlannedStack], order: ApplyOrder, at_tip: ComparedStacks
+) -> Rollout:
     files = {}
     for name, stack in stacks.items():
-        rank = rank_by_environment.get(stack.target.environment_name)
-        if rank is not None and not stack.is_removed:
-            ranks[name] = rank
-
         target = at_tip.targets.get(name)
         settings = list_settings(target.context.proposed) if target else None
         has_same_settings = stack.facts is not None and stack.facts.version.settings == settings
@@ -187,7 +227,7 @@ def _order_environments(stacks: Mapping[str, PlannedStack], at_tip: ComparedStac
         files[name] = frozenset(changed_files if has_same_settings else ())
 
     empty = {name for name, stack in stacks.items() if stack.plan == NO_CHANGES}
-    return Rollout.from_ranks(at_tip.order, ranks, files, empty=empty)
+    return Rollout.from_order(order, stacks, files, empty=empty)
 
 
 async def _list_waiting(reader: MergeReader) -> dict[str, int]:
@@ -206,6 +246,25 @@ async def _list_waiting(reader: MergeReader) -> dict[str, int]:
         finished = discussion.progress.finished if discussion.progress else {}
         waiting |= dict.fromkeys(names - finished.keys(), pull.number)
     return waiting
+
+
+def _list_open_failures(reader: MergeReader, names: Iterable[str]) -> dict[str, Failure]:
+    pulls = [_read_progress(one, ()) for one in reversed(reader.window.discussions)]
+    progress = BranchProgress(pulls, unfinished=())
+    failed = {name for pull in pulls for name in pull.failed}.intersection(names)
+    return {name: one[0] for name in sorted(failed) if (one := progress.list_open_failures(name))}
+
+
+def _read_progress(discussion: Discussion, taken_over: Collection[str]) -> PullProgress:
+    """Return a merge's progress, once the open pull request has taken over some stacks."""
+    pull = PullProgress.from_discussion(discussion)
+    outcomes = {**dict.fromkeys(taken_over, StackProgress(StackState.SKIPPED)), **pull.outcomes}
+
+    # An apply that hasn't reported its end may still be running.
+    report = discussion.progress
+    ended = {*report.failures, *report.failed_applies, *taken_over} if report else set()
+    failed = {name: has_started for name, has_started in pull.failed.items() if name in ended}
+    return replace(pull, outcomes=outcomes, failed=failed)
 
 
 def _is_cut_off(reader: MergeReader, name: str) -> bool:
@@ -228,10 +287,7 @@ def _assume_applied(
 ) -> BranchProgress:
     """Return the progress once the open pull request has taken over its stacks, and is applied."""
     skipped = StackProgress(StackState.SKIPPED)
-    pulls = []
-    for discussion in reversed(reader.window.discussions):
-        pull = PullProgress.from_discussion(discussion)
-        pulls.append(replace(pull, outcomes={**dict.fromkeys(stacks, skipped), **pull.outcomes}))
+    pulls = [_read_progress(one, stacks) for one in reversed(reader.window.discussions)]
 
     outcomes = {}
     for name, stack in stacks.items():
@@ -244,5 +300,5 @@ def _assume_applied(
             skipped if is_skipped else StackProgress(StackState.APPLIED, carried=carried)
         )
     return BranchProgress(
-        [*pulls, PullProgress(number, outcomes, ())], waiting.keys() - stacks.keys()
+        [*pulls, PullProgress(number, outcomes, {})], waiting.keys() - stacks.keys()
     )

@@ -13,7 +13,8 @@ order matters:
 4. Terraform applies the plan, and `_record_result` closes the entry if the state was saved.
 
 The only exception is the uncompleted rest of a failed apply, if a person requests it (see
-`resume`).
+`resume`). If nothing is left, the empty plan is applied, so that Terraform checks its
+postconditions again. That can run hooks, so it needs approved files too.
 """
 
 from collections.abc import Awaitable, Callable, Collection
@@ -45,15 +46,24 @@ _CUT_OFF: Final = (
     "an earlier apply was cut off. If it created resources of this plan, import them and run the "
     "job again"
 )
+_STILL_FAILED: Final = (
+    "its plan is empty, but no apply has succeeded since its failure, because its files lack an "
+    "approval. Until a reviewed pull request changes it, later environments need a new approval"
+)
 
 
 @dataclass
 class GuardedStack:
-    """One stack of a merged pull request, for one call of `apply` or `plan`."""
+    """One stack of a merged pull request, for one call of `apply` or `plan`.
+
+    Attributes:
+        has_open_failure: Whether Terraform has failed to apply it, and hasn't succeeded since.
+    """
 
     name: str
     merge: Merge
     standing: Standing
+    has_open_failure: bool
     job: ApplyJob
     _reporter: ApplyReporter
     _apply_stack: ApplyStack
@@ -88,6 +98,9 @@ class GuardedStack:
             unknown=self.standing.unknown_values,
             is_new=self.standing.is_new,
         )
+
+        if self.has_open_failure and not self.is_removed:
+            permit = replace(permit, covers_files=self.standing.covers_files)
 
         # The approval of a failed apply is used up. To resume it, it must otherwise still be valid.
         failed = merge.find_failed_apply(name)
@@ -128,7 +141,9 @@ class GuardedStack:
 
     async def plan(self) -> StackProgress | ShownPlan:
         """Plan the stack with a permit that covers no plan, so that nothing is applied."""
-        empty_permit = replace(self.permit, find_approved=lambda _: None, begun=None)
+        empty_permit = replace(
+            self.permit, find_approved=lambda _: None, begun=None, covers_files=None
+        )
         return await self._apply_stack(self.merge.targets[self.name], empty_permit)
 
     async def apply(self) -> StackProgress | ShownPlan:
@@ -137,6 +152,8 @@ class GuardedStack:
         if isinstance(result, ShownPlan):
             return result
 
+        if result.state is StackState.UP_TO_DATE and self.permit.covers_files:
+            result = replace(result, detail=_STILL_FAILED)
         self._record_result(result)
         carried = self._list_carried()
         own = self.standing.own

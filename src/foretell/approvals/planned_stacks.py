@@ -15,6 +15,7 @@ from foretell.terraform.plan.fingerprint import PlanDigests
 class PlannedStack(Frozen):
     """A stack of an open pull request. It has `facts` only if Terraform has planned it."""
 
+    coordinates: StackCoordinates
     target: TargetState
     invocation: InvocationState
     destroys: bool
@@ -60,7 +61,6 @@ class PlannedStack(Frozen):
 
 def find_stacks(report: CommitReport) -> dict[str, PlannedStack]:
     """Return all stacks by name, even the unaffected ones, on which the names can depend."""
-    coordinates = []
     stacks = []
     for plan in report.plans:
         # Targets with the base's config are never applied, because the merge replaces that config.
@@ -71,14 +71,13 @@ def find_stacks(report: CommitReport) -> dict[str, PlannedStack]:
                     continue
                 all_facts = (report.plan_facts.get(result.id) for result in invocation.results)
                 facts = next((one for one in all_facts if isinstance(one, PlanFacts)), None)
-                destroys = invocation.id in report.to_destroy
-                stacks.append(PlannedStack(target, invocation, destroys, facts))
-                coordinates.append(
-                    StackCoordinates(
-                        deployment_slug=plan.deployment_slug,
-                        environment=target.environment_name,
-                        resource_identifier=target.resource_identifier,
-                        agent=invocation.agent.name,
-                    )
+                coordinates = StackCoordinates(
+                    deployment_slug=plan.deployment_slug,
+                    environment=target.environment_name,
+                    resource_identifier=target.resource_identifier,
+                    agent=invocation.agent.name,
                 )
-    return dict(zip(name_stacks(coordinates), stacks, strict=True))
+                destroys = invocation.id in report.to_destroy
+                stacks.append(PlannedStack(coordinates, target, invocation, destroys, facts))
+    names = name_stacks([stack.coordinates for stack in stacks])
+    return dict(zip(names, stacks, strict=True))

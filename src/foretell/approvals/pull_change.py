@@ -1,11 +1,11 @@
 """One pull request's change of a stack: who wrote and approved it, and what has become of it."""
 
-from collections.abc import Collection, Mapping, Sequence, Set
+from collections.abc import Collection, Sequence, Set
 from typing import Final
 
 from msgspec import field
 
-from foretell.approvals.decisions import PlanVote, Requirements
+from foretell.approvals.decisions import IgnoredVote, PlanVote, Requirements
 from foretell.frozen import Frozen, replace
 from foretell.model.pull_request_history import Vote
 from foretell.terraform.plan.fingerprint import PlanDigests
@@ -25,10 +25,10 @@ class PullChange(Frozen):
         restriction: Why no review can be enough.
         plan, parts: The plan from before the merge, as far as its record has it.
         votes: Each 🚀 on the pull request's plans for the stack.
+        ignored_votes: Those that count for no change.
         crossed_by: The pull requests that changed the stack's files after that plan.
         files_problem: Why its files aren't the reviewed ones, if those don't explain it.
-        earlier: The stacks that have to get the change first, with their ranks.
-        rank: The rank of the stack itself.
+        earlier: The stacks that have to get the change first.
         shared_with: Those of the `earlier` stacks in which it only edits files of this one.
         in_step: Those of them in which all later commits do so.
         known_failures: As in `PlanRecord`.
@@ -50,10 +50,10 @@ class PullChange(Frozen):
     plan: PlanDigests | None = None
     parts: PlanParts | None = None
     votes: Sequence[PlanVote] = ()
+    ignored_votes: Sequence[IgnoredVote] = ()
     crossed_by: tuple[int, ...] = ()
     files_problem: str = ""
-    earlier: Mapping[str, int] = field(default_factory=dict)
-    rank: int = 0
+    earlier: Collection[str] = ()
     shared_with: Collection[str] = ()
     in_step: Collection[str] = ()
     known_failures: Collection[tuple[int, str]] = ()
@@ -84,6 +84,20 @@ class PullChange(Frozen):
         if kinds := current.list_setup_differences(self.parts):
             return f"its plan differs from the reviewed one in its {join_with_and(kinds)}"
         return self.files_problem
+
+    def has_reviewed_files(self, current: CurrentPlan) -> bool:
+        """Return whether a plan has the reviewed files and conditions, whatever its changes."""
+        if self.objection or self.plan is None:
+            return False
+        if self.parts is None:
+            return self.plan.scope in current.scopes
+        return not (self.files_problem or current.list_setup_differences(self.parts))
+
+    def explain_ineligibility(self, person: str) -> str | None:
+        """Return why a person's 🚀 doesn't count for it, or None if it does."""
+        if person in self.authors:
+            return "nobody approves their own change"
+        return None if self.requirements.accepts(person) else "only the listed approvers count"
 
     def without_deletions(self) -> PullChange:
         """Return it for a plan that lacks the deletions which were pending at its review."""

@@ -86,7 +86,7 @@ class MergeReader:
         tip = self.window.tip.commit
         at_tip = await self._compare_only(tip, tip, names)
         if any(target.has_upstreams for target in at_tip.targets.values()):
-            names = {*names, *list_reachable(names, (await self.compare(tip, tip)).order)}
+            names = {*names, *list_reachable(names, (await self.compare(tip, tip)).upstreams)}
 
         compared = await self._compare_only(base, head, names)
         in_both = {name for name, target in compared.targets.items() if target.is_in_both}

@@ -30,6 +30,7 @@ from typing import Final
 import msgspec
 
 from foretell.approvals.schedule import StackProgress
+from foretell.approvals.withdrawal import StackLabel, Withdrawal
 from foretell.frozen import Frozen, NoRepr
 from foretell.model.digest import digest_with_key
 from foretell.model.pull_request_history import PullRequestComment
@@ -96,22 +97,30 @@ class Approval(msgspec.Struct, frozen=True, array_like=True):
     Attributes:
         plan: Its field `approval` is the keyed digest that identifies the plan.
         receipts: The approval is unused while the stack has exactly this many receipts.
-        withdrawals: The digests of the reasons why earlier approvals were void (see `standing`).
+        withdrawal_digests: What older requests have in place of `withdrawals`.
         parts: The `CurrentPlan.parts`, unless there are too many.
         has_reviewed_changes: Whether it has all changes that the pull request had at its review.
+        withdrawals: Why earlier approvals were void. None in an older request.
     """
 
     stack: str
     plan: PlanDigests
     receipts: int
-    withdrawals: tuple[bytes, ...] = ()
+    withdrawal_digests: tuple[bytes, ...] = ()
     parts: tuple[bytes, ...] = ()
     has_reviewed_changes: bool = False
+    withdrawals: tuple[Withdrawal, ...] | None = None
 
     @property
-    def key(self) -> tuple[object, ...]:
-        """Identifies the approval, even if a record had no room for the details of its plan."""
-        return self.stack, self.plan.approval, self.receipts, self.withdrawals
+    def key(self) -> tuple[str, bytes, int]:
+        """Identifies the plan, even if a record had no room for its details."""
+        return self.stack, self.plan.approval, self.receipts
+
+    def knows(self, withdrawals: Iterable[Withdrawal], label: StackLabel) -> bool:
+        """Return whether it was requested after all of these, so that a 🚀 for it counts."""
+        if self.withdrawals is None:
+            return all(one.is_in_digests(self.withdrawal_digests, label) for one in withdrawals)
+        return set(withdrawals).issubset(self.withdrawals)
 
 
 class PostedPlans(msgspec.Struct, frozen=True, array_like=True):
@@ -174,6 +183,7 @@ class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
         failures: Each stack that has failed in any run, even if it's finished since, and whether
             Terraform had started to apply.
         receipts: The number of receipts of each stack that is left, if it has any.
+        errors: The last masked error of each stack in `failures`, unless it has recovered here.
     """
 
     finished: Mapping[str, StackProgress]
@@ -182,6 +192,7 @@ class ApplyRecord(msgspec.Struct, frozen=True, array_like=True):
     failed_applies: Mapping[str, FailedApply]
     failures: Mapping[str, bool] = {}
     receipts: Mapping[str, int] = {}
+    errors: Mapping[str, str] = {}
 
 
 class RecordSigner(Frozen):
@@ -281,7 +292,9 @@ def shrink_record(record: PlanRecord, limit: int) -> PlanRecord:
 
 
 def shrink_progress(record: ApplyRecord, limit: int) -> ApplyRecord:
-    """Return the record, if necessary without the details of the largest failed applies."""
+    """Return the record, if necessary without errors, and the details of the largest failures."""
+    if measure_record(record) > limit:
+        record = msgspec.structs.replace(record, errors={})
     failed = dict(record.failed_applies)
     for name in sorted(failed, key=lambda name: -len(failed[name].patterns)):
         if measure_record(record) <= limit:

@@ -15,11 +15,12 @@ from foretell.approvals.comments import (
     format_plan_comment,
     format_progress_comment,
     group_plans,
+    shorten_error,
 )
 from foretell.approvals.finder import Merge, PendingMerges
 from foretell.approvals.promotion import BranchProgress, PullProgress
 from foretell.approvals.records import ApplyRecord, FailedApply, shrink_progress
-from foretell.approvals.schedule import StackProgress
+from foretell.approvals.schedule import StackProgress, StackState
 from foretell.errors import ForetellError
 from foretell.forges.comment import CommentWriter
 from foretell.forges.pipeline import RepositoryClient, retry_request
@@ -67,6 +68,20 @@ class RunState:
             failures[name] = has_started or failures.get(name, False)
         return failures
 
+    def _list_errors(self, merge: Merge) -> dict[str, str]:
+        """Return the `ApplyRecord.errors` of a pull request."""
+        failures = self.list_failures(merge)
+        earlier = merge.discussion.errors
+        errors = {}
+        for name, outcome in self.list_outcomes(merge).items():
+            is_planned = outcome.state is StackState.UP_TO_DATE and not failures.get(name)
+            has_recovered = is_planned or outcome.state is StackState.APPLIED
+            if outcome.has_failed:
+                errors[name] = shorten_error(outcome.detail)
+            elif name in earlier and not has_recovered:
+                errors[name] = earlier[name]
+        return errors
+
     def summarize(self, pending: PendingMerges) -> BranchProgress:
         """Return the progress of all pull requests, with the outcomes of this run."""
         pulls = {
@@ -98,6 +113,7 @@ class RunState:
             failed_applies=_select_targets(self.failed_applies, merge),
             failures=self.list_failures(merge),
             receipts={name: count for name, count in receipts.items() if count},
+            errors=self._list_errors(merge),
         )
 
 
@@ -152,7 +168,7 @@ class ApplyReporter:
         waiting = _select_targets(self.state.waiting, merge)
         in_order = [waiting[name] for name in self.state.outcomes if name in waiting]
         for plans in group_plans(in_order, COMMENT_LIMIT):
-            if not merge.approvals.is_pending(plan.approval for plan in plans):
+            if not merge.approvals.is_pending((one.approval for one in plans), merge.format_name):
                 body = format_plan_comment(plans, merge.signer, self.client.job_url, COMMENT_LIMIT)
                 await retry_request(partial(comments.create, body))
 

@@ -8,6 +8,10 @@ A stack is *held* until the stacks before it are finished. If those only wait fo
 
     db    needs an approval, and changes no output   its plan is posted
     app   reads the outputs of db                    its plan is final, so it's posted too
+
+A stack also takes its turn after its *precursors*, the stacks of its deployment in earlier
+environments, even if other pull requests change those. They don't hold it, but their failure
+withdraws its approvals.
 """
 
 import asyncio
@@ -26,10 +30,10 @@ from foretell.approvals.schedule import (
     ShownPlan,
     StackProgress,
     StackState,
+    extend_order,
     find_blocking_stacks,
     list_reachable,
     merge_graphs,
-    order_by_rank,
     sort_stacks,
 )
 from foretell.forges.pipeline import RepositoryClient
@@ -85,14 +89,19 @@ class ApplyRun:
         not_started = StackProgress(StackState.PENDING)
         self._state.outcomes = dict.fromkeys(merge_by_stack, not_started)
         graph = _combine_graphs(self.merges, self._state.summarize(self.pending))
+        precursors = {
+            name: merge_by_stack.keys() & merge.standings[name].precursors
+            for name, merge in merge_by_stack.items()
+        }
+        turns = extend_order(graph, precursors)
         in_order = {
-            name: merge_by_stack[name] for name in sort_stacks(graph) if name in merge_by_stack
+            name: merge_by_stack[name] for name in sort_stacks(turns) if name in merge_by_stack
         }
         self._state.outcomes = dict.fromkeys(in_order, not_started)
         self._state.restore(self.merges)
 
         await self._start_reports()
-        await self._process_all(in_order, graph)
+        await self._process_all(in_order, graph, turns)
 
         for merge in self.merges:
             await self._reporter.post_plans(merge)
@@ -114,17 +123,19 @@ class ApplyRun:
                 await discard_approvals(name, merge, self._reporter)
             await self._reporter.report(merge)
 
-    async def _process_all(self, merge_by_stack: Mapping[str, Merge], graph: Graph) -> None:
-        """Process the stacks concurrently, each after those that come before it in `graph`."""
+    async def _process_all(
+        self, merge_by_stack: Mapping[str, Merge], graph: Graph, turns: Graph
+    ) -> None:
+        """Process the stacks concurrently, in the order of `turns`. Only `graph` holds them."""
         canceled = {name for name, merge in merge_by_stack.items() if merge.approvals.canceled_by}
         slots = asyncio.Semaphore(self.concurrency)
         state_locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
         tasks: dict[str, asyncio.Task[None]] = {}
 
         async def process_in_turn(name: str, merge: Merge) -> None:
+            for other in list_reachable([name], turns) & tasks.keys():
+                await tasks[other]
             predecessors = list_reachable([name], graph)
-            for predecessor in predecessors & tasks.keys():
-                await tasks[predecessor]
 
             # Stacks with the same state take turns, because not every backend has locks.
             address = merge.targets[name].identity.address
@@ -179,7 +190,15 @@ class ApplyRun:
         """Handle one stack, and record its outcome. `blocking_stacks` must be finished first."""
         progress = self._state.summarize(self.pending)
         standing = merge.standings[name].update(progress, merge.format_name)
-        stack = GuardedStack(name, merge, standing, self.job, self._reporter, self.apply_stack)
+        stack = GuardedStack(
+            name,
+            merge,
+            standing,
+            has_open_failure=any(one.has_started for one in progress.list_open_failures(name)),
+            job=self.job,
+            _reporter=self._reporter,
+            _apply_stack=self.apply_stack,
+        )
         result = await self._skip_hold_or_apply(stack, blocking_stacks)
         outcome = result.outcome
         if outcome.is_finished and not stack.has_started:
@@ -205,6 +224,11 @@ class ApplyRun:
         if held_for := merge.targets[stack.name].held_for:
             detail = f"for {held_for}. Remove that dependency, or the entry in `destroy`"
             return _StackResult(StackProgress(StackState.HELD, detail), keeps_outputs=True)
+
+        if cycle := merge.order.contradictions.get(stack.name):
+            names = join_names([merge.format_name(name) for name in cycle])
+            detail = f"for a fix of the declared order, in which {names} wait for each other"
+            return _StackResult(StackProgress(StackState.HELD, detail, is_blocking=True))
 
         failed = merge.find_failed_apply(stack.name)
         # A failed apply has used up the earlier approvals, so any unused ones are newer than it.
@@ -257,7 +281,7 @@ class ApplyRun:
     def _has_final_inputs(self, stack: GuardedStack) -> bool:
         """Return whether the outputs of all stacks that this one depends on stay as they are."""
         outcomes = self._state.outcomes
-        upstreams = list_reachable([stack.name], stack.merge.graph) & outcomes.keys()
+        upstreams = list_reachable([stack.name], stack.merge.upstreams) & outcomes.keys()
         return all(
             outcomes[upstream].is_finished or upstream in self._keeping_outputs
             for upstream in upstreams
@@ -267,7 +291,8 @@ class ApplyRun:
         """Log a plan, and queue it to be posted at the end of the run."""
         name = stack.name
         merge = stack.merge
-        reason = str(stack.judge(plan.current))
+        objections = stack.judge(plan.current)
+        reason = str(objections)
 
         self.log(f"\n{merge.format_name(name)}\n{plan.text}")
         waiting = WaitingPlan(
@@ -276,29 +301,28 @@ class ApplyRun:
             plan,
             is_removed=stack.is_removed,
             repository=merge.signer.repository,
+            rules=objections.list_rules(),
         )
         self._state.waiting[name] = waiting
         return StackProgress(StackState.NEEDS_APPROVAL, reason, plan=waiting.code)
 
 
 def _combine_graphs(merges: Sequence[Merge], progress: BranchProgress) -> Graph:
-    """Return the order of all stacks: by their dependencies, and by environment in each change."""
-    # A stack also waits for the earlier environments of the older changes in its plan.
-    older_ranks = defaultdict[int, dict[str, int]](dict)
+    """Return the order of all stacks, which follows the `sequence` of each merge."""
+    graph = merge_graphs([merge.upstreams for merge in merges])
     for merge in merges:
-        for name, standing in merge.standings.items():
-            for change, earlier in standing.list_awaited(progress):
-                if change.number != standing.own.number:
-                    older_ranks[change.number] |= {
-                        name: change.rank,
-                        earlier: change.earlier[earlier],
-                    }
+        graph = extend_order(graph, merge.order.dependencies)
 
-    all_ranks = *(merge.ranks for merge in merges), *older_ranks.values()
-    graph = merge_graphs([merge.graph for merge in merges])
-    for ranks in all_ranks:
-        unfinished = {name: rank for name, rank in ranks.items() if name in progress.unfinished}
-        graph = merge_graphs([graph, order_by_rank(graph, unfinished)])
+    # A stack also waits for the earlier environments of the older changes in its plan.
+    awaited = {
+        name: {earlier for _, earlier in standing.list_awaited(progress)}
+        for merge in merges
+        for name, standing in merge.standings.items()
+    }
+    graph = extend_order(graph, awaited)
+    for merge in merges:
+        unfinished = [name for name in merge.affected if name in progress.unfinished]
+        graph = extend_order(graph, merge.order.sequence(unfinished))
     return graph
 
 

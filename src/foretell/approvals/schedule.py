@@ -1,11 +1,9 @@
-"""The names and states of stacks, and the order in which they're applied.
+"""The names and states of stacks, and the graphs of stacks that wait for each other.
 
-A stack waits for the stacks whose outputs it reads, and for the earlier environments that the same
-pull request changes. A *rank* is an environment's position in that order: staging has a lower rank
-than production.
+`order` decides which edges those graphs have.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import StrEnum
 from graphlib import CycleError, TopologicalSorter
@@ -53,6 +51,7 @@ class StackProgress(Frozen):
             pull request then still decides about it.
         carried: The other pull requests whose changes the stack has got with this outcome.
         lacks_change: Whether a later commit may have taken its own pull request's change out.
+        is_blocking: Whether it holds the stacks after it, although it's held itself.
     """
 
     state: StackState
@@ -63,6 +62,7 @@ class StackProgress(Frozen):
     is_claimed: bool = True
     carried: tuple[int, ...] = ()
     lacks_change: bool = False
+    is_blocking: bool = False
 
     @property
     def has_failed(self) -> bool:
@@ -99,12 +99,14 @@ class StackCoordinates(NamedTuple):
     agent: str
 
     @property
+    def resource(self) -> str:
+        # The identifier of a discovered resource repeats the deployment and the environment.
+        return self.resource_identifier.removeprefix(f"{self.deployment_slug}/{self.environment}/")
+
+    @property
     def short_name(self) -> str:
         """A name such as `db / prod / main`, which may not be unique."""
-        # The identifier of a discovered resource repeats the deployment and the environment.
-        prefix = f"{self.deployment_slug}/{self.environment}/"
-        resource = self.resource_identifier.removeprefix(prefix)
-        return f"{self.deployment_slug} / {self.environment} / {resource}"
+        return f"{self.deployment_slug} / {self.environment} / {self.resource}"
 
 
 def name_stacks(stacks: Sequence[StackCoordinates]) -> list[str]:
@@ -145,24 +147,27 @@ def list_reachable(names: Iterable[str], graph: Graph) -> set[str]:
     return set(find_reachable(direct, lambda name: graph.get(name, ())))
 
 
-def order_by_rank(graph: Graph, ranks: Mapping[str, int]) -> Graph:
-    """Return edges that make each stack of `ranks` wait for those with a lower rank.
+def extend_order(graph: Graph, edges: Graph) -> Graph:
+    """Return the graph with all of the edges that close no cycle.
 
-    They add no cycle to `graph`. If staging reads a stack of production, that stack gets the rank
-    of staging:
+    If staging reads a stack of production, that stack can't wait for staging:
 
-    >>> order_by_rank({"staging": ["dns"]}, {"staging": 0, "dns": 1, "prod": 1})
-    {'staging': [], 'dns': [], 'prod': ['staging', 'dns']}
+    >>> extend_order({"staging": ["dns"]}, {"dns": ["staging"], "prod": ["staging"]})
+    {'staging': {'dns'}, 'dns': set(), 'prod': {'staging'}}
     """
-    adjusted = dict(ranks)
-    for name, rank in ranks.items():
-        for upstream in list_reachable([name], graph) & ranks.keys():
-            adjusted[upstream] = min(adjusted[upstream], rank)
+    extended = {name: set(earlier) for name, earlier in graph.items()}
+    later = defaultdict[str, set[str]](set)
+    for name, earlier in graph.items():
+        for other in earlier:
+            later[other].add(name)
 
-    edges = {}
-    for name, rank in adjusted.items():
-        edges[name] = [other for other in adjusted if adjusted[other] < rank]
-    return edges
+    # Earlier environments have fewer edges. Starting with those keeps the searches short.
+    for name in sorted(edges, key=lambda name: (len(edges[name]), name)):
+        added = set(edges[name]).difference(find_reachable(name, later.__getitem__))
+        extended.setdefault(name, set()).update(added)
+        for other in added:
+            later[other].add(name)
+    return extended
 
 
 def sort_stacks(graph: Graph) -> list[str]:
@@ -184,8 +189,12 @@ def find_blocking_stacks(
     """
     earlier = list_reachable([name], graph) & outcomes.keys()
     ignored_states = StackState.HELD, StackState.GUESSED
-    unfinished = (other for other in earlier if not outcomes[other].is_finished)
-    return sorted(other for other in unfinished if outcomes[other].state not in ignored_states)
+    unfinished = {other: outcomes[other] for other in earlier if not outcomes[other].is_finished}
+    return sorted(
+        other
+        for other, outcome in unfinished.items()
+        if outcome.is_blocking or outcome.state not in ignored_states
+    )
 
 
 def choose_apply_exit_code(

@@ -5,10 +5,11 @@ which the plan job derives in the same way (`name_stacks`).
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
+from foretell.approvals.order import ApplyOrder, OrderedStack
 from foretell.approvals.protection import StackIdentity
 from foretell.approvals.schedule import (
     Graph,
@@ -17,14 +18,15 @@ from foretell.approvals.schedule import (
     list_reachable,
     name_stacks,
 )
-from foretell.discovery.inventory_pair import RevisionInventories, rank_environment
+from foretell.discovery.inventory_pair import RevisionInventories
 from foretell.discovery.repository import RepositoryOrigin
 from foretell.discovery.revisions import RepositoryRevision, load_revision, read_inventories
+from foretell.discovery.terraform.order import read_order_settings
 from foretell.engine.in_memory import PlanRunner
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, replace
-from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
+from foretell.model.inputs.apply_order import OrderSettings
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.inputs.context import Checkout, DispatchContext
 from foretell.model.inputs.inventory import Policy
@@ -36,7 +38,7 @@ from foretell.terraform.cli_agent.agent import TerraformAgent
 from foretell.terraform.cli_agent.runs import StackRunner
 from foretell.terraform.cli_agent.stacks import RepositoryStacks, read_stacks
 from foretell.terraform.cli_agent.state_warnings import Twins
-from foretell.terraform.cli_agent.target_stack import StateUser
+from foretell.terraform.cli_agent.target_stack import StateUser, TargetStack
 from foretell.terraform.cli_agent.version import (
     StackVersion,
     list_settings,
@@ -54,7 +56,6 @@ class MergedTarget(Frozen):
     Attributes:
         upstream_outputs: The declared outputs of the stacks that it reads.
         identity: Determines which approver rules protect it.
-        rank: The position of its environment in the order of environments, if it has one.
         problems: Why Foretell can't plan it as the team does. With any, the apply is refused.
         ambiguity_if_no_state: If auto-detection only guessed the stack, an explanation. The stack
             is then applied only if it already has a state.
@@ -68,7 +69,6 @@ class MergedTarget(Frozen):
     upstream_outputs: DeclaredOutputs
     identity: StackIdentity
     state: StateLocation
-    rank: int | None = None
     problems: Sequence[str] = ()
     ambiguity_if_no_state: str = ""
     held_for: str | None = None
@@ -101,7 +101,7 @@ class ComparedStacks(Frozen):
     """The stacks of two commits, by name.
 
     Attributes:
-        order: For each stack, the stacks to apply before it.
+        upstreams: For each stack, those that come first because of the outputs that one reads.
         readers: For each stack, the stacks that read its outputs.
         changed: The stacks whose files or config differ between the commits.
         heirs: For each removed stack whose state another stack may have taken over, a phrase such
@@ -109,7 +109,8 @@ class ComparedStacks(Frozen):
     """
 
     targets: Mapping[str, MergedTarget]
-    order: Graph
+    order: ApplyOrder
+    upstreams: Graph
     readers: Graph
     changed: frozenset[str]
     heirs: Mapping[str, str]
@@ -118,14 +119,6 @@ class ComparedStacks(Frozen):
     def removals(self) -> dict[str, bool]:
         """For each removed stack, whether the head asks to destroy it."""
         return {name: target.destroys for name, target in self.targets.items() if target.is_removed}
-
-    def rank(self, names: Iterable[str]) -> dict[str, int]:
-        """Return the ranks of those of the stacks that the head has, and that have one."""
-        ranks = {name: self.targets[name].rank for name in sorted(names) if self._has(name)}
-        return {name: rank for name, rank in ranks.items() if rank is not None}
-
-    def _has(self, name: str) -> bool:
-        return name in self.targets and not self.targets[name].is_removed
 
     def list_affected(self, listed: Collection[str]) -> set[str]:
         """Return the stacks that a record has `listed`, plus other changed ones and their readers.
@@ -215,9 +208,10 @@ class MergedRepository(Frozen):
 
         Args:
             deleted: See `discover_repository`.
-            only: The names of the only stacks to read. Their twins and heirs are then incomplete.
+            only: The names of the only stacks to read. Their twins, heirs and order are then
+                incomplete.
         """
-        contexts, inventory = await self._list_contexts(base, head, deleted)
+        contexts, settings = await self._list_contexts(base, head, deleted)
         if only is not None:
             contexts = [context for context in contexts if _locate(context).short_name in only]
         stacks = await read_stacks(contexts, self.stack_runner.tools)
@@ -235,13 +229,15 @@ class MergedRepository(Frozen):
         targets = {}
         readers: dict[str, list[str]] = {name: [] for name in unique_names}
         for key, name in names.items():
-            targets[name] = _make_target(stacks, key, inventory, label)
+            targets[name] = _make_target(stacks, key, label)
             for link in graph.list_all_links(key):
                 readers[names[link.upstream]].append(name)
 
-        order = {}
+        upstreams = {}
         for key, predecessors in graph.list_predecessors().items():
-            order[names[key]] = [names[predecessor] for predecessor in predecessors]
+            upstreams[names[key]] = [names[predecessor] for predecessor in predecessors]
+        ordered = {name: _describe_position(stacks.stacks[key]) for key, name in names.items()}
+        order = ApplyOrder.from_settings(ordered, upstreams, settings)
 
         heirs = {}
         for key, name in names.items():
@@ -251,13 +247,18 @@ class MergedRepository(Frozen):
 
         changed = frozenset(names[key] for key, node in graph.nodes.items() if node.is_changed)
         return ComparedStacks(
-            targets=targets, order=order, readers=readers, changed=changed, heirs=heirs
+            targets=targets,
+            order=order,
+            upstreams=upstreams,
+            readers=readers,
+            changed=changed,
+            heirs=heirs,
         )
 
     async def _list_contexts(
         self, base: str, head: str, deleted: Collection[str]
-    ) -> tuple[list[DispatchContext], LoadedInventory]:
-        """Return the context of each stack of either commit, and the inventory of `head`."""
+    ) -> tuple[list[DispatchContext], OrderSettings]:
+        """Return the context of each stack of either commit, and the settings for their order."""
         base_revision = await self._check_out(base)
         head_revision = await self._check_out(head)
         read = partial(read_inventories, base_revision, head_revision, self.origin, deleted=deleted)
@@ -272,7 +273,10 @@ class MergedRepository(Frozen):
             for context in await self._list_terraform_contexts(with_base_settings, base, head):
                 if not context.proposed and _locate(context) not in known:
                     contexts.append(context)
-        return contexts, inventories.head
+
+        loaded = inventories.head
+        trees = base_revision.directory, head_revision.directory
+        return contexts, read_order_settings(loaded, loaded.inventory.environments, *trees)
 
     async def _list_terraform_contexts(
         self, inventories: RevisionInventories, base: str, head: str
@@ -304,11 +308,20 @@ def _locate(context: DispatchContext) -> StackCoordinates:
     )
 
 
+def _describe_position(stack: TargetStack) -> OrderedStack:
+    coordinates = _locate(stack.context)
+    return OrderedStack(
+        coordinates.deployment_slug,
+        coordinates.environment,
+        coordinates.resource,
+        directory=stack.directory,
+        workspace=stack.inputs.workspace if stack.inputs else None,
+        is_removed=stack.is_removed,
+    )
+
+
 def _make_target(
-    stacks: RepositoryStacks,
-    key: str,
-    inventory: LoadedInventory,
-    label: Callable[[StateUser], str],
+    stacks: RepositoryStacks, key: str, label: Callable[[StateUser], str]
 ) -> MergedTarget:
     stack = stacks.stacks[key]
     readers = stacks.list_remaining_readers(key) if stack.destroys else ()
@@ -322,7 +335,6 @@ def _make_target(
         DeclaredOutputs(stack.location.directory, stacks.graph.list_upstream_interfaces(key)),
         identity=StackIdentity(environment, interface.address, interface.backend_settings),
         state=stack.state,
-        rank=rank_environment(inventory, environment),
         problems=stack.problems,
         ambiguity_if_no_state=stack.ambiguity_if_no_state,
         held_for=_describe_readers(readers, label) if readers else None,

@@ -11,11 +11,12 @@ approvers for itself. Nobody counts for a change that they wrote:
 A review counts for its own pull request. A 🚀 counts for all changes in the plan that it's for.
 What no pull request causes, such as drift, is approved together with the last one.
 
-A *withdrawal* voids a change's approvals: a 👎, or a setback in an earlier environment (see
+A `Withdrawal` voids a change's approvals: a 👎, or a setback in an earlier environment (see
 `promotion`). After that, a 🚀 counts only on a comment that was posted because of it.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import Final
 
 from msgspec import field
@@ -24,8 +25,9 @@ from foretell.approvals.decisions import PlanVote
 from foretell.approvals.promotion import BranchProgress
 from foretell.approvals.pull_change import PullChange, describe_difference
 from foretell.approvals.records import NO_CHANGES, Approval, FailedApply
+from foretell.approvals.withdrawal import Cause, StackLabel, Withdrawal
 from foretell.frozen import Frozen, replace
-from foretell.model.digest import digest
+from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.pull_request_history import Vote
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.plan.parts import CurrentPlan, UnknownValues
@@ -42,10 +44,12 @@ class Objections(Frozen):
     Attributes:
         holds: Why a review isn't enough.
         missing: Which approvals it lacks, and why.
+        changes: Those that lack them.
     """
 
     holds: Sequence[str]
     missing: Sequence[str]
+    changes: Sequence[PullChange] = ()
 
     def __bool__(self) -> bool:
         return bool(self.holds or self.missing)
@@ -53,6 +57,15 @@ class Objections(Frozen):
     def __str__(self) -> str:
         holds = self.holds and [f"a review isn't enough, because {', and '.join(self.holds)}"]
         return "; ".join([*holds, *self.missing])
+
+    def list_rules(self) -> set[ApproverRule]:
+        """Return the approver rules of the `changes`."""
+        return {rule for change in self.changes for rule in change.requirements.rules}
+
+    def explain_ineligibility(self, person: str) -> str | None:
+        """Return why a person's 🚀 helps none of the `changes`, or None if it does."""
+        reasons = [change.explain_ineligibility(person) for change in self.changes]
+        return reasons[-1] if reasons and all(reasons) else None
 
 
 class Standing(Frozen):
@@ -62,28 +75,32 @@ class Standing(Frozen):
         changes: The oldest first.
         own: The one of them whose pull request applies the stack.
         added_by: The number of the one that has added the stack, if it's new (see `new_stacks`).
-        withdrawals: By pull request, why its approvals are void. `update` sets this.
+        precursors: The stacks of its deployment in earlier environments.
+        withdrawals: By pull request, why its approvals are void. `update` sets this and `label`.
     """
 
     changes: Sequence[PullChange]
     own: PullChange
     added_by: int | None = None
-    withdrawals: Mapping[int, Sequence[str]] = field(default_factory=dict)
+    precursors: Collection[str] = ()
+    withdrawals: Mapping[int, Sequence[Withdrawal]] = field(default_factory=dict)
+    label: StackLabel = str
 
-    def update(self, progress: BranchProgress, label: Callable[[str], str]) -> Standing:
-        """Return it with the withdrawals so far. `label` formats a stack's name."""
+    def update(self, progress: BranchProgress, label: StackLabel) -> Standing:
+        """Return it with the withdrawals so far."""
+        # The stack waits for these anyway, and a resumed apply there needs no new approval.
+        awaited = {stack for _, stack in self.list_awaited(progress)}
+        precursors = [stack for stack in self.precursors if stack not in awaited]
+
         withdrawals = {}
-        cancellations: list[str] = []
+        cancellations: list[Withdrawal] = []
         for change in reversed(self.changes):
             if change.is_canceled:  # its plan had the older changes too
-                cancellations.append(f"pull request {change.number} was canceled with {Vote.SKIP}")
-            reasons = [
-                self._explain_setback(change, stack, progress, label(stack))
-                for stack in change.earlier
-            ]
+                cancellations.append(Withdrawal(Cause.CANCELED, change.number))
             if not change.is_overtaken:
-                withdrawals[change.number] = [*cancellations, *filter(None, reasons)]
-        return replace(self, withdrawals=withdrawals)
+                setbacks = self._list_setbacks(change, precursors, progress)
+                withdrawals[change.number] = [*cancellations, *setbacks]
+        return replace(self, withdrawals=withdrawals, label=label)
 
     def list_awaited(self, progress: BranchProgress) -> Iterator[tuple[PullChange, str]]:
         """Yield each change with each unfinished stack that has yet to get it before this one."""
@@ -93,33 +110,62 @@ class Standing(Frozen):
                 if is_open and stack in progress.unfinished:
                     yield change, stack
 
-    def _explain_setback(
-        self, change: PullChange, stack: str, progress: BranchProgress, label: str
-    ) -> str:
-        """Return why a change needs a new approval to get past an earlier stack, or "".
+    def _list_setbacks(
+        self, change: PullChange, precursors: Collection[str], progress: BranchProgress
+    ) -> list[Withdrawal]:
+        candidates = (self._find_setback(change, stack, progress) for stack in change.earlier)
+        setbacks = [setback for setback in candidates if setback]
 
-        Requests for a 🚀 store digests of these texts. So each further failure must give another
-        text, and rewording one voids the 🚀 on an open request.
-        """
+        known = {(setback.stack, setback.failed_in) for setback in setbacks}
+        for stack in precursors if change.is_pending else ():
+            failed_in = self._find_failure(change, stack, progress)
+            if failed_in and (stack, failed_in) not in known:
+                setbacks.append(Withdrawal(Cause.FAILED_PRECURSOR, failed_in, stack, failed_in))
+        return setbacks
+
+    def _find_setback(
+        self, change: PullChange, stack: str, progress: BranchProgress
+    ) -> Withdrawal | None:
+        """Return why a change needs a new approval to get past one of its `earlier` stacks."""
         passage = progress.trace(change.number, stack)
         failed_in = passage.failed_in
 
         # A later pull request may fix both stacks. If it was planned after the failure, its review
         # is the new approval.
-        later = (one for one in self.changes if not one.is_undone)
-        fix = next((one for one in later if one.number == passage.finished_by), PullChange(0))
+        fix = self._get_fix(passage.finished_by)
         is_fixed = stack in fix.shared_with and stack in change.in_step
         has_passed = passage.has_change or (is_fixed and stack not in progress.unfinished)
         if has_passed and (failed_in is None or (failed_in, stack) in fix.known_failures):
-            return ""
+            return None
 
-        subject = f"the change of pull request {change.number}"
         if failed_in:
-            together = "" if failed_in == change.number else f" with pull request {failed_in}"
-            return f"{subject} failed in {label}{together}, and wasn't resumed"
+            return Withdrawal(Cause.FAILED, change.number, stack, failed_in)
         if passage.finished_by is None and stack in progress.unfinished:
-            return ""
-        return f"{subject} isn't applied to {label}, which comes first"
+            return None
+        return Withdrawal(Cause.NOT_APPLIED, change.number, stack)
+
+    def _find_failure(self, change: PullChange, stack: str, progress: BranchProgress) -> int | None:
+        """Return the pull request whose failure in a precursor counts against a change.
+
+        A change that was merged after a failure may promote the failed one. So it stays held if the
+        precursor only recovers through a later pull request, which may be a revert.
+        """
+        position = progress.locate(change.number)
+        for failure in progress.list_failures(stack):
+            is_older = progress.locate(failure.number) < position
+            if failure.closed_by is None:
+                if is_older or change.number == self.own.number:
+                    return failure.number
+            elif is_older and position < progress.locate(failure.closed_by):
+                fix = self._get_fix(failure.closed_by)
+                if not (stack in fix.shared_with and (failure.number, stack) in fix.known_failures):
+                    return failure.number
+        return None
+
+    def _get_fix(self, number: int | None) -> PullChange:
+        """Return a pull request's change of this stack, or an empty one if it has none left."""
+        changes = (one for one in self.changes if one.number == number and not one.is_undone)
+        return next(changes, PullChange(0))
 
     # The questions of the two jobs
 
@@ -144,12 +190,29 @@ class Standing(Frozen):
         if gap and unused and not votes:
             gap = describe_difference(unused[-1].approval.plan, current.digests)
         standing = self if current.deletions else self._without_deletions()
-        return standing._list_objections(
+        objections = standing._list_objections(
             votes,
             gap and (cause or gap),
             has_resources=current.has_resources,
             is_empty=current.digests.approval == NO_CHANGES.approval,
             is_crossed=not (self.own.plan and current.equals(self.own.plan)),
+        )
+        if not objections:
+            return objections
+
+        reasons = {vote.person: objections.explain_ineligibility(vote.person) for vote in votes}
+        counted = {vote.person for vote in votes}
+        for vote, reason in self.own.ignored_votes:
+            if vote.approval.receipts == receipts and vote.person not in counted:
+                reasons[vote.person] = reason
+        return replace(objections, missing=[*objections.missing, *_describe_ignored(reasons)])
+
+    def covers_files(self, current: CurrentPlan) -> bool:
+        """Return whether the files of an empty plan have enough approvals, even used ones."""
+        votes = [vote for vote in self.own.votes if vote.approval.plan.scope in current.scopes]
+        gap = "" if self.own.has_reviewed_files(current) else "its files weren't reviewed"
+        return not self._without_deletions()._list_objections(
+            votes, gap, has_resources=False, is_empty=False, is_crossed=True
         )
 
     def has_reviewed_plan(self, current: CurrentPlan, receipts: int) -> bool:
@@ -192,28 +255,31 @@ class Standing(Frozen):
             gap: Why the plan isn't the reviewed one, or "" if it is.
             is_crossed: Whether the review counts only if the crossing merges are approved.
         """
+        own = self.own
         holds = []
         missing: list[str] = []
+        lacking = []
         if has_resources and self.is_new and not self._is_confirmed(votes):
             holds.append(_NEW_STACK)
+            lacking.append(replace(self._get_addition(), requirements=own.requirements))
         if is_empty:
-            return Objections(holds, missing)
+            return Objections(holds, missing, lacking)
 
         unapproved = []
         for change in self._list_carried():
             people = self._list_approvers(change, votes, is_crossed=True)
             if change.requirements.are_met(people):
                 continue
-            if withdrawals := self.withdrawals.get(change.number):
+            if withdrawals := self._describe_withdrawals(change):
                 holds += withdrawals
             else:
                 unapproved.append(change.number)
             missing.append(change.describe_shortfall(people))
+            lacking.append(change)
         if unapproved:
             holds.append(f"the stack has unapproved changes from {_name_pulls(unapproved)}")
 
-        own = self.own
-        restrictions = [*filter(None, [own.restriction]), *self.withdrawals.get(own.number, ())]
+        restrictions = [*filter(None, [own.restriction]), *self._describe_withdrawals(own)]
         if is_crossed and not gap and (numbers := self._list_unapproved_crossings(own, votes)):
             pulls = _name_pulls(numbers)
             gap = f"the stack's files changed after the plan, in {pulls}, with too few approvals"
@@ -221,13 +287,17 @@ class Standing(Frozen):
         people = self._list_reactors(own, votes)
         if not (restrictions or gap):
             if own.reviewers is None:
-                return Objections(list(dict.fromkeys(holds)), missing)
+                return Objections(list(dict.fromkeys(holds)), missing, lacking)
             people |= own.reviewers
         if not own.requirements.are_met(people):
             holds += restrictions
             causes = [] if people or restrictions else [gap or own.objection]
             missing[:0] = [*causes, *own.requirements.list_shortfalls(people)]
-        return Objections(list(dict.fromkeys(holds)), missing)
+            lacking.append(own)
+        return Objections(list(dict.fromkeys(holds)), missing, lacking)
+
+    def _describe_withdrawals(self, change: PullChange) -> list[str]:
+        return [one.describe(self.label) for one in self.withdrawals.get(change.number, ())]
 
     # Who has approved which change
 
@@ -265,8 +335,8 @@ class Standing(Frozen):
 
     def _list_reactors(self, change: PullChange, votes: Sequence[PlanVote]) -> set[str]:
         """Return the givers of those `votes` that count for a change."""
-        required = set(_digest_withdrawals(self.withdrawals.get(change.number, ())))
-        valid = (vote for vote in votes if required.issubset(vote.approval.withdrawals))
+        withdrawals = self.withdrawals.get(change.number, ())
+        valid = (vote for vote in votes if vote.approval.knows(withdrawals, self.label))
         return {vote.person for vote in valid} - change.authors
 
     @property
@@ -275,9 +345,12 @@ class Standing(Frozen):
 
     def _is_confirmed(self, votes: Sequence[PlanVote]) -> bool:
         """Return whether an approver has given a 🚀 to a new stack that they didn't add."""
-        change = next(change for change in self.changes if change.number == self.added_by)
+        change = self._get_addition()
         people = self._list_reactors(change, [*self._list_votes_since(change), *votes])
         return self.own.requirements.with_one_approver().are_met(people)
+
+    def _get_addition(self) -> PullChange:
+        return next(change for change in self.changes if change.number == self.added_by)
 
     # Which changes a plan has
 
@@ -312,19 +385,22 @@ class Standing(Frozen):
     def make_request(self, stack: str, current: CurrentPlan, receipts: int) -> Approval:
         """Return what a 🚀 for the current plan would approve."""
         parts = self.own.parts
-        withdrawals = (reason for reasons in self.withdrawals.values() for reason in reasons)
+        withdrawals = set(chain.from_iterable(self.withdrawals.values()))
         return Approval(
             stack,
             current.digests,
             receipts,
-            withdrawals=_digest_withdrawals(set(withdrawals)),
+            withdrawals=tuple(sorted(withdrawals)),
             parts=tuple(sorted(current.parts)),
             has_reviewed_changes=parts is not None and current.parts.issuperset(parts.own),
         )
 
 
-def _digest_withdrawals(reasons: Collection[str]) -> tuple[bytes, ...]:
-    return tuple(sorted(bytes.fromhex(digest("withdrawal1", one)[-16:]) for one in reasons))
+def _describe_ignored(reasons: Mapping[str, str | None]) -> Iterator[str]:
+    """Yield a clause for each reason why the 🚀 of some people doesn't count."""
+    for reason in dict.fromkeys(filter(None, reasons.values())):
+        people = sorted(person for person in reasons if reasons[person] == reason)
+        yield f"the {Vote.APPROVE} of {join_names(people)} doesn't count, because {reason}"
 
 
 def _name_pulls(numbers: Sequence[int]) -> str:

@@ -201,12 +201,7 @@ class Publisher(Frozen):
             return report, Outlook({}, {})
 
         outlook = await read_outlook(
-            {name: stack for name, stack in stacks.items() if stack.is_affected},
-            conversation,
-            self.settings,
-            base=report.base,
-            options=options,
-            log=self.log,
+            report, conversation, self.settings, options=options, log=self.log
         )
         names = stacks.keys() & (stacks if outlook.waiting is None else outlook.waiting)
         return replace(report, waiting=frozenset(stacks[one].target.id for one in names)), outlook

@@ -5,7 +5,6 @@ Either `foretell.yaml` lists the deployments, or `add_discovered` fills them in.
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from fnmatch import fnmatchcase
 from functools import cache
 
 from msgspec import field
@@ -30,7 +29,6 @@ from foretell.model.inputs.inventory import Deployment, Inventory, Policy, Resou
 from foretell.prose import compose
 from foretell.system.reads import Changes
 from foretell.terraform.versions.installed import SelectableExecutables
-from foretell.text.stages import rank_stage
 
 
 class RevisionInventories(Frozen):
@@ -154,18 +152,6 @@ def split_by_deployment(loaded: LoadedInventory) -> dict[str, Inventory]:
         return Inventory((deployment,), environments, resources, inventory.agents)
 
     return {deployment.slug: narrow(deployment) for deployment in inventory.deployments}
-
-
-def rank_environment(loaded: LoadedInventory, name: str) -> int | None:
-    """Return when to apply an environment, the lowest first, or None if it has no position."""
-    if loaded.lists_deployments:
-        order = loaded.environment_order
-        return order.index(name) if name in order else None
-
-    patterns = loaded.discovery.environments
-    if not patterns:
-        return rank_stage(name)
-    return next((i for i, pattern in enumerate(patterns) if fnmatchcase(name, pattern)), None)
 
 
 def add_discovered(

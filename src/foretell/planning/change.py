@@ -5,7 +5,7 @@ guess them.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Self
 
 from foretell.discovery.inventory_pair import RevisionInventories
@@ -16,6 +16,7 @@ from foretell.errors import InvalidRequest
 from foretell.inventory.load.read import PackedDiscovery
 from foretell.inventory.load.schema import DiscoveryModel
 from foretell.model.diagnostic import Assumption
+from foretell.model.inputs.apply_order import OrderSettings
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.inputs.context import Checkout
 from foretell.model.inputs.inventory import AgentSpec, CompareSettings, Policy
@@ -55,11 +56,13 @@ class InventoryReview:
         changes: A line of the report for each edit.
         head_policies: The policies after the merge, if they change. They're only validated.
         approvers: The approver rules of both revisions.
+        order: The order of applies after the merge. It's only read if there is a stack.
     """
 
     changes: tuple[str, ...] = ()
     head_policies: Sequence[Policy] = ()
     approvers: tuple[ApproverRule, ...] = ()
+    order: OrderSettings = field(default_factory=OrderSettings)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

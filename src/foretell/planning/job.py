@@ -241,7 +241,9 @@ async def _complete_report(
         report = replace(report, change_digest=_digest_change(job_change.files, job.ref.sha))
 
     base = job_change.revisions.base.revision
-    return replace(report, base=base, files_url=job.files_url, approvers=review.approvers)
+    return replace(
+        report, base=base, files_url=job.files_url, approvers=review.approvers, order=review.order
+    )
 
 
 def _make_failed_plan(job: CiJob, message: str, reason: PlanReason | None = None) -> PlanReport:

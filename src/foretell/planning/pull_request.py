@@ -22,6 +22,7 @@ from foretell.frozen import Frozen, replace
 from foretell.inventory.changes import ItemAction, compare_inventories
 from foretell.inventory.load import LoadedInventory
 from foretell.inventory.locator import InventoryLocator
+from foretell.model.inputs.apply_order import OrderSettings
 from foretell.model.inputs.context import Checkout
 from foretell.model.inputs.inventory import Inventory, InventoryKind, PlanSettings
 from foretell.planning.approvers import check_approvers, list_weakenings
@@ -103,6 +104,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         changes=(*weakenings, *configs.list_review.dropped, *inventory_changes),
         head_policies=head.inventory.policies if changes_policies else (),
         approvers=tuple(sorted({*base.approvers, *head.approvers})),
+        order=_read_order(head, planned.head, changes),
     )
 
     return PlannedChange(
@@ -124,6 +126,17 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         list_review=configs.list_review,
         destroy_problems=requests.problems,
     )
+
+
+def _read_order(head: LoadedInventory, planned: LoadedInventory, changes: Changes) -> OrderSettings:
+    """Return the order for the apply job. `planned` has the head's targets, not its settings."""
+    if all(agent.type != "terraform" for agent in planned.inventory.agents):
+        return OrderSettings()
+
+    from foretell.discovery.terraform.order import read_order_settings  # slow to import
+
+    loaded = head if head.lists_deployments == planned.lists_deployments else planned
+    return read_order_settings(loaded, planned.inventory.environments, changes.base, changes.head)
 
 
 def _group_inputs(

@@ -6,7 +6,8 @@
   announce, unless something goes wrong.
 
 Each stack is one file with numbered resources. A pull request sets one of them to a value that
-names it, so the real states show whose change was applied.
+names it, so the real states show whose change was applied. The first stack is called staging here,
+whatever its environment's name.
 
 Set HISTORY_SEEDS to `FIRST:COUNT` to try other histories.
 """
@@ -25,7 +26,6 @@ from tests.support.terraform.rollout import PEOPLE, PROD, STAGING, Rollout
 from tests.support.terraform.shop import MERGE_METHODS
 from tests.support.terraform.team import Team, resource
 
-STACKS = (STAGING, PROD)
 PULLS = 4
 NAMES = tuple(f"r{index}" for index in range(PULLS + 1))
 
@@ -46,6 +46,7 @@ class Change:
         last_comment: The newest comment at the merge. Only later ones can show this change.
         approvers: Who has approved it since it was last canceled. Never has its author.
         has_failed: Whether its pull request has failed in staging, and prod has no new 🚀.
+        promotes: The change of staging that it repeats in prod.
     """
 
     number: int
@@ -56,6 +57,7 @@ class Change:
     approvers: set[str]
     is_applied: bool = False
     has_failed: bool = False
+    promotes: Change | None = None
 
 
 @dataclass
@@ -66,25 +68,39 @@ class Oracle:
         required: The number of approvers of each stack.
         deployed: The value that each stack's resources would have without hotfixes.
         taken_over: The pull requests whose failed staging a later one has changed.
+        failed_since: While staging's last apply has failed, the newest comment before that began.
+        last_approved: The newest comment for prod that has a 🚀.
     """
 
     rollout: Rollout
+    staging: str
     required: dict[str, int]
     deployed: dict[tuple[str, str], str | None]
     log: list[str]
     changes: list[Change] = field(default_factory=list)
     taken_over: set[int] = field(default_factory=set)
+    failed_since: int | None = None
+    last_approved: int = 0
 
     def record_merge(self, number: int, stack: str, name: str, value: str | None) -> None:
-        if stack == STAGING:
+        if stack == self.staging:
             failed = {change.number for change in self.changes if change.has_failed}
-            self.taken_over |= failed & {change.number for change in self.list_pending(STAGING)}
+            self.taken_over |= failed & {
+                change.number for change in self.list_pending(self.staging)
+            }
 
         reviewers = {review[0] for review in self.rollout.get_pull(number).reviews}
         last_comment = max(self.rollout.fake.comments, default=0)
-        self.changes.append(Change(number, stack, name, value, last_comment, reviewers))
+        change = Change(number, stack, name, value, last_comment, reviewers)
+        for other in self.list_pending(self.staging) if stack == PROD and value else ():
+            if (other.name, other.value) == (name, value) and other.number != number:
+                change.promotes = other
+                change.has_failed = self.failed_since is not None
+        self.changes.append(change)
 
     def record_rocket(self, person: str, comment_id: int, stack: str) -> None:
+        if stack == PROD:
+            self.last_approved = max(self.last_approved, comment_id)
         for change in self.list_pending(stack):
             author = self.rollout.get_pull(change.number).author
             if comment_id > change.last_comment and person != author:
@@ -92,7 +108,7 @@ class Oracle:
                 change.has_failed = False
 
     def record_failure(self) -> None:
-        numbers = {change.number for change in self.list_pending(STAGING)}
+        numbers = {change.number for change in self.list_pending(self.staging)}
         for change in self.list_pending(PROD):
             change.has_failed |= change.number in numbers
 
@@ -115,11 +131,13 @@ class Oracle:
                 assert value == code.get(name), self.explain(f"{stack} {name} isn't the branch's")
                 if value != self.deployed[stack, name]:  # otherwise, a hotfix is undone
                     self.check_origins(origins)
+                if stack == PROD and self.failed_since is not None:
+                    assert self.last_approved > self.failed_since, self.explain("staging is broken")
 
             if value == code.get(name):
                 self.deployed[stack, name] = value
                 for change in origins:
-                    change.is_applied = True
+                    change.is_applied = stack == PROD or self.failed_since is None
 
     def check_origins(self, origins: list[Change]) -> None:
         """Check that a pull request justifies a value. After reverts, several have set it."""
@@ -130,7 +148,9 @@ class Oracle:
 
     def is_released(self, change: Change) -> bool:
         """Return whether staging has recovered in a way that needs no 🚀 for prod."""
-        if any(other.number == change.number for other in self.list_pending(STAGING)):
+        if change.promotes:
+            return change.promotes.is_applied
+        if any(other.number == change.number for other in self.list_pending(self.staging)):
             return False
         has_new_review = any(
             other.stack == PROD and other.number != change.number and other.approvers
@@ -145,22 +165,26 @@ class Oracle:
 class History:
     """Random pull requests. Half of the resources exist at the start."""
 
+    staging = STAGING
+    condition = "precondition"
+
     def __init__(self, team: Team, seed: int) -> None:
+        self.stacks = self.staging, PROD
         self.rollout = rollout = Rollout(team)
         self.random = random.Random(seed)
         self.open_pulls: list[int] = []
         rollout.fake.rate_limits.limits = Limits(writes_per_minute=10_000)
 
-        self.required = {STAGING: 1, PROD: 1 + seed % 2}
+        self.required = {self.staging: 1, PROD: 1 + seed % 2}
         self.log = [f"prod needs {self.required[PROD]}"]
         values = dict.fromkeys(NAMES[::2], "initial")
-        rollout.start("", *STACKS, approvers=self.required[PROD])
-        for stack in STACKS:
+        rollout.start("", *self.stacks, approvers=self.required[PROD])
+        for stack in self.stacks:
             self.write_code(stack, values)
             rollout.apply_by_hand(stack)
         team.github.push()
-        deployed = {(stack, name): values.get(name) for stack in STACKS for name in NAMES}
-        self.oracle = Oracle(rollout, self.required, deployed, self.log)
+        deployed = {(stack, name): values.get(name) for stack in self.stacks for name in NAMES}
+        self.oracle = Oracle(rollout, self.staging, self.required, deployed, self.log)
 
     def read_code(self, stack: str) -> dict[str, str]:
         text = (self.rollout.root / "live" / stack / "main.tf").read_text()
@@ -168,7 +192,7 @@ class History:
 
     def write_code(self, stack: str, values: dict[str, str]) -> None:
         """Write the resources so far apart that edits of different ones don't conflict."""
-        fragile = self.rollout.make_fragile(stack)
+        fragile = self.rollout.make_fragile(stack, self.condition)
         text = ""
         for name in NAMES:
             text += f"# Start of {name}\n#\n"
@@ -198,34 +222,44 @@ class History:
         if subprocess.run(command, cwd=self.rollout.root, capture_output=True).returncode:
             return
 
-        old = {stack: self.read_code(stack) for stack in STACKS}
+        old = {stack: self.read_code(stack) for stack in self.stacks}
         method = self.random.choice(MERGE_METHODS)
         self.rollout.merge(number, method)
         self.log.append(f"merge {number} {method}")
-        for stack in STACKS:
+        for stack in self.stacks:
             new = self.read_code(stack)
             for name in NAMES:
                 if new.get(name) != old[stack].get(name):
                     self.oracle.record_merge(number, stack, name, new.get(name))
 
     def run_job(self, number: int | None = None) -> None:
-        before = {stack: self.rollout.read(stack) for stack in STACKS}
+        before = {stack: self.rollout.read(stack) for stack in self.stacks}
+        last_comment = max(self.rollout.fake.comments, default=0)
         output = self.rollout.run_job(None, number)
         self.log.append(f"job of {number or self.rollout.merged[-1]}")
         self.log += re.findall(
             r"^db / \w+: (?!Running|Plan |Applying)[A-Z].*", output, re.MULTILINE
         )
 
-        for stack in STACKS:
+        label = f"db / {self.staging.partition('/')[0]}"
+        has_failed = f"{label}: Failed:" in output
+        if has_failed and self.oracle.failed_since is None:
+            self.oracle.failed_since = last_comment
+        elif f"{label}: Running apply" in output and not has_failed:
+            self.oracle.failed_since = None
+
+        for stack in self.stacks:
             self.oracle.check_job(stack, before[stack], self.read_code(stack))
-        if "db / staging: Failed:" in output:
+        if has_failed:
             self.oracle.record_failure()
 
     def approve(self, *people: str) -> None:
         """React with 🚀 to the requests that these people haven't reacted to."""
         self.log.append(f"🚀 by {people}")
         for comment in self.rollout.list_requests():
-            shown = [one for one in STACKS if f"**db / {one.partition('/')[0]}**" in comment.body]
+            shown = [
+                one for one in self.stacks if f"**db / {one.partition('/')[0]}**" in comment.body
+            ]
             for person in people:
                 if (person, "rocket") not in comment.reactions:
                     comment.reactions.append((person, "rocket"))
@@ -233,15 +267,17 @@ class History:
                         self.oracle.record_rocket(person, comment.id, stack)
 
     def is_deployed(self) -> bool:
-        return all(self.rollout.read(stack) == self.read_code(stack) for stack in STACKS)
+        return all(self.rollout.read(stack) == self.read_code(stack) for stack in self.stacks)
 
 
 class CalmHistory(History):
     """Each pull request has enough reviews and its own resource, and nothing goes wrong."""
 
+    staging = "pilot/db"
+
     def play(self) -> None:
         for name in self.random.sample(NAMES, len(NAMES)):
-            stacks = self.random.choice([STACKS, STACKS, [STAGING], [PROD]])
+            stacks = self.random.choice([self.stacks, self.stacks, [self.staging], [PROD]])
             if self.random.random() < 0.15:
                 self.rollout.write(stacks[-1], f"{name}.md", "Notes.\n")
                 self.log.append(f"{stacks[-1]}: notes")
@@ -296,12 +332,14 @@ class RoughHistory(History):
 
     def open(self) -> None:
         """Propose a new value, or a revert, which is more likely while staging lags behind."""
-        pending = self.oracle.list_pending(STAGING)
+        pending = self.oracle.list_pending(self.staging)
         candidates = pending or self.oracle.changes
         if candidates and self.random.random() < (0.5 if pending else 0.2):
             self.revert(self.random.choice(candidates))
         else:
-            stacks = self.random.choice([STACKS, STACKS, STACKS, [STAGING], [PROD]])
+            stacks = self.random.choice(
+                [self.stacks, self.stacks, self.stacks, [self.staging], [PROD]]
+            )
             self.edit(stacks, self.random.choice(NAMES[1:]), f"pull{self.rollout.team.number + 1}")
         self.propose(self.random.choice([0, 1, 2, 2, 2, 2]))
 
@@ -311,11 +349,11 @@ class RoughHistory(History):
         for other in self.oracle.changes[: self.oracle.changes.index(change)]:
             if (other.stack, other.name) == (change.stack, change.name):
                 values.append(other.value)
-        stacks = self.random.choice([[change.stack], [change.stack], STACKS])
+        stacks = self.random.choice([[change.stack], [change.stack], self.stacks])
         self.edit(stacks, change.name, values[-1])
 
     def hotfix(self) -> None:
-        stack = self.random.choice(STACKS)
+        stack = self.random.choice(self.stacks)
         name = self.random.choice(sorted(self.rollout.read(stack)))
         self.rollout.hotfix(stack, name, '"hotfix"')
         self.log.append(f"hotfix of {stack} {name}")
@@ -324,9 +362,9 @@ class RoughHistory(History):
         """Run a job, perhaps during an outage. Then cancel, resume, approve, or do nothing."""
         has_failed = any(change.has_failed for change in self.oracle.changes)
         if self.random.random() < (0.2 if has_failed else 0.7):
-            self.rollout.start_outage(STAGING)
+            self.rollout.start_outage(self.staging)
         self.run_job()
-        self.rollout.end_outage(STAGING)
+        self.rollout.end_outage(self.staging)
 
         failed = self.rollout.list_comments("❌ Failed")
         choice = self.random.random()
@@ -343,15 +381,48 @@ class RoughHistory(History):
 
     def recover(self) -> None:
         """Check that the team has a way forward: a reviewed pull request, and everybody's 🚀."""
-        self.edit(STACKS, NAMES[0], "last")
+        self.edit(self.stacks, NAMES[0], "last")
         self.propose(reviews=2)
         self.merge_any()
         self.run_job()
-        for _ in STACKS:
+        for _ in self.stacks:
             if not self.is_deployed():
                 self.approve(*PEOPLE)
                 self.run_job()
         assert self.is_deployed(), self.oracle.explain("the team is stuck")
+
+
+class PromotingHistory(RoughHistory):
+    """Staging has an unknown name, its failures leave empty plans, and people promote changes."""
+
+    staging = "nonprod/db"
+    condition = "postcondition"
+
+    def open(self) -> None:
+        staged = self.read_code(self.staging).items() - self.read_code(PROD).items()
+        if staged and self.random.random() < 0.6:
+            self.edit([PROD], *self.random.choice(sorted(staged)))
+        elif self.random.random() < 0.5:
+            name = self.random.choice(NAMES[1:])
+            self.edit([self.staging], name, f"pull{self.rollout.team.number + 1}")
+        else:
+            super().open()
+            return
+        self.propose(reviews=2)
+
+    def run_job_and_react(self) -> None:
+        """Often re-run a failed job while its cause is still there."""
+        super().run_job_and_react()
+        failed = self.rollout.list_comments("❌ Failed")
+        if failed and self.random.random() < 0.5:
+            self.rollout.start_outage(self.staging)
+            self.run_job(failed[-1].number)
+            self.rollout.end_outage(self.staging)
+
+
+@pytest.mark.parametrize("seed", list_seeds(1))
+def test_no_failed_change_is_promoted_without_a_new_approval(team: Team, seed: int) -> None:
+    PromotingHistory(team, seed).play()
 
 
 @pytest.mark.parametrize("seed", list_seeds(160, 255))

@@ -103,13 +103,13 @@ class Rollout:
             subprocess.check_output([self.team.shop.tool, *arguments], cwd=directory, env=env)
         shutil.rmtree(directory / ".terraform")
 
-    def make_fragile(self, stack: str) -> str:
+    def make_fragile(self, stack: str, block: str = "precondition") -> str:
         """Return a block that fails its resource's apply during an outage, but never its plan."""
         # The time is unknown during a plan, and a condition must have a reference.
         is_down = f'fileexists("{self._locate_outage(stack)}")'
         condition = f"timestamp() == terraform.workspace ? true : !{is_down}"
         check = f'condition = {condition}\nerror_message = "The cloud is down."'
-        return f"lifecycle {{\nprecondition {{\n{check}\n}}\n}}"
+        return f"lifecycle {{\n{block} {{\n{check}\n}}\n}}"
 
     def start_outage(self, stack: str) -> None:
         self._locate_outage(stack).touch()

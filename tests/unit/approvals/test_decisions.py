@@ -206,7 +206,7 @@ def test_a_reaction_approves_or_skips_the_posted_plan() -> None:
     others = [react(author, vote) for author in ("reader", "bot") for vote in Vote]
     approvals = decide([POSTED], [], [*others, react("author", Vote.SKIP)])
     assert (approvals.skipped, list_approved(approvals)) == ({}, [])
-    assert approvals.is_pending([WAITING.approval])
+    assert approvals.is_pending([WAITING.approval], str)
 
 
 def test_approvals_expire_and_the_plan_is_posted_again() -> None:

@@ -18,6 +18,7 @@ from msgspec import structs
 
 from foretell.approvals.applier import describe_result
 from foretell.approvals.finder import MergeFinder
+from foretell.approvals.order import ApplyOrder, OrderedStack
 from foretell.approvals.protection import StackIdentity
 from foretell.approvals.records import NO_CHANGES, ApplyRecord, PlanRecord, RecordSigner
 from foretell.approvals.resume import identify_job
@@ -26,14 +27,15 @@ from foretell.approvals.schedule import (
     ShownPlan,
     StackProgress,
     StackState,
-    order_by_rank,
     sort_stacks,
 )
 from foretell.approvals.stacks import ComparedStacks
+from foretell.approvals.withdrawal import Withdrawal
 from foretell.errors import Forbidden, InvalidRequest
 from foretell.forges.history import BranchTip
 from foretell.forges.job import JobTrigger
 from foretell.frozen import replace
+from foretell.model.inputs.apply_order import OrderEntry, OrderSettings
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.inputs.context import Checkout
 from foretell.model.pull_request_history import (
@@ -52,8 +54,8 @@ from foretell.terraform.execution.result import ErrorKind, RunError, RunnerStep,
 from foretell.terraform.graph.states import StateLocation
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.terraform.plan.parts import CurrentPlan
+from foretell.terraform.plan.remainder import ChangePattern
 from foretell.terraform.terragrunt.copy import EXCLUDED
-from foretell.text.stages import rank_stage
 from tests.support.git import run_git
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -128,8 +130,10 @@ class Target:
         return StackIdentity(self.name, f"s3:states/{self.name.removesuffix(' copy')}")
 
     @property
-    def rank(self) -> int | None:
-        return rank_stage(self.name)
+    def position(self) -> OrderedStack:
+        """A name such as `db/prod` has a deployment. Any other one is only an environment."""
+        deployment, _, environment = self.name.rpartition("/")
+        return OrderedStack(deployment or self.name, environment, directory=self.name)
 
 
 @dataclass
@@ -147,6 +151,7 @@ class Project:
     """By the position of the commit that has the rule."""
     reviews: dict[int, list[PullRequestReview]] = field(default_factory=dict)
     upstreams: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    order_entries: tuple[OrderEntry, ...] = ()
     invalid_commits: set[str] = field(default_factory=set)
     """The commits whose inventory is invalid."""
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
@@ -213,8 +218,12 @@ class Project:
         changes = self.changes[self.commits.index(base) + 1 : self.commits.index(head) + 1]
         targets: Any = {name: Target(name) for names in self.changes for name in names}
         graph = dict.fromkeys(targets, ())
-        order = graph | self.upstreams
-        return ComparedStacks(targets, order, graph, frozenset[str]().union(*changes), {})
+        upstreams = graph | self.upstreams
+        positions = {name: target.position for name, target in targets.items()}
+        settings = OrderSettings(entries=self.order_entries)
+        order = ApplyOrder.from_settings(positions, upstreams, settings)
+        changed = frozenset[str]().union(*changes)
+        return ComparedStacks(targets, order, upstreams, graph, changed, {})
 
     async def read_version(self, target: Target) -> StackVersion:
         return StackVersion(target.name, (), {}, target.state)
@@ -407,14 +416,8 @@ def test_an_excluded_unit_is_not_reported_as_up_to_date() -> None:
 async def test_a_failure_stops_the_later_environments(project: Project) -> None:
     await project.merge("a-prod", "b-staging", "c-staging", "d-tools")
     assert await project.apply(FAILED) == {1: ["Failed", "Failed", "Failed", "Waiting"]}
-    assert (
-        "| a-prod | Waiting | for b-staging, c-staging |" in project.threads[1].find("Apply").body
-    )
-
-
-def test_an_upstream_of_an_earlier_environment_comes_with_that_one() -> None:
-    edges = order_by_rank({"web": ["dns"]}, {"test": 0, "web": 1, "dns": 2, "prod": 2})
-    assert edges == {"test": [], "web": ["test"], "dns": ["test"], "prod": ["test", "web", "dns"]}
+    report = project.threads[1].find("Apply").body
+    assert "| a-prod | Waiting | for b-staging, c-staging, d-tools |" in report
 
 
 async def test_independent_stacks_run_at_once_up_to_the_limit(project: Project) -> None:
@@ -953,7 +956,198 @@ async def test_a_waiting_stack_names_the_other_pull_request(project: Project) ->
     assert "for staging in pull request 1" in thread.find("Foretell Apply").body
 
 
-# Comments that commit 0f7568eb3 has signed
+# Declared orders
+
+
+async def test_a_failure_holds_the_stacks_that_are_declared_after_it(project: Project) -> None:
+    project.order_entries = OrderEntry("weir"), OrderEntry("sluice", after=(0,))
+    await project.merge("sluice", "weir")
+    assert await project.apply(FAILED) == {1: ["Failed", "Waiting"]}
+
+
+async def test_a_contradiction_holds_only_its_stacks_and_those_after_them(project: Project) -> None:
+    project.order_entries = OrderEntry("a", after=(1,)), OrderEntry("b", after=(0,))
+    thread = await project.merge("a", "b", "c", "prod")
+
+    assert await project.apply() == {1: ["Waiting", "Waiting", "Applied", "Waiting"]}
+    assert "in which a, b wait for each other" in thread.find("Foretell Apply").body
+
+    project.order_entries = ()
+    assert await project.apply() == {1: ["Applied"] * 4}
+
+
+# Open failures
+
+FAILED_APPLY = replace(FAILED, detail="The postcondition failed.")
+UP_TO_DATE = StackProgress(StackState.UP_TO_DATE)
+
+
+async def fail_in_staging(project: Project, *others: str) -> Thread:
+    """Let the apply of the first pull request fail. Later jobs belong to other merges."""
+    thread = await project.merge("db/staging", *others)
+    await project.apply(FAILED_APPLY)
+    project.trigger = JobTrigger(run_id="later")
+    return thread
+
+
+async def resume(project: Project, result: StackProgress = APPLIED) -> dict[int, list[str]]:
+    project.trigger = JobTrigger(project.commits[1], is_rerun=True)
+    return await project.apply(result)
+
+
+async def test_a_promotion_needs_a_reaction_while_the_failure_is_open(project: Project) -> None:
+    await fail_in_staging(project)
+    thread = await project.merge("db/prod", "web/prod")
+
+    assert sorted((await project.apply())[2]) == ["Applied", "Needs approval"]
+    request = thread.find("reacts").body
+    assert "**db/prod**" in request
+    assert "the apply of pull request 1 failed in db/staging" in request
+
+    thread.confirm()
+    assert (await project.apply())[2] == ["Applied", "Applied"]
+
+
+async def test_a_resumed_apply_releases_the_promotion_in_the_same_job(project: Project) -> None:
+    await fail_in_staging(project)
+    await project.merge("db/prod")
+    await project.apply()
+    assert await resume(project) == {1: ["Applied"], 2: ["Applied"]}
+
+
+async def test_a_promotion_in_the_same_job_takes_its_turn_after_staging(project: Project) -> None:
+    await project.merge("db/staging")
+    await project.merge("db/prod")
+
+    async def fail_only_staging(target: Target, permit: ApplyPermit) -> StackProgress | ShownPlan:
+        await asyncio.sleep(0)
+        if not permit.find_approved(CurrentPlan(PLAN)):
+            return REVIEWED_PLAN
+        return FAILED if target.name == "db/staging" else APPLIED
+
+    outcomes = await project.run_job(fail_only_staging, concurrency=2)
+    assert outcomes == {1: ["Failed"], 2: ["Needs approval"]}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("order", "expected"), [(1, "Applied"), (-1, "Needs approval")])
+async def test_a_takeover_releases_only_the_promotions_after_it(
+    project: Project, order: int, expected: str
+) -> None:
+    await fail_in_staging(project)
+    for stack in ("db/staging", "db/prod")[::order]:
+        await project.merge(stack)
+        await project.apply()
+
+    thread = project.threads[3 if order == 1 else 2]
+    assert expected in thread.find("Foretell Apply").body
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fate", ["canceled", "empty plan"])
+async def test_a_failure_stays_open_without_a_successful_apply(project: Project, fate: str) -> None:
+    first = await fail_in_staging(project)
+    if fate == "canceled":
+        first.reject("Foretell Apply")
+    await resume(project, UP_TO_DATE)
+    assert FAILED_APPLY.detail in first.find("Foretell Apply").body
+
+    await project.merge("db/prod")
+    assert await project.apply() == {2: ["Needs approval"]}
+
+
+async def test_an_empty_plan_does_not_release_production(project: Project) -> None:
+    thread = await fail_in_staging(project, "db/prod")
+
+    async def find_only_staging_empty(target: Target, _: ApplyPermit) -> StackProgress | ShownPlan:
+        return UP_TO_DATE if target.name == "db/staging" else REVIEWED_PLAN
+
+    project.trigger = JobTrigger(project.commits[1], is_rerun=True)
+    await project.run_job(find_only_staging_empty)
+
+    assert await project.apply() == {1: ["Up to date", "Needs approval"]}
+    assert "| db/staging | ❌ Failed | its plan is empty" in thread.find("Foretell Apply").body
+    thread.confirm()
+    assert await project.apply() == {1: ["Up to date", "Applied"]}
+
+
+async def test_an_empty_plan_closes_a_failure_from_before_the_apply(project: Project) -> None:
+    thread = await project.merge("db/staging")
+
+    async def fail_to_plan(target: Target, permit: ApplyPermit) -> StackProgress:
+        return StackProgress(StackState.FAILED, "The backend is down.")
+
+    await project.run_job(fail_to_plan)
+    await project.apply(UP_TO_DATE)
+    assert "down" not in thread.find("Foretell Apply").body
+
+    await project.merge("db/prod")
+    assert await project.apply() == {2: ["Applied"]}
+
+
+@pytest.mark.parametrize("is_state_saved", [True, False])
+async def test_a_report_keeps_its_failure_after_a_takeover(
+    project: Project, is_state_saved: bool
+) -> None:
+    thread = await project.merge("db", "prod")
+    await project.apply(replace(FAILED_APPLY, is_state_saved=is_state_saved))
+    await project.merge("db")
+
+    for _ in range(2):
+        await project.apply()
+        report = thread.find("Foretell Apply").body
+        assert "| db | ❌ Failed | taken over by pull request 2 |" in report
+        assert FAILED_APPLY.detail in report
+
+
+@pytest.mark.parametrize(
+    ("remaining", "is_promised"), [((), False), ((ChangePattern(b"", (), b""),), True)]
+)
+async def test_a_report_promises_a_rerun_only_for_known_changes(
+    project: Project, remaining: Any, is_promised: bool
+) -> None:
+    thread = await project.merge("db")
+    await project.apply(replace(FAILED, remaining=remaining))
+    report = thread.find("Foretell Apply").body
+    assert ("That applies only the approved changes" in report) is is_promised
+    assert ("may need a new approval" in report) is not is_promised
+
+
+# Who can react
+
+
+async def test_a_request_names_the_approvers_and_the_report_explains_others(
+    project: Project,
+) -> None:
+    project.approvers = {1: ApproverRule("prod", ("lee",))}
+    thread = await project.merge("prod")
+    await project.apply()
+    request = thread.find("reacts").body
+    assert "write access" not in request
+    assert "For prod, only these approvers count: lee." in request
+
+    for person in ("eve", "author", "reader"):
+        thread.confirm(person)
+    await project.apply()
+
+    report = thread.find("Foretell Apply").body
+    assert "🚀 of eve doesn't count, because only the listed approvers count" in report
+    assert "🚀 of author doesn't count, because nobody approves their own change" in report
+    assert "🚀 of reader doesn't count, because only people with confirmed write access" in report
+
+
+async def test_a_reaction_survives_a_rewording(project: Project, monkeypatch) -> None:
+    await fail_in_staging(project)
+    thread = await project.merge("db/prod")
+    await project.apply()
+    thread.confirm()
+
+    monkeypatch.setattr(Withdrawal, "describe", lambda *_: "something went wrong")
+
+    assert (await project.apply())[2] == ["Applied"]
+
+
+# Comments that commits 0f7568eb3 and e59dd4387 have signed
 
 RELEASED = json.loads(Path(__file__).with_name("released_comments.json").read_text())
 
@@ -996,3 +1190,42 @@ async def test_a_released_report_keeps_its_failure(project: Project) -> None:
     await project.merge("staging")
     assert await project.apply() == {1: ["Skipped", "Needs approval"], 2: ["Applied"]}
     assert "failed in staging, and wasn't resumed" in thread.find("reacts").body
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("failures", "name", "expected"),
+    [
+        (0, "request after a takeover", "Applied"),
+        (2, "request after failures", "Applied"),
+        (1, "request after failures", "Needs approval"),
+        (2, "request after a takeover", "Needs approval"),
+    ],
+)
+async def test_a_released_request_counts_for_the_setback_that_it_names(
+    project: Project, failures: int, name: str, expected: str
+) -> None:
+    thread = await project.merge("staging", "prod")
+    for _ in range(failures):
+        await project.apply(FAILED)
+        await project.merge("staging")
+    if not failures:
+        await project.merge("staging")
+    await thread.create(RELEASED[name])
+    thread.confirm()
+
+    assert (await project.apply())[1] == ["Skipped", expected]
+
+
+async def test_a_released_request_counts_after_its_cancellation(project: Project) -> None:
+    first = await project.merge("prod")
+    await project.apply(FAILED)
+    first.reject("Foretell Apply")
+    await project.apply()
+    thread = await project.merge("prod")
+    await thread.create(RELEASED["request after a cancellation"])
+
+    assert await project.apply() == {2: ["Needs approval"]}
+    assert sum("reacts" in comment.body for comment in thread.comments.values()) == 1
+    thread.confirm()
+    assert await project.apply() == {2: ["Applied"]}

@@ -10,6 +10,7 @@ from foretell.approvals.decisions import PlanVote, Requirements
 from foretell.approvals.pull_change import UNPROVEN_DELETION, PullChange
 from foretell.approvals.records import Approval, FailedApply
 from foretell.approvals.standing import Standing
+from foretell.approvals.withdrawal import Cause, Withdrawal
 from foretell.frozen import replace
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.terraform.plan.approval import LINEAGE
@@ -148,13 +149,13 @@ def test_a_reaction_from_before_a_withdrawal_does_not_count() -> None:
     current = plan([OWN])
     own = review(1, [OWN])
     standing = Standing([own], own)
-    withdrawn = replace(standing, withdrawals={1: ["it failed"]})
+    withdrawn = replace(standing, withdrawals={1: [Withdrawal(Cause.CANCELED, 1)]})
 
     def judge_vote(request: Approval) -> str:
         voted = replace(own, votes=[PlanVote(request, "lee")])
         return str(replace(withdrawn, changes=[voted], own=voted).judge(current, 0))
 
-    assert judge_vote(standing.make_request("db", current, 0)).endswith("because it failed")
+    assert judge_vote(standing.make_request("db", current, 0)).endswith("was canceled with 👎")
     assert judge_vote(withdrawn.make_request("db", current, 0)) == ""
 
 

@@ -562,7 +562,7 @@ class DiscoveryModel(StrictModel):
     """Globs for directories and files that aren't planned, unless a target reads them."""
     environments: list[Name] = []
     """Globs for environment names, in the order to apply them. By default, Foretell orders them by
-    the stage in their name, such as `dev`."""
+    the stage in their name, such as `dev`, and production goes last."""
     stacks: StackListModel | None = None
     """Lists your Terraform stacks. The list replaces their auto-detection, and turns on Terraform
     plans."""

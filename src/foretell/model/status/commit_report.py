@@ -15,6 +15,7 @@ from functools import cached_property
 
 from foretell.frozen import replace
 from foretell.model.finding import Check
+from foretell.model.inputs.apply_order import OrderSettings
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.inputs.context import Checkout, Revisions
 from foretell.model.inputs.inventory import RepositorySettings
@@ -95,6 +96,7 @@ class CommitReport:
         waiting: In CI, the unaffected stacks that an earlier merge may have yet to change.
         has_guessed_stacks: Whether auto-detection has chosen the Terraform stacks.
         approvers: In CI, the approval rules of both the base and the head.
+        order: In CI, the settings for the order of applies.
         to_destroy: The removed Terraform stacks that the change asks to destroy.
         unused_policies: The mandatory policies that select no target. Empty for a partial plan.
         selected_name: The NAME of `foretell plan NAME`, or "".
@@ -117,6 +119,7 @@ class CommitReport:
     plan_facts: Mapping[ResultId, object] = field(default_factory=dict, compare=False, repr=False)
     waiting: frozenset[TargetId] = field(default=frozenset(), compare=False, repr=False)
     approvers: tuple[ApproverRule, ...] = field(default=(), compare=False)
+    order: OrderSettings = field(default=OrderSettings(), compare=False, repr=False)
     entry_problems: tuple[EntryProblem, ...] = ()
     has_guessed_stacks: bool = field(default=False, compare=False)
     to_destroy: frozenset[InvocationId] = field(default=frozenset(), compare=False)

@@ -41,6 +41,8 @@ class ApplyPermit:
         announce: Awaited with the approved and the current plan, just before the apply starts.
         unknown: The values that were unknown when people approved the changes.
         is_new: Whether even an empty plan needs an approval, if the state has resources.
+        covers_files: Set if an apply of the stack has failed, and none has succeeded since. An
+            empty plan is then applied too, if this returns that its files are approved.
         begun_patterns: The changes of `begun` that didn't complete.
         overridden_plan: The plan for which people have overridden denials of the rules.
         overridden_denials: The digests of those denials. They count for `overridden_plan` only.
@@ -52,6 +54,7 @@ class ApplyPermit:
     announce: Callable[[PlanDigests, CurrentPlan], Awaitable[None]]
     unknown: UnknownValues = field(default_factory=dict)
     is_new: bool = False
+    covers_files: Callable[[CurrentPlan], bool] | None = None
     begun_patterns: Sequence[ChangePattern] = ()
     overridden_plan: PlanDigests | None = None
     overridden_denials: Collection[str] = ()

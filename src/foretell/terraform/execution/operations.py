@@ -91,6 +91,18 @@ class RunControl(Frozen):
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
 
 
+class Clearance(Frozen):
+    """The result of a review that has passed.
+
+    Attributes:
+        terraform: The driver that applies, which may access more files.
+        applies_if_empty: Whether to apply even a plan without changes, which checks its conditions.
+    """
+
+    terraform: Terraform
+    applies_if_empty: bool = False
+
+
 class PlanReview(Protocol):
     """Decides whether a plan is applied."""
 
@@ -100,8 +112,8 @@ class PlanReview(Protocol):
     async def complete(self, plan: ParsedPlan, plan_file: Path) -> ParsedPlan:
         """Return the plan with the changes that Terraform makes without listing them."""
 
-    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Terraform:
-        """Return the driver that applies, which may access more files, or raise RunFailed."""
+    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Clearance:
+        """Return how to apply the plan, or raise RunFailed."""
 
 
 class Operation(StrEnum):
@@ -295,8 +307,11 @@ class Runner:
             plan = await review.complete(plan, self._plan_file)
         actual_hash = self._record_plan(plan)
 
+        needs_apply = actual_hash != EMPTY_HASH or bool(plan.action_invocations)
         if review:
-            self._terraform = await review.approve(plan, self._plan_file)
+            clearance = await review.approve(plan, self._plan_file)
+            self._terraform = clearance.terraform
+            needs_apply = needs_apply or clearance.applies_if_empty
             self.approved_plan = plan
         elif isinstance(check, ExpectPlan) and actual_hash != check.plan_hash:
             message = f"approved {check.plan_hash}, but the plan is now {actual_hash}"
@@ -309,7 +324,7 @@ class Runner:
 
         # The result of an apply includes the plan only if the plan was rejected.
         self._result = replace(self._result, plan=None)
-        if actual_hash == EMPTY_HASH and not plan.action_invocations:
+        if not needs_apply:
             self._result = replace(self._result, changes=ApplyCounts(add=0, change=0, destroy=0))
             return
 

@@ -2,7 +2,8 @@
 
 The invariant: a review's `approve` returns only if the plan is approved, no rule blocks it, and
 it runs no provisioners or hooks unless the user allows those. The one exception is a merged stack
-whose plan changes nothing. A refusal's message omits the plan's hash, which would approve it.
+whose plan changes nothing, and isn't applied. A refusal's message omits the plan's hash, which
+would approve it.
 
 Terms:
 
@@ -36,7 +37,7 @@ from foretell.terraform.execution.apply_inputs import (
     StackHash,
 )
 from foretell.terraform.execution.masking import Masker
-from foretell.terraform.execution.operations import PlanReview, RunFailed
+from foretell.terraform.execution.operations import Clearance, PlanReview, RunFailed
 from foretell.terraform.execution.result import ErrorKind
 from foretell.terraform.fingerprints import load_fingerprint
 from foretell.terraform.installation import read_lineage
@@ -185,8 +186,7 @@ class ReviewedRun:
         if self.apply.allows_provisioners:
             return
 
-        hooks = self.installation.apply_hooks
-        if hooks and any(select_hashed_changes(plan)):
+        if hooks := self.installation.apply_hooks:
             raise _make_refusal(
                 "these hooks run during the apply, and the plan hash doesn't cover their effects:",
                 hooks,
@@ -234,11 +234,12 @@ class _HashReview:
         hashes = *list_approvals(completed, key, scope), hash_plan(completed, key)
         return completed if any(map(self._is_approved_hash, hashes)) else plan
 
-    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Terraform:
+    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Clearance:
         self._check_hash(plan, plan_file)
         await self.run.check_rules(plan, overridden_denials=())
-        self.run.check_provisioners(plan)
-        return self.run.make_applying_driver()
+        if any(select_hashed_changes(plan)):
+            self.run.check_provisioners(plan)
+        return Clearance(self.run.make_applying_driver())
 
     def _check_hash(self, plan: ParsedPlan, plan_file: Path) -> None:
         """Raise RunFailed unless the approved hash is the plan's approval or its plain hash."""
@@ -289,42 +290,66 @@ class _MergeReview:
         changes = self.approval.changes_encryption or await needs_fallback(self.run.terraform)
         return add_encryption_change(plan) if changes else plan
 
-    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Terraform:
-        await self._check_permit(plan, plan_file)
-        return self.run.make_applying_driver()
+    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Clearance:
+        applies_if_empty = False
+        if any(select_hashed_changes(plan)):
+            await self._approve_changes(plan, plan_file)
+        else:
+            applies_if_empty = await self._approve_empty_plan(plan, plan_file)
+        return Clearance(self.run.make_applying_driver(), applies_if_empty)
 
-    async def _check_permit(self, plan: ParsedPlan, plan_file: Path) -> None:
+    async def _approve_empty_plan(self, plan: ParsedPlan, plan_file: Path) -> bool:
+        """Return whether to apply it, to prove that the stack has recovered from a failure."""
+        permit = self.approval.permit
+        if not (permit.covers_files or (permit.is_new and has_resources(plan))):
+            return False
+
+        current = self._describe(plan, self.run.make_scope(self.approval.stack, plan, plan_file))
+        approved = self._find_resumed(plan, current) or permit.find_approved(current)
+        if approved is None:
+            raise ApprovalMissing(UnapprovedPlan(current, plan, self.run.installation))
+        if not (permit.covers_files and permit.covers_files(current)):
+            return False
+
+        self.run.check_provisioners(plan)
+        await permit.announce(approved, current)
+        return True
+
+    async def _approve_changes(self, plan: ParsedPlan, plan_file: Path) -> None:
         merged = self.approval
         permit = merged.permit
-        is_empty = not any(select_hashed_changes(plan))  # then `Runner` doesn't run `apply`
-        if is_empty and not (permit.is_new and has_resources(plan)):
-            return
         if merged.ambiguity_if_no_state and builds_from_nothing(plan):
             raise RunFailed(ErrorKind.BLOCKED, merged.ambiguity_if_no_state, state.NO_STATE)
 
-        key = self.run.apply.plan_key
         scope = self.run.make_scope(merged.stack, plan, plan_file)
         if permit.cut_off_apply:
             scope = {**scope, "apply that was cut off": permit.cut_off_apply}
-        current = describe_current_plan(
-            plan, scope, permit.unknown, key, rules=self.run.masker.rules
-        )
+        current = self._describe(plan, scope)
+        resumed = self._find_resumed(plan, current)
 
-        # A failed apply may be resumed only with changes that it didn't complete. Otherwise its
-        # approval would repeat a change that somebody has rolled back.
-        begun = permit.begun if matches_patterns(plan, permit.begun_patterns, key) else None
-        resumed = begun if begun and current.has_scope_of(begun) else None
-
-        if not is_empty:
-            await self.run.check_rules(plan, _list_overridden_denials(permit, current, resumed))
-            self.run.check_provisioners(plan)
+        await self.run.check_rules(plan, _list_overridden_denials(permit, current, resumed))
+        self.run.check_provisioners(plan)
 
         # The approval comes last, so that nobody is asked to approve a plan that is blocked anyway.
         approved = permit.find_approved(current) or resumed
         if approved is None:
             raise ApprovalMissing(UnapprovedPlan(current, plan, self.run.installation))
-        if not is_empty:
-            await permit.announce(approved, current)
+        await permit.announce(approved, current)
+
+    def _describe(self, plan: ParsedPlan, scope: Scope) -> CurrentPlan:
+        unknown = self.approval.permit.unknown
+        key = self.run.apply.plan_key
+        return describe_current_plan(plan, scope, unknown, key, rules=self.run.masker.rules)
+
+    def _find_resumed(self, plan: ParsedPlan, current: CurrentPlan) -> PlanDigests | None:
+        """Return the approved plan of a failed apply, if the current one is its remainder.
+
+        Otherwise, its approval would repeat a completed change that somebody has rolled back.
+        """
+        permit = self.approval.permit
+        if not matches_patterns(plan, permit.begun_patterns, self.run.apply.plan_key):
+            return None
+        return permit.begun if permit.begun and current.has_scope_of(permit.begun) else None
 
 
 def _list_overridden_denials(
