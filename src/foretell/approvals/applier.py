@@ -24,6 +24,7 @@ from foretell.model.results.result import Done, KindResult
 from foretell.model.verdict import Verdict
 from foretell.secrets.names import get_name_patterns
 from foretell.system.tree import safe_join
+from foretell.terraform.cli_agent.origins import read_origins
 from foretell.terraform.cli_agent.side import PreparedSide, prepare_side, reject_forge_tokens
 from foretell.terraform.cli_agent.state_warnings import diagnose_state
 from foretell.terraform.driver import EXIT_CODE_CHANGES
@@ -104,6 +105,8 @@ class StackApplier(Frozen):
         stack = await runner.check_out(context, prepared)
         environment = await runner.make_environment(context, prepared, stack, may_download=False)
         masker = _make_masker(target, prepared, stack)
+        masker.add_origins(await read_origins(context, runner.tools))
+        masker.add_origins(await target.read_upstream_origins())
         directory = safe_join(self.repository.root, stack.module)
         directory.mkdir(parents=True, exist_ok=True)  # for a state that Terraform can't save
 

@@ -5,7 +5,7 @@ which the plan job derives in the same way (`name_stacks`).
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -35,6 +35,7 @@ from foretell.planning.destroy import match_destroy_requests
 from foretell.system.git.local import LocalRepository
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.terraform.cli_agent.agent import TerraformAgent
+from foretell.terraform.cli_agent.origins import UpstreamOrigins
 from foretell.terraform.cli_agent.runs import StackRunner
 from foretell.terraform.cli_agent.stacks import RepositoryStacks, read_stacks
 from foretell.terraform.cli_agent.state_warnings import Twins
@@ -47,6 +48,7 @@ from foretell.terraform.cli_agent.version import (
 )
 from foretell.terraform.graph.outputs import DeclaredOutputs
 from foretell.terraform.graph.states import StateLocation
+from foretell.terraform.plan.origins import SecretOrigins
 from foretell.text.wording import join_names
 
 
@@ -67,6 +69,7 @@ class MergedTarget(Frozen):
     context: DispatchContext
     directory: str
     upstream_outputs: DeclaredOutputs
+    read_upstream_origins: Callable[[], Awaitable[SecretOrigins]]
     identity: StackIdentity
     state: StateLocation
     problems: Sequence[str] = ()
@@ -227,9 +230,10 @@ class MergedRepository(Frozen):
             return user.name
 
         targets = {}
+        origins = UpstreamOrigins(stacks, self.stack_runner.tools)
         readers: dict[str, list[str]] = {name: [] for name in unique_names}
         for key, name in names.items():
-            targets[name] = _make_target(stacks, key, label)
+            targets[name] = _make_target(stacks, key, label, origins)
             for link in graph.list_all_links(key):
                 readers[names[link.upstream]].append(name)
 
@@ -321,7 +325,7 @@ def _describe_position(stack: TargetStack) -> OrderedStack:
 
 
 def _make_target(
-    stacks: RepositoryStacks, key: str, label: Callable[[StateUser], str]
+    stacks: RepositoryStacks, key: str, label: Callable[[StateUser], str], origins: UpstreamOrigins
 ) -> MergedTarget:
     stack = stacks.stacks[key]
     readers = stacks.list_remaining_readers(key) if stack.destroys else ()
@@ -333,6 +337,7 @@ def _make_target(
         stack.context,
         stack.location.directory,
         DeclaredOutputs(stack.location.directory, stacks.graph.list_upstream_interfaces(key)),
+        read_upstream_origins=partial(origins.read, key),
         identity=StackIdentity(environment, interface.address, interface.backend_settings),
         state=stack.state,
         problems=stack.problems,

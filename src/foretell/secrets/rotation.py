@@ -35,7 +35,7 @@ _CONTEXT: Final = re.compile(r"[^\w\n]{0,80}(?:\w{1,80}+|\W)")
 _LABEL: Final = re.compile(r"""\w++[ \t=:/_-]*+["']?""")
 # Splits `--host=db:80` into words, but not `plum7-harbor`.
 _WORD_SEPARATOR: Final = re.compile(r"""[\s=:/,"']""")
-_ELEMENT: Final = "(element)"  # in a path: any element of a list, or any key of a map
+ELEMENT: Final = "(element)"  # in a path: any element of a list, or any key of a map
 _DELIMITERS: Final = frozenset("\"'`,;:=/@?&|<>(){}[]")
 
 
@@ -69,7 +69,7 @@ def find_rotated_secrets(changes: Iterable[tuple[Any, Any]], secrets: Collection
 
 
 def _is_single_value(path: _Path, text: str) -> bool:
-    return path[-1:] != (_ELEMENT,) and len(text.strip().splitlines()) == 1
+    return path[-1:] != (ELEMENT,) and len(text.strip().splitlines()) == 1
 
 
 def _join_fields(value: Any) -> dict[_Path, str]:
@@ -87,11 +87,11 @@ def list_fields(value: Any, path: _Path = ()) -> Iterator[tuple[_Path, str]]:
     """Yield each key, string and integer, including those inside JSON, base64 and gzip."""
     if isinstance(value, dict):
         for key, child in value.items():
-            yield (*path, _ELEMENT), key
+            yield (*path, ELEMENT), key
             yield from list_fields(child, (*path, key))
     elif isinstance(value, list):
         for element in value:
-            yield from list_fields(element, (*path, _ELEMENT))
+            yield from list_fields(element, (*path, ELEMENT))
     elif value and type(value) in (str, int):
         yield path, str(value)
         if len(path) < _MAX_DECODED_DEPTH:

@@ -34,6 +34,7 @@ _ESCAPED_IN_URLS: Final = {
     "form": re.compile(r"[^A-Za-z0-9._~ -]"),  # `&` and `/`, but not a space, which becomes `+`
 }
 _NEVER_ESCAPED: Final = re.compile(r"[A-Za-z0-9._~-]*+")  # `plum7-harbor`, but not `a&b`
+_PHRASE_END: Final = re.compile(r'["\n\x00]')
 _BASE64_ALPHABET = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=")
 _TO_URL_SAFE_BASE64 = str.maketrans("+/", "-_")
 
@@ -153,6 +154,27 @@ def find_substrings(candidates: Collection[str], text: str) -> set[str]:
         for candidate in candidates
         if patterns[candidate] in matching and candidate in text
     }
+
+
+def find_phrases(candidates: Collection[str], text: str) -> set[str]:
+    """Return the candidates that occur in a text, and not only inside a longer word.
+
+    >>> find_phrases({"pass", "a b"}, 'bypass = "a b"')
+    {'a b'}
+    """
+    # Most are a whole quoted string or line, and need no search.
+    phrases = set(_PHRASE_END.split(text)).intersection(candidates)
+    for candidate in find_substrings(set(candidates) - phrases - {""}, text):
+        start = text.find(candidate)
+        while start >= 0 and _is_inside_word(text, start, start + len(candidate)):
+            start = text.find(candidate, start + 1)
+        if start >= 0:
+            phrases.add(candidate)
+    return phrases
+
+
+def _is_inside_word(text: str, start: int, end: int) -> bool:
+    return text[start - 1 : start].isalnum() or text[end : end + 1].isalnum()
 
 
 def list_encoded_forms(secret: str) -> set[str]:

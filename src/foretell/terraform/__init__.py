@@ -12,6 +12,7 @@ These packages share the modules in this directory. The main ones are:
     working_directory
                    The directory, the variables and the backend file of a plan or an apply.
     prepared       The files that a job generates or decrypts for a stack.
+    origin_search  Which of them are secret. `secret_files` reads their strings.
     stand_ins      Empty files that show when a script needs a file that its stack lacks.
     history        The commits of the repository that a stack's sources clone.
     initialization `init`, after a check of an HCP workspace's `execution_mode`.

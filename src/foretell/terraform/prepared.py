@@ -13,7 +13,6 @@ stack's files has its origins instead.
 
 import os
 import posixpath
-import re
 import shutil
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
@@ -29,13 +28,10 @@ from foretell.system.reads import Reads
 from foretell.system.tree import is_inside_any, link_tree, safe_join
 from foretell.terraform.graph.configuration import (
     CONFIGURATION_SUFFIXES,
-    VAR_FILE_SUFFIXES,
     have_same_backend,
     parse_module,
 )
 from foretell.terraform.graph.syntax import HclBlock, convert_to_native, get_text, parse_file
-from foretell.terraform.hcl import find_literals
-from foretell.terraform.plan.unmarked import find_possible_credentials
 from foretell.terraform.stack import (
     HCL_SUFFIXES,
     PreparedFile,
@@ -50,8 +46,6 @@ from foretell.text.paths import join
 OPTION: Final = "`discovery.stacks.prepared` on the target branch"
 UNPREPARED: Final = "unprepared"
 """The reason of the error for a missing file."""
-_SETTING: Final = re.compile(r"(?m)^[^\n:=]{1,200}+[:=](.++)")
-"""A line such as `token: abc` or `TOKEN=abc`. The group is its value."""
 
 
 class JobFiles(Frozen):
@@ -205,32 +199,6 @@ def may_prepare_backend(base: Stack, head: Stack) -> bool:
     others = {name: text for name, text in code.items() if join(head.module, name) not in paths}
     is_in_others = bool(parse_module(others).backend_blocks)
     return any("override" in path or not is_in_others for path in paths)
-
-
-def read_variable_strings(stack: Stack) -> frozenset[str] | None:
-    """Return all strings of the prepared variables files, or None if the stack has no such file."""
-    paths = [path for path in stack.prepared if _is_var_file(stack, path)]
-    literals = {literal for path in paths for literal in find_literals(stack.read_text(path))}
-    # Terraform keeps a heredoc's line endings, so its lines count on their own too.
-    lines = {line.strip() for literal in literals for line in literal.splitlines()}
-    return frozenset((literals | lines) - {""}) if paths else None
-
-
-def list_prepared_secrets(stack: Stack) -> frozenset[str]:
-    """Return the `read_variable_strings`, and the possible credentials of other prepared files."""
-    secrets = set(read_variable_strings(stack) or ())
-    for path in stack.prepared:
-        text = "" if _is_var_file(stack, path) else stack.read_text(path)
-        strings = list(find_literals(text))
-        if not (path in stack.backend_files or path.endswith((*HCL_SUFFIXES, ".tfbackend"))):
-            strings += (*map(str.strip, _SETTING.findall(text)), _SETTING.sub("", text))
-        secrets |= find_possible_credentials(strings)
-    return frozenset(secrets)
-
-
-def _is_var_file(stack: Stack, path: str) -> bool:
-    is_named_so = path.endswith(VAR_FILE_SUFFIXES) and path not in stack.backend_files
-    return is_named_so or path in stack.var_files
 
 
 def make_missing_error(path: str) -> AgentRejected:

@@ -90,7 +90,7 @@ def read_stack(
     unit = read_unit(DiskTree(tree), module, environment)
     all_units = [unit] if unit else []
     if unit and not is_standalone:
-        all_units += _list_upstreams(DiskTree(tree), unit)
+        all_units += list_upstream_units(DiskTree(tree), unit)
     for member in all_units:
         _visit_unit(reads, member)
 
@@ -131,7 +131,7 @@ def _add_unit(stack: Stack, unit: Unit, all_units: Sequence[Unit]) -> Stack:
     )
 
 
-def _list_upstreams(tree: DiskTree, unit: Unit) -> Iterator[Unit]:
+def list_upstream_units(tree: DiskTree, unit: Unit) -> Iterator[Unit]:
     """Yield the units that a unit depends on, at any distance."""
     pending = list(unit.dependencies)
     seen = {unit.directory}

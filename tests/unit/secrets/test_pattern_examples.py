@@ -504,6 +504,7 @@ EXAMPLES = {
     "search._ESCAPED_IN_URLS[query]": search(["&", "/", "a« »b"], ["~"]),
     "search._ESCAPED_IN_URLS[form]": search(["&", "/"], ["a b"]),
     "search._NEVER_ESCAPED": fullmatch(["plum7-harbor"], ["a&b", "café"]),
+    "search._PHRASE_END": search(['"', "a«\n»b"], ["a b"]),
     "secret_fields._NAME_KEY": fullmatch(["name", "ParameterKey", "header"], ["hostname"]),
     "secret_fields._VALUE_KEY": fullmatch(["value", "header_value", "default"], ["valueFrom"]),
     "secret_fields._OPTION": fullmatch(["--«api-token»"], ["--token=abc", "-p"]),

@@ -13,6 +13,7 @@ from foretell.terraform.graph.expressions import Evaluator
 from foretell.terraform.graph.syntax import parse_file
 from foretell.terraform.graph.unit_configs import MAX_CONFIGS
 from foretell.terraform.graph.units import Unit
+from foretell.terraform.plan.origins import NO_ORIGINS
 from foretell.terraform.stack import Stack
 from foretell.terraform.stack_search import read_stack
 from foretell.terraform.terragrunt.copy import UnitCopy, UnitTools, prepare_unit, rewrite_config
@@ -229,7 +230,7 @@ def test_only_inputs_that_may_come_from_a_secret_are_masked(
 
     copy = UnitCopy(get_unit(stack), home=tmp_path, tree=tmp_path, root=tmp_path)
 
-    assert copy.read_secrets() == expected
+    assert copy.complete_origins(NO_ORIGINS).strings == expected
 
 
 def test_no_variable_lets_terragrunt_get_outputs_without_the_wrapper(tmp_path: Path) -> None:

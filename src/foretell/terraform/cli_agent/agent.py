@@ -44,6 +44,7 @@ from foretell.terraform.cli_agent.base_plan import is_base_head
 from foretell.terraform.cli_agent.commands import PlanEnvironment
 from foretell.terraform.cli_agent.config import CONFIG, TerraformConfig, protect_vars
 from foretell.terraform.cli_agent.environment import is_isolation_available
+from foretell.terraform.cli_agent.origins import read_origins
 from foretell.terraform.cli_agent.plan_slots import PlanSlots
 from foretell.terraform.cli_agent.providers import ProviderCache
 from foretell.terraform.cli_agent.result import report_outcome
@@ -73,7 +74,7 @@ from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.isolation import NOT_ISOLATED
 from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.stack_result import StackOutcome, StackRun
-from foretell.terraform.prepared import UNPREPARED, list_prepared_secrets
+from foretell.terraform.prepared import UNPREPARED
 from foretell.terraform.repositories import Repositories, RepositoryLocation
 from foretell.terraform.stack import Stack
 from foretell.terraform.stand_ins.watch import UNDECLARED_FILE
@@ -263,7 +264,7 @@ class TerraformAgent(Agent):
         """Plan the stack in a task that `abandon` can cancel."""
 
         async def plan() -> StackRun:
-            async with self._prepare_run(context, effect.secrets) as ready:
+            async with self._prepare_run(context, effect) as ready:
                 upstreams = list(effect.changed.values())
                 run = await self.runner.run(
                     context, ready.prepared, ready.stack, ready.environment, upstreams=upstreams
@@ -276,7 +277,7 @@ class TerraformAgent(Agent):
         """List the stack's state in a task that `abandon` can cancel."""
 
         async def list_state() -> list[str] | None:
-            async with self._prepare_run(context, frozenset()) as ready:
+            async with self._prepare_run(context, UpstreamEffect()) as ready:
                 return await self.runner.list_state(
                     context, ready.prepared, ready.stack, ready.environment
                 )
@@ -291,7 +292,7 @@ class TerraformAgent(Agent):
 
     @asynccontextmanager
     async def _prepare_run(
-        self, context: DispatchContext, upstream_secrets: frozenset[str]
+        self, context: DispatchContext, effect: UpstreamEffect
     ) -> AsyncIterator[_ReadyStack]:
         """Check that Terraform can't reach Foretell's secrets, and hold a slot to run it in."""
         tools = self._tools
@@ -305,18 +306,17 @@ class TerraformAgent(Agent):
         omit = Omit.PLAN_KEY if is_saving_job else Omit.NOTHING
         prepared = await prepare_side(context, context.side, tools, omit)
         references = prepared.secrets
-        prepared = replace(prepared, secrets=references | upstream_secrets)
+        prepared = replace(prepared, secrets=references | effect.secrets)
 
         with mask_errors(prepared.config_secrets):
             if not is_saving_job:
                 await self._require_isolation(prepared.config)
             stack = await self.runner.check_out(context, prepared)
-            if stack.prepared:
-                secrets = await tools.isolation.run(list_prepared_secrets, stack)
-                prepared = replace(prepared, secrets=prepared.secrets | secrets)
             environment = await self.runner.make_environment(
                 context, prepared, stack, may_download=True
             )
+            origins = effect.origins.merge(await read_origins(context, tools))
+            environment = replace(environment, origins=origins)
 
             phases.begin("queue")
             async with self._slots.acquire():

@@ -51,6 +51,7 @@ from foretell.terraform.installation import (
     read_previous_outputs,
 )
 from foretell.terraform.plan.approval import StackSetup, StateBackend
+from foretell.terraform.plan.origins import NO_ORIGINS, SecretOrigins
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
@@ -124,6 +125,7 @@ class PlanEnvironment(Frozen):
         checkout: The user's work tree, or a relative path if there is none.
         network: Applies to Foretell's own requests, and not to Terraform.
         unit_tools: Set only for a Terragrunt unit.
+        origins: The stack's secret origins, as far as they're known before Terragrunt runs.
     """
 
     cli: TerraformCli
@@ -136,6 +138,7 @@ class PlanEnvironment(Frozen):
     checkout: Path
     network: Network
     unit_tools: UnitTools | None = None
+    origins: SecretOrigins = NO_ORIGINS
 
 
 class PlanCommands:
@@ -159,6 +162,7 @@ class PlanCommands:
         self._initializer = Initializer(directory.root, directory.unit, environment.network)
         self._mask = environment.mask
         self._secret_names = environment.secret_names
+        self._origins = environment.origins
 
         if directory.unit:
             reject_removed_options(environment.variables)
@@ -294,6 +298,11 @@ class PlanCommands:
             run, warnings=tuple(self._terraform.warnings), has_old_encryption=has_old_encryption
         )
 
+    def read_origins(self) -> SecretOrigins:
+        """Return the stack's secret origins, with the strings that Terragrunt has read so far."""
+        unit = self.directory.unit
+        return unit.complete_origins(self._origins) if unit else self._origins
+
     async def list_state(self) -> list[str]:
         """Return the addresses in the state. Their instance keys aren't masked."""
         try:
@@ -317,7 +326,9 @@ class PlanCommands:
         plans = []
         with suppress(InvalidRequest):
             plans.append(parse(failure.incomplete_plan))
-        rules = MaskingRules(self._secret_names, unit.read_secrets() if unit else frozenset())
+        rules = MaskingRules(self._secret_names, origins=self.read_origins())
+        if unit:
+            rules = replace(rules, secrets=unit.read_secrets())
         secrets = collect_secrets(*plans, rules=rules)
         # A failed function quotes its argument, and any output of another state may be sensitive.
         read_values = [output.value for plan in plans for output in list_read_outputs(plan)]

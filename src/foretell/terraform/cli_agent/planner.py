@@ -89,7 +89,7 @@ class StackPlanner(Frozen):
                 await isolation.run(unit.check_paths, run.document)
                 providers = await isolation.run(unit.list_generated_providers, stack)
                 run = replace(run, secrets=unit.read_secrets(), generated_providers=providers)
-        return run
+            return replace(run, origins=await asyncio.to_thread(terraform.read_origins))
 
     async def list_state(
         self,

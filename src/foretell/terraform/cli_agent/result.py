@@ -53,7 +53,7 @@ from foretell.terraform.plan.stack_result import (
     add_encryption_change,
     add_stack_facts,
 )
-from foretell.terraform.prepared import OPTION, read_variable_strings
+from foretell.terraform.prepared import OPTION
 from foretell.terraform.stack import Stack, list_unused_var_files
 from foretell.text.globs import matches_any
 from foretell.text.wording import join_names
@@ -145,7 +145,7 @@ async def _make_result(
         references=prepared.secrets | run.references,
         generated_providers=run.generated_providers,
         public_values=run.public_values,
-        variable_strings=await asyncio.to_thread(read_variable_strings, stack),
+        origins=run.origins,
     )
     file_scope = None if plan_key is None else stack.scope
     # A server never compares revisions for Terraform, so this mode means a local plan.

@@ -27,6 +27,7 @@ from foretell.model.inputs.context import DispatchContext
 from foretell.reasons import Reason
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.terraform.cli_agent.commands import locate_planned_state
+from foretell.terraform.cli_agent.origins import UpstreamOrigins
 from foretell.terraform.cli_agent.stacks import RepositoryStacks
 from foretell.terraform.cli_agent.state_warnings import (
     Twins,
@@ -103,6 +104,7 @@ class StackSchedule:
         self._run = run
         self._list_state = list_state
         self._plans_all = plans_all
+        self._origins = UpstreamOrigins(stacks, tools)
         self._upstreams = {link.upstream for links in self._graph.links.values() for link in links}
         # A task's result stays for later readers. An outcome holds the whole plan, so it is stored
         # apart, and only until it is taken.
@@ -176,6 +178,7 @@ class StackSchedule:
             if is_unmanaged:
                 addresses = await self._list_state(stack.context)
                 return _StackResult(describe_unmanaged(addresses, self.stacks.suggest_entry(name)))
+            effect = replace(effect, origins=await self._origins.read(name))
             run = await self._run(stack.context, effect)
         except (AgentRejected, MachineFailure) as error:
             if error.reason == EXCLUDED:  # Terragrunt's config excludes this stack
@@ -241,7 +244,8 @@ class StackSchedule:
             return _RunFacts()
 
         stack = self.stacks.stacks[name]
-        rules = MaskingRules(get_name_patterns(stack.context.compare), run.secrets)
+        names = get_name_patterns(stack.context.compare)
+        rules = MaskingRules(names, run.secrets, origins=run.origins)
         module = stack.directory or ""
         planned = (
             replace(self._graph.nodes[upstream].interface, address=_locate_planned(outputs, module))

@@ -79,10 +79,10 @@ from foretell.terraform.isolation import (
     list_git_directories,
 )
 from foretell.terraform.missing_content import require_content
+from foretell.terraform.origin_search import read_standalone_origins
 from foretell.terraform.plan.approval import StackSetup
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.remainder import ChangePattern, make_patterns
-from foretell.terraform.prepared import list_prepared_secrets, read_variable_strings
 from foretell.terraform.stand_ins.watch import NOT_WATCHED, StandIns
 from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy
 from foretell.terraform.versions.choice import describe_override
@@ -135,8 +135,9 @@ async def apply_approved(
     approval = apply.approval
     if not isinstance(approval, DirectoryHash):
         require_content(approval.stack)
-        masker.rules = replace(masker.rules, variable_strings=read_variable_strings(approval.stack))
-        masker.add_secrets(list_prepared_secrets(approval.stack))
+    if isinstance(approval, StackHash):  # the masker of a merged stack also has its base's origins
+        checkout = find_work_tree(apply.directory)
+        masker.add_origins(await read_standalone_origins(approval.stack, checkout))
     if changed_files := list_changed_files(apply, settings.cache_dir):
         # Don't even plan: that would run the changed code with the credentials of an apply.
         error = RunError(ErrorKind.PLAN_CHANGED, None, "the stack's files changed")
@@ -293,7 +294,7 @@ async def _finish_setup(
     installation = replace(installation, backend=located)
     if unit := initializer.unit:
         installation = await _evaluate_unit(unit, installation, terraform)
-        masker.add_secrets(unit.read_secrets())
+        _add_unit_secrets(unit, masker)
         if not installation.backend.type:
             message = "the unit has no backend, so its state would be lost: add `remote_state`"
             raise RunFailed(ErrorKind.BLOCKED, message)
@@ -360,9 +361,14 @@ async def _select_workspace(
         await state.select_or_create_workspace(terraform, merged.workspace, state_directory)
 
 
+def _add_unit_secrets(unit: UnitCopy, masker: Masker) -> None:
+    masker.add_secrets(unit.read_secrets())
+    masker.add_origins(unit.complete_origins(masker.rules.origins))
+
+
 def _correct_unit_result(result: RunResult, unit: UnitCopy, masker: Masker) -> RunResult:
     """Mask a unit's secrets in the error, or add an error that Terragrunt has ignored."""
-    masker.add_secrets(unit.read_secrets())
+    _add_unit_secrets(unit, masker)
     if error := result.error:
         masked = masker.mask_address(error.tail).replace(f"{unit.root}/", "")
         return structs.replace(result, error=structs.replace(error, tail=masked))

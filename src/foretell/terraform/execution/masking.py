@@ -26,6 +26,7 @@ from foretell.secrets.sensitivity import SensitiveFlags, get_child_flags, normal
 from foretell.terraform.diagnostics import read_diagnostics
 from foretell.terraform.graph.outputs import DeclaredOutputs, add_read_outputs
 from foretell.terraform.hcl import find_literals
+from foretell.terraform.plan.origins import SecretOrigins
 from foretell.terraform.plan.plan import ParsedPlan, list_resources
 from foretell.terraform.plan.redaction import (
     DEFAULT_RULES,
@@ -93,6 +94,12 @@ class Masker:
         self.rules = replace(self.rules, secrets=self.rules.secrets | values)
         self._possible_secrets |= values
         # This includes the sensitive values of all plans so far.
+        self._known_secrets = collect_secrets(*self._plans, rules=self.rules)
+
+    def add_origins(self, origins: SecretOrigins) -> None:
+        """Mask the strings of a stack's secret origins, also the old ones in its plans."""
+        self.rules = replace(self.rules, origins=self.rules.origins.merge(origins))
+        self._possible_secrets |= origins.strings
         self._known_secrets = collect_secrets(*self._plans, rules=self.rules)
 
     def add_input_file(self, text: str) -> None:

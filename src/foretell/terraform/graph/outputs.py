@@ -25,6 +25,7 @@ from foretell.terraform.graph.expressions import is_known, may_be_equal
 from foretell.terraform.graph.interface import StackInterface
 from foretell.terraform.graph.order import StackLink
 from foretell.terraform.graph.states import make_address
+from foretell.terraform.plan.origins import NO_ORIGINS, SecretOrigins
 from foretell.terraform.plan.pending import PendingChanges
 from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
@@ -70,12 +71,14 @@ class UpstreamEffect(Frozen):
         problems: Messages on why it can't be planned.
         changed: The planned outputs that it has to be planned with, by the upstream's name.
         secrets: The values to mask in its plan.
+        origins: The secret origins that it gets from them, also from those that aren't planned.
     """
 
     reasons: tuple[str, ...] = ()
     problems: tuple[str, ...] = ()
     changed: Mapping[str, PlannedOutputs] = field(default_factory=dict)
     secrets: NoRepr[frozenset[str]] = frozenset()
+    origins: SecretOrigins = NO_ORIGINS
 
 
 def read_planned_outputs(

@@ -16,9 +16,15 @@ from typing import Final
 from tree_sitter import Node
 
 from foretell.frozen import Frozen
-from foretell.terraform.graph.syntax import HclBlock, collect_locals, get_text, list_children
+from foretell.terraform.graph.syntax import (
+    HclBlock,
+    collect_locals,
+    get_text,
+    list_attributes,
+    list_children,
+)
 
-_SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
+SECRET_SOURCES: Final = ("sops_decrypt_file", "--terragrunt-quiet")
 """The second is the option that keeps the output of `run_cmd` out of Terragrunt's log."""
 _INPUTS_ATTRIBUTE: Final = "inputs"
 _GENERATE: Final = "generate"
@@ -52,9 +58,7 @@ def classify_inputs(
     >>> classify("merge({ size = 2 }, local.vault)")  # the secret map may override `size`
     InputSecrecy(has_secrets=True, public=set())
     """
-    secret_names = _find_secret_names(
-        _list_all_definitions(merged, read_as_config), _SECRET_SOURCES
-    )
+    secret_names = _find_secret_names(_list_all_definitions(merged, read_as_config), SECRET_SOURCES)
 
     public: set[str] = set()
     secret: set[str] = set()
@@ -76,18 +80,29 @@ def classify_inputs(
     return InputSecrecy(has_secrets=_INPUTS_ATTRIBUTE in secret_names, public=public - secret)
 
 
-def list_secret_generators(
-    *, merged: Sequence[HclBlock], read_as_config: Sequence[HclBlock] = ()
-) -> set[str]:
-    """Return the labels of the `generate` blocks that mention a secret source or any `run_cmd`.
+def has_secret_arguments(*, merged: Sequence[HclBlock], read_as_config: Sequence[HclBlock]) -> bool:
+    """Return whether an `extra_arguments` block mentions a secret source. See `classify_inputs`."""
+    names = _find_secret_names(_list_all_definitions(merged, read_as_config), SECRET_SOURCES)
+    children = (child for file in merged for block in file.blocks for child in block.blocks)
+    arguments = list_attributes(child for child in children if child.type == "extra_arguments")
+    return any(_mentions_any(get_text(node), names) for _, node in arguments)
 
-    ANY_LABEL stands for an attribute such as `generate = local.common.generate`. The arguments are
-    those of `classify_inputs`.
+
+def list_secret_generators(
+    *,
+    merged: Sequence[HclBlock],
+    read_as_config: Sequence[HclBlock] = (),
+    sources: Sequence[str] = (*SECRET_SOURCES, "run_cmd"),
+) -> set[str]:
+    """Return the labels of the `generate` blocks that mention one of the `sources`.
+
+    ANY_LABEL stands for an attribute such as `generate = local.common.generate`. The other
+    arguments are those of `classify_inputs`.
     """
     definitions = _list_all_definitions(merged, read_as_config)
     for file in read_as_config:
         definitions += [(_GENERATE, code) for _, code in _list_generators(file)]
-    names = _find_secret_names(definitions, (*_SECRET_SOURCES, "run_cmd"))
+    names = _find_secret_names(definitions, sources)
 
     generators = (generator for file in merged for generator in _list_generators(file))
     return {label for label, code in generators if _mentions_any(code, names)}

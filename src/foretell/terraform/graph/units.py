@@ -33,7 +33,13 @@ from foretell.terraform.graph.unit_configs import CONFIG_FILE, MAX_CONFIGS, Unit
 from foretell.terraform.graph.unit_dependencies import read_dependencies
 from foretell.terraform.graph.unit_loader import WHOLE_REPOSITORY, UnitConfigLoader
 from foretell.terraform.graph.unit_paths import TextTree, UnitPathResolver, find_paths_in_text
-from foretell.terraform.graph.unit_secrets import ANY_LABEL, classify_inputs, list_secret_generators
+from foretell.terraform.graph.unit_secrets import (
+    ANY_LABEL,
+    SECRET_SOURCES,
+    classify_inputs,
+    has_secret_arguments,
+    list_secret_generators,
+)
 from foretell.terraform.graph.unit_settings import (
     read_hooks,
     read_settings,
@@ -69,6 +75,8 @@ class Unit(Frozen):
         templates: As in `UnitSettings`.
         secret_generators: The labels of the `generate` blocks that may fill in a secret, or
             ANY_LABEL.
+        quiet_generators: Those of them that use a quiet `run_cmd` or `sops_decrypt_file`.
+        has_secret_arguments: An `extra_arguments` block uses one of these two.
         has_secret_inputs: An input may be decrypted, or come from a quiet `run_cmd`.
         public_inputs: The inputs whose expression is free of secrets, and isn't overridden by one.
         variables: The environment variables that it or its commands read. A name can have unknown
@@ -96,6 +104,8 @@ class Unit(Frozen):
     generated_backends: NoRepr[set[str]] = field(default_factory=set)
     templates: NoRepr[dict[str, str]] = field(default_factory=dict)
     secret_generators: set[str] = field(default_factory=set)
+    quiet_generators: set[str] = field(default_factory=set)
+    has_secret_arguments: bool = False
     remote_state: NoRepr[dict[str, Any]] = field(default_factory=dict)
     inputs: NoRepr[dict[str, Any]] = field(default_factory=dict)
     has_secret_inputs: bool = False
@@ -107,6 +117,11 @@ class Unit(Frozen):
     apply_hooks: set[str] = field(default_factory=set)
     is_template: bool = False
     problem: str = ""
+
+    @property
+    def has_secret_origin(self) -> bool:
+        """Whether Terraform may get the result of a quiet `run_cmd` or of `sops_decrypt_file`."""
+        return self.has_secret_inputs or self.has_secret_arguments or bool(self.quiet_generators)
 
 
 def read_unit(
@@ -131,7 +146,11 @@ def read_unit(
 
     if loader.is_full:  # a skipped file may decrypt any input
         unit = replace(
-            unit, has_secret_inputs=True, public_inputs=set(), secret_generators={ANY_LABEL}
+            unit,
+            has_secret_inputs=True,
+            public_inputs=set(),
+            secret_generators={ANY_LABEL},
+            quiet_generators={ANY_LABEL},
         )
     if loader.has_skipped_includes:
         problem = (
@@ -184,6 +203,10 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
         generated_backends=settings.generated_backends,
         templates=settings.templates,
         secret_generators=list_secret_generators(merged=bodies, read_as_config=other_bodies),
+        quiet_generators=list_secret_generators(
+            merged=bodies, read_as_config=other_bodies, sources=SECRET_SOURCES
+        ),
+        has_secret_arguments=has_secret_arguments(merged=bodies, read_as_config=other_bodies),
         remote_state=settings.remote_state,
         inputs=settings.inputs,
         has_secret_inputs=secrecy.has_secrets,

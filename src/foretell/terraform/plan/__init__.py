@@ -16,6 +16,8 @@ Mask its secrets, before it is shown or stored:
 
     redaction        Returns a masked copy of a plan.
     sensitive_flags  Determines which parts of the JSON are sensitive.
+    origins          Finds the strings that come from a decrypted file or a quiet command.
+    unmarked         Guesses the other secrets that Terraform doesn't mark.
 
 Decide whether it is the approved plan. These need the unmasked plan:
 

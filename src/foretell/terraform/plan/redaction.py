@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
-from foretell.frozen import Frozen, NoRepr
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.secrets.change_notes import annotate_changes
 from foretell.secrets.masking import MASKED_VALUE, Secrets
 from foretell.secrets.names import DEFAULT_NAMES, NAMING_ATTRIBUTE, SecretNames
@@ -38,6 +38,7 @@ from foretell.secrets.sensitivity import (
     remove_sensitive_keys,
     truncate_sensitive_path,
 )
+from foretell.terraform.plan.origins import NO_ORIGINS, SecretOrigins, find_old_strings
 from foretell.terraform.plan.parse import parse_document
 from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan, list_resources
 from foretell.terraform.plan.sensitive_flags import PlanFlagsBuilder
@@ -50,6 +51,7 @@ from foretell.text.nested import (
     MISSING,
     FieldPath,
     find_by_name,
+    find_scalars,
     find_strings,
     get_at,
     get_map,
@@ -89,8 +91,7 @@ class MaskingRules(Frozen):
             as `aws.replica`. It may have filled in secrets, so their strings are masked.
         public_values: The strings in the outputs of other states that their own stacks declare
             without `sensitive`. Any other string there is masked if it may be a credential.
-        variable_strings: The strings of secret variables files, which are masked even if they're
-            short or plain words. None if the stack has no such file.
+        origins: The stack's secret origins; see `origins.py`.
     """
 
     names: SecretNames = DEFAULT_NAMES
@@ -101,7 +102,7 @@ class MaskingRules(Frozen):
     references: NoRepr[frozenset[str] | None] = None
     generated_providers: tuple[str, ...] = ()
     public_values: NoRepr[frozenset[str]] = frozenset()
-    variable_strings: NoRepr[frozenset[str] | None] = None
+    origins: SecretOrigins = NO_ORIGINS
 
 
 DEFAULT_RULES: Final = MaskingRules()
@@ -126,13 +127,18 @@ def redact_and_list_secrets(
         return plan, frozenset()
 
     flagged = _flag_document(plan, rules)
-    secrets = _collect_document_secrets([flagged], rules)
+    secrets, whole_values = _collect_document_secrets([flagged], rules)
+    if whole_values:  # flagged only now, or the harmless parts of a script would be collected
+        flagged = _flag_document(plan, rules, whole_values)
 
     omitted = _OMITTED_SECTIONS if for_policies else _OMITTED_SECTIONS | _POLICY_SECTIONS
     document = _omit_sections(plan.document, omitted)
     masked = secrets.mask_value(document, flagged.flags)
     masked = replace_at(masked, dict.fromkeys(_find_read_outputs(masked), MISSING))
-    constants = _find_provider_constants(masked, rules.generated_providers)
+    constants = [
+        *_find_provider_constants(masked, rules.generated_providers),
+        *_find_equal_constants(masked, whole_values),
+    ]
     masked = replace_at(masked, dict.fromkeys(constants, MASKED_VALUE))
 
     annotated: dict[str, Any] = {
@@ -157,7 +163,7 @@ def redact_references(plan: ParsedPlan, rules: MaskingRules) -> ParsedPlan:
 
 def collect_secrets(*plans: ParsedPlan, rules: MaskingRules = DEFAULT_RULES) -> Secrets:
     """Return the secrets of the plans, to mask them in messages and logs too."""
-    return _collect_document_secrets([_flag_document(plan, rules) for plan in plans], rules)
+    return _collect_document_secrets([_flag_document(plan, rules) for plan in plans], rules)[0]
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -176,31 +182,39 @@ class _FlaggedDocument:
                 yield entry["change"].get(side), get_child_flags(change_flags, side)
 
 
-def _flag_document(plan: ParsedPlan, rules: MaskingRules) -> _FlaggedDocument:
+def _flag_document(
+    plan: ParsedPlan, rules: MaskingRules, strings: Collection[str] = ()
+) -> _FlaggedDocument:
     builder = PlanFlagsBuilder(
         plan.document,
         names=rules.names,
         paths=rules.paths,
         schemas=rules.schemas,
-        variable_strings=rules.variable_strings,
+        strings=strings,
     )
     return _FlaggedDocument(plan.document, builder.make_plan_flags())
 
 
 def _collect_document_secrets(
     documents: Sequence[_FlaggedDocument], rules: MaskingRules
-) -> Secrets:
+) -> tuple[Secrets, frozenset[str]]:
+    """Return the secrets, and the origins' strings to mask as whole values, even if common."""
     object_names = [name for flagged in documents for name in _find_object_names(flagged)]
     outputs = [
         get_map(data_source, "values", "outputs")
         for flagged in documents
         for data_source in list_remote_states(flagged.document)
     ]
+    origins = rules.origins.add_outputs(output for read in outputs for output in read.items())
+    rules = replace(rules, secrets=rules.secrets | origins.strings)
     known = rules.secrets | _find_secret_parts(rules, object_names)
     known |= find_possible_credentials(outputs, rules.public_values)
     rotated = {value for flagged in documents for value in _find_old_secrets(flagged, known)}
     labeled = _find_labeled_credentials(documents, rules.names, object_names)
-    secrets = Secrets(rules.names, known | rotated | labeled, rules.patterns)
+
+    old_strings = [find_old_strings(flagged.document, origins, known) for flagged in documents]
+    known = known.union(rotated, labeled, *(old.parts for old in old_strings))
+    secrets = Secrets(rules.names, known, rules.patterns)
 
     # `Secrets` requires all object names before the first call of `collect`.
     secrets.add_object_names(object_names)
@@ -211,9 +225,10 @@ def _collect_document_secrets(
         secrets.collect(_select_other_sections(flagged.document), flagged.flags)
 
     for flagged in documents:
-        if removed := find_removed_secrets(flagged.document, secrets.list_values()):
+        removed = find_removed_secrets(flagged.document, secrets.list_values())
+        if removed := removed - origins.find_plain(removed):
             secrets.collect(sorted(removed), True)
-    return secrets
+    return secrets, origins.strings.union(*(old.values for old in old_strings))
 
 
 def _find_secret_parts(rules: MaskingRules, object_names: Sequence[Any]) -> frozenset[str]:
@@ -346,6 +361,17 @@ def _find_provider_constants(
         for path in find_by_name(expressions, frozenset({"constant_value"})):
             if path[0] != "region" and isinstance(get_at(expressions, path), str | list | dict):
                 yield *section, key, "expressions", *path
+
+
+def _find_equal_constants(
+    document: Mapping[str, Any], strings: Collection[str]
+) -> Iterator[FieldPath]:
+    """Yield the constants and defaults in the code that equal one of the strings."""
+    if not strings:
+        return
+    for path, value in find_scalars(document.get("configuration"), ("configuration",)):
+        if value in strings and ("constant_value" in path or "default" in path):
+            yield path
 
 
 def _omit_sections(document: Mapping[str, Any], omitted: Collection[str]) -> dict[str, Any]:

@@ -14,7 +14,7 @@ it is a copy of a known secret.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import reduce
 from typing import Any, Final
 
@@ -29,8 +29,8 @@ from foretell.secrets.sensitivity import (
     parse_path_rule,
     read_schema_flags,
 )
+from foretell.terraform.plan.origins import flag_strings
 from foretell.terraform.plan.plan import list_child_objects
-from foretell.terraform.plan.secret_variables import add_old_strings, flag_strings
 from foretell.text.nested import get_map
 
 _SENSITIVE_CHANGE: Final[SensitiveFlags] = {"before": True, "after": True}
@@ -65,7 +65,8 @@ class PlanFlagsBuilder:
     """Builds the flags for the JSON of one parsed plan.
 
     The parser validates the sections with changes. Others, such as `prior_state`, may have any
-    shape. `redaction.MaskingRules` describes the arguments.
+    shape. `redaction.MaskingRules` describes the arguments. A value that equals one of `strings`
+    is sensitive too.
     """
 
     def __init__(
@@ -75,7 +76,7 @@ class PlanFlagsBuilder:
         names: SecretNames,
         paths: Sequence[str],
         schemas: Mapping[str, Any] | None,
-        variable_strings: frozenset[str] | None,
+        strings: Collection[str],
     ) -> None:
         self._document = document
         self._names = names
@@ -83,9 +84,7 @@ class PlanFlagsBuilder:
         self._schemas = schemas or {}
         self._flags_by_type: dict[tuple[str, str, str], SensitiveFlags] = {}
         self._sensitive_outputs = frozenset(_find_sensitive_outputs(document))
-        self._strings: frozenset[str] = frozenset()
-        if variable_strings is not None:
-            self._strings = add_old_strings(variable_strings, document)
+        self._strings = strings
 
     def make_plan_flags(self) -> dict[str, SensitiveFlags]:
         """Return the flags for each section of the plan."""
@@ -128,16 +127,15 @@ class PlanFlagsBuilder:
         ]
 
     def _make_output_flags(self) -> SensitiveFlags:
-        return RecordFlags(
-            (name, _SENSITIVE_CHANGE)
-            for name, change in get_map(self._document, "output_changes").items()
-            if name in self._sensitive_outputs
-            or self._names.is_secret(name)
-            or self._flag([change.get("before"), change.get("after")])
-        )
+        flags = RecordFlags()
+        for name, change in get_map(self._document, "output_changes").items():
+            if name in self._sensitive_outputs or self._names.is_secret(name):
+                flags[name] = _SENSITIVE_CHANGE
+            elif sides := self._flag({side: change.get(side) for side in ("before", "after")}):
+                flags[name] = sides
+        return flags
 
     def _flag(self, value: Any) -> SensitiveFlags:
-        """Return which parts of a value come from a secret variables file."""
         return flag_strings(value, self._strings)
 
     def _make_change_flags(self, entry: Mapping[str, Any]) -> SensitiveFlags:
@@ -145,14 +143,14 @@ class PlanFlagsBuilder:
         change = entry["change"]
         old_flags = normalize_flags(change.get("before_sensitive"))
         new_flags = normalize_flags(change.get("after_sensitive"))
-        old_flags = merge_flags(old_flags, self._flag(change.get("before")))
-        new_flags = merge_flags(new_flags, self._flag(change.get("after")))
         # If a value is marked on only one side, the other side would reveal it.
         if old_flags != new_flags:
             old_flags, new_flags = merge_flags_across_sides(
                 change.get("before"), change.get("after"), old_flags, new_flags
             )
 
+        old_flags = merge_flags(old_flags, self._flag(change.get("before")))
+        new_flags = merge_flags(new_flags, self._flag(change.get("after")))
         type_flags = self._get_type_flags(entry)
         change_flags = {
             "before": merge_flags(old_flags, type_flags),

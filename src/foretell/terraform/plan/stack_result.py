@@ -28,6 +28,7 @@ from foretell.terraform.plan.configuration import (
     remove_instance_keys,
 )
 from foretell.terraform.plan.hash import select_hashed_changes
+from foretell.terraform.plan.origins import NO_ORIGINS, SecretOrigins
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.pending import PendingChanges
 from foretell.terraform.plan.pending_notes import describe_pending, mark_pending
@@ -131,7 +132,7 @@ class StackRun(Frozen):
         secrets: The `references`, plus the secret values from upstreams and Terragrunt.
         references: The values of the variables and secret references that Terraform received.
         previous_outputs: The outputs of other stacks as the last apply read them.
-        generated_providers, public_values: As in `MaskingRules`.
+        generated_providers, public_values, origins: As in `MaskingRules`.
         lacks_state_file: The state is a file in the repository, but the plan didn't get it.
         has_old_encryption: The state isn't yet encrypted as `TF_ENCRYPTION` asks.
         notes: Notes about the installed tools.
@@ -147,6 +148,7 @@ class StackRun(Frozen):
     previous_outputs: tuple[ReadOutput, ...] = ()
     generated_providers: tuple[str, ...] = ()
     public_values: NoRepr[frozenset[str]] = frozenset()
+    origins: SecretOrigins = NO_ORIGINS
     lacks_state_file: bool = False
     has_old_encryption: bool = False
     notes: tuple[str, ...] = ()

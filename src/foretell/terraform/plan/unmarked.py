@@ -7,21 +7,22 @@ either, so the values count as secret if they look like credentials.
 
 import ipaddress
 import re
+import string
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from foretell.secrets.identifiers import is_host, is_public_identifier
 from foretell.secrets.names import is_non_secret_key
-from foretell.secrets.randomness import find_tokens, is_random
+from foretell.secrets.randomness import UUID, find_tokens, is_random
 from foretell.secrets.readable import is_name, is_ordinary_setting, may_be_object_name
-from foretell.secrets.rotation import list_fields
+from foretell.secrets.rotation import ELEMENT, list_fields
 from foretell.secrets.search import find_substrings
 from foretell.secrets.secret_set import is_url_or_multiline
 from foretell.secrets.tracing import may_be_credential
 from foretell.terraform.plan.plan import REMOTE_STATE, list_resources
 from foretell.text.encoded_text import decode_text
 from foretell.text.exact_json import parse_json_container
-from foretell.text.nested import find_strings, get_map, get_maps
+from foretell.text.nested import find_maps, find_strings, get_map, get_maps
 
 _WORD_SEPARATOR: Final = re.compile(r"""[\s"']+""")
 _PART_SEPARATOR: Final = re.compile(r"[,;:=/@?&]")
@@ -73,8 +74,9 @@ def list_remote_states(document: Mapping[str, Any]) -> Iterator[Mapping[str, Any
 def find_removed_secrets(document: Mapping[str, Any], secrets: Collection[str]) -> set[str]:
     """Return the random values that are only on the old side of a plan.
 
-    Two kinds stay readable: the `id` or name of an object, and a value such as a checksum, whose
-    place a new random value takes that isn't one of `secrets`.
+    Three kinds stay readable: the `id` or name of an object, a value such as a checksum, whose
+    place a new random value takes, and an element of a list that keeps others of its shape. Those
+    other values must not be `secrets`.
     """
     resources = get_maps(document, "resource_changes")
     for deferred in get_maps(document, "deferred_changes"):
@@ -89,6 +91,7 @@ def find_removed_secrets(document: Mapping[str, Any], secrets: Collection[str]) 
         old = change.get("before")
         if old != change.get("after"):
             removed.update(_list_unreplaced_values(old, change.get("after"), secrets))
+            kept += _list_similar_elements(old, change.get("after"), secrets)
         # The `id` of a `random_string` is its result, which may be used as a password.
         if isinstance(old, dict) and "result" not in old:
             kept.append(old.get("id"))
@@ -114,6 +117,36 @@ def _list_unreplaced_values(old: Any, new: Any, secrets: Collection[str]) -> Ite
         values = _list_random_values(text)
         if (path, _remove_values(text, values)) not in added_shapes:
             yield from values
+
+
+def _list_similar_elements(old: Any, new: Any, secrets: Collection[str]) -> Iterator[str]:
+    """Yield the removed elements of each list in which a readable one has the same shape."""
+    keys = {key for mapping in find_maps([old, new]) for key in mapping}
+    old_elements, new_elements = (
+        {(path, text) for path, text in _list_lines(side) if ELEMENT in path and text not in keys}
+        for side in (old, new)
+    )
+    removed = old_elements - new_elements
+    paths = {path for path, _ in removed}
+    readable_shapes = {
+        (path, _describe_shape(text))
+        for path, text in new_elements
+        if path in paths and not any(secret in text for secret in secrets)
+    }
+    yield from (text for path, text in removed if (path, _describe_shape(text)) in readable_shapes)
+
+
+def _describe_shape(text: str) -> str:
+    """Return a text with the format of each random value in its place.
+
+    >>> _describe_shape("user 0b7e41c2-5d3a-4f6e-9a10-884412345678 q8Zt1VnR4kLw")
+    'user <UUID> <12 characters>'
+    """
+    text = UUID.sub("<UUID>", text)
+    for value in _list_random_values(text):
+        unit = "hex digits" if set(value) <= set(string.hexdigits) else "characters"
+        text = text.replace(value, f"<{len(value)} {unit}>")
+    return text
 
 
 def _list_lines(value: Any) -> Iterator[tuple[tuple[str, ...], str]]:

@@ -24,7 +24,7 @@ import os
 import posixpath
 import shutil
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -35,6 +35,7 @@ import msgspec
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import digest
+from foretell.secrets.search import find_phrases
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.tree import safe_join
 from foretell.terraform.cli import TerraformCli
@@ -48,10 +49,12 @@ from foretell.terraform.graph.unit_secrets import ANY_LABEL
 from foretell.terraform.graph.units import UNIT_FILE, Unit
 from foretell.terraform.installation import LOCK_FILE, list_module_directories
 from foretell.terraform.plan.approval import LOCAL_BACKEND, StackSetup, StateBackend
+from foretell.terraform.plan.origins import SecretOrigins
 from foretell.terraform.plan.parse import parse
+from foretell.terraform.plan.unmarked import find_possible_credentials
 from foretell.terraform.stack import DATA_DIR, DiskTree, Stack, digest_directory, read_module_files
 from foretell.terraform.terragrunt import wrapper
-from foretell.terraform.terragrunt.generated import find_filled_credentials
+from foretell.terraform.terragrunt.generated import find_filled_strings
 from foretell.text.nested import find_strings, get_map
 from foretell.text.wording import join_names
 
@@ -197,7 +200,7 @@ class UnitCopy(Frozen):
 
         Raises AgentRejected with the reason EXCLUDED if the block excludes the unit.
         """
-        if self.unit.has_exclude or self.unit.has_secret_inputs or self.unit.secret_generators:
+        if self.unit.has_exclude or self.unit.has_secret_origin or self.unit.secret_generators:
             await terraform.render(self.home / _RENDERED_FILE)
 
         exclude = get_map(_read_json(self.home / _RENDERED_FILE), "exclude")
@@ -220,40 +223,67 @@ class UnitCopy(Frozen):
         return TerraformCall((), {})
 
     def read_secrets(self) -> frozenset[str]:
-        """Return the secrets that Terragrunt passes to Terraform without a `sensitive` mark.
+        """Return the secrets without an origin that Terraform gets without a `sensitive` mark.
 
-        These are the sensitive outputs of the upstreams that it has read so far, the secret
-        inputs, and the credentials in generated files. The last two need `evaluate`.
+        These are the sensitive outputs of the upstreams that Terragrunt has read so far, and the
+        possible credentials that any command fills into a generated file. Those need `evaluate`.
         """
-        secrets = set(self._find_generated_credentials())
+        sensitive = [one.get("value") for _, one in self._list_outputs() if one.get("sensitive")]
+        filled = list(self._list_filled_strings(self.unit.secret_generators))
+        return frozenset({*find_strings(sensitive), *find_possible_credentials(filled)} - {""})
+
+    def complete_origins(self, origins: SecretOrigins) -> SecretOrigins:
+        """Add the strings of the origins that only Terragrunt can read. This needs `evaluate`."""
+        unit = self.unit
+        values: list[Any] = list(self._list_filled_strings(unit.quiet_generators))
+        if unit.has_secret_inputs:
+            for name, value in get_map(_read_json(self.home / _RENDERED_FILE), "inputs").items():
+                # Foretell can't evaluate a secret source, so a value that it predicted isn't one.
+                if name not in unit.public_inputs and value != unit.inputs.get(name):
+                    values.append(value)
+        if unit.has_secret_arguments:
+            values += self._list_filled_arguments()
+
+        outputs = ((name, output.get("value")) for name, output in self._list_outputs())
+        return origins.add_values(values).add_outputs(outputs)
+
+    def _list_outputs(self) -> Iterator[tuple[str, Mapping[str, Any]]]:
+        """Yield the name and the JSON of each output of the upstreams."""
         for file in (self.home / wrapper.OUTPUTS_DIRECTORY).glob("*"):
             outputs = _read_json(file)
-            for name in outputs:
-                output = get_map(outputs, name)
-                if output.get("sensitive"):
-                    secrets.update(find_strings([output.get("value")]))
+            yield from ((name, get_map(outputs, name)) for name in outputs)
 
-        inputs = get_map(_read_json(self.home / _RENDERED_FILE), "inputs")
-        if self.unit.has_secret_inputs:
-            for name, value in inputs.items():
-                # Foretell can't evaluate a secret source, so a value that it predicted isn't one.
-                is_predicted = value == self.unit.inputs.get(name)
-                if name not in self.unit.public_inputs and not is_predicted:
-                    secrets.update(find_strings([value]))
-        return frozenset(secrets - {""})
+    def _list_filled_arguments(self) -> set[str]:
+        """Return the variables' values in `extra_arguments` that the unit's files don't have."""
+        blocks = get_map(_read_json(self.home / _RENDERED_FILE), "terraform", "extra_arguments")
+        values: set[str] = set()
+        for block in (get_map(blocks, label) for label in blocks):
+            values.update(find_strings(block.get("env_vars")))
+            for argument in find_strings(block.get("arguments")):
+                if not argument.startswith("-") or argument.startswith("-var="):
+                    values.add(argument.removeprefix("-var=").partition("=")[2])
+        return values - find_phrases(values, self._read_configs())
 
-    def _find_generated_credentials(self) -> Iterator[str]:
+    def _read_configs(self) -> str:
+        return "\n".join(DiskTree(self.tree).read_text(path) or "" for path in self.unit.configs)
+
+    def _list_filled_strings(self, labels: Set[str]) -> Iterator[str]:
+        """Yield the strings that Terragrunt has filled into the files of some `generate` blocks."""
+        disk = DiskTree(self.tree)
         generators = get_map(_read_json(self.home / _RENDERED_FILE), "generate")
         for label in generators:
-            if self.unit.secret_generators.isdisjoint((label, ANY_LABEL)):
+            if labels.isdisjoint((label, ANY_LABEL)):
                 continue
+
+            template = self.unit.templates.get(label)
+            if template is None:  # the block is in a file that the unit reads as config
+                template = self._read_configs()
 
             # A command can print another token each time, so the plan's own file counts too.
             block = get_map(generators, label)
             path = os.path.relpath((self.module / str(block.get("path"))).resolve(), self.tree)
-            for contents in (block.get("contents"), DiskTree(self.tree).read_text(path)):
-                template = self.unit.templates.get(label, "")
-                yield from find_filled_credentials(str(contents or ""), template)
+            for contents in (block.get("contents"), disk.read_text(path)):
+                yield from find_filled_strings(path, str(contents or ""), template)
 
     def list_generated_providers(self, stack: Stack) -> tuple[str, ...]:
         """Return a glob for each `provider` block that isn't from one of the stack's files.

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from foretell.terraform.plan.origins import SecretOrigins
 from foretell.terraform.plan.plan import REMOTE_STATE, ParsedPlan
 from foretell.terraform.plan.redaction import MaskingRules, redact
 from foretell.terraform.plan.result import make_plan_result
@@ -98,3 +99,43 @@ def test_a_masked_removal_is_still_a_change() -> None:
     diff = make_plan_result(plan(update)).result.diff or ""
 
     assert '"run ***" -> "run"' in diff
+
+
+MEMBERS = [f"0b7e41c2-5d3a-4f6e-9a10-88441234567{digit}" for digit in "abc"]
+
+
+def remove_member(old: Any, new: Any, **fields: Any) -> ParsedPlan:
+    """Return an update whose computed copy of the list is unknown, as for `terraform_data`."""
+    before = {"input": old, "output": old}
+    return plan(change("app.web", "update", before, {"input": new}, **fields))
+
+
+def test_a_removed_element_is_readable_next_to_others_of_its_shape() -> None:
+    users = [{"user": f"user:{member}"} for member in MEMBERS]
+
+    assert MEMBERS[2] in show(remove_member(MEMBERS, MEMBERS[:2]))
+    assert MEMBERS[2] in show(remove_member(users, users[:2]))
+    assert RANDOM not in show(remove_member([*MEMBERS, RANDOM], MEMBERS))
+    assert MEMBERS[2] not in show(remove_member(MEMBERS, []))
+    assert MEMBERS[2] not in show(remove_member(dict.fromkeys(MEMBERS, 1), {MEMBERS[0]: 1}))
+
+
+def test_a_removed_value_is_readable_if_the_plain_files_have_it() -> None:
+    token = "ghp_" + "q8Zt1VnR4kLwX3m9TpW7bNcq8Zt1VnR4kLw5"
+    origins = SecretOrigins(plain_files=frozenset({f"members:\n- {MEMBERS[0]}\n- {token}"}))
+
+    shown = show(remove_member([MEMBERS[0], token], []), MaskingRules(origins=origins))
+
+    assert MEMBERS[0] in shown
+    assert token not in shown
+
+
+def test_the_shape_of_an_element_lifts_only_the_guess() -> None:
+    planned = remove_member(MEMBERS, MEMBERS[:2])
+    named = change("app.web", "update", {"tokens": MEMBERS}, {"tokens": MEMBERS[:2]})
+    marked = remove_member(MEMBERS, MEMBERS[:2], before_sensitive={"input": [False, False, True]})
+
+    assert MEMBERS[2] not in show(planned, MaskingRules(secrets=frozenset(MEMBERS[:2])))
+    assert MEMBERS[2] not in show(planned, MaskingRules(origins=SecretOrigins(exist=True)))
+    assert MEMBERS[2] not in show(plan(named))
+    assert MEMBERS[2] not in show(marked)
