@@ -83,7 +83,7 @@ class PlanFacts(Frozen):
 
     Attributes:
         digests: None if the plan is empty.
-        is_only_upgrade: Whether only versions of the tool or of providers change, which needs no apply.
+        is_only_upgrade: Whether only the tool or providers get new versions, which needs no apply.
         has_resources: Whether the state has resources, apart from those that the plan imports.
         runs_programs: Whether the apply may run provisioners or hooks.
         is_refused: Whether no apply job accepts it, as with a state file in the checkout.
