@@ -16,7 +16,7 @@ from foretell.terraform.prepared import JobFiles
 from foretell.terraform.stack_search import read_stack
 from foretell.terraform.stand_ins import watch
 from foretell.terraform.stand_ins.detection import may_run_tools
-from foretell.terraform.stand_ins.watch import StandIns, reject_opened_stand_ins
+from foretell.terraform.stand_ins.watch import StandInWatcher, reject_opened_stand_ins
 from foretell.terraform.working_directory import WorkingDirectory, set_up_directory
 
 MAIN = "live/app/main.tf"
@@ -179,7 +179,7 @@ def test_stand_ins_have_no_content_and_no_prepared_file_gets_one(repository: Rep
     directory = repository.copy()
 
     async def add() -> None:
-        with StandIns(stack, directory) as stand_ins:
+        with StandInWatcher(stack, directory) as stand_ins:
             async with stand_ins.add_around_init():
                 pass
 

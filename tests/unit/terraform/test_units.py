@@ -166,7 +166,7 @@ def test_an_approval_covers_the_upstreams_that_terragrunt_evaluates(read: Read) 
 @pytest.mark.parametrize(
     ("config", "expected"),
     [
-        ("inputs = { a = dependency.vpc.outputs.id }", {"live/dev/vpc": {"id"}}),
+        ("inputs = { a = dependency.vpc.outputs.id }", {"live/dev/vpc": frozenset({"id"})}),
         ("inputs = dependency.vpc.outputs", {"live/dev/vpc": None}),
         ('inputs = { a = dependency["vpc"].outputs.id }', {"live/dev/vpc": None}),
         ("# the dependency comes first", {"live/dev/vpc": set()}),
@@ -420,7 +420,7 @@ def test_an_autoinclude_file_has_hooks_dependencies_secrets_and_a_backend(read: 
     unit = get_unit(read('inputs = { pin = "public" }', {AUTOINCLUDE: autoinclude}))
 
     assert unit.apply_hooks == {"after_hook notify"}
-    assert unit.dependencies == {"live/dev/vpc": {"id"}}
+    assert unit.dependencies == {"live/dev/vpc": frozenset({"id"})}
     assert unit.remote_state == {"backend": "s3"}
     assert (unit.has_secret_inputs, unit.public_inputs) == (True, {"id"})
 

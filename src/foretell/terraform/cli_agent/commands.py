@@ -57,7 +57,7 @@ from foretell.terraform.plan.plan import REMOTE_STATE
 from foretell.terraform.plan.redaction import MaskingRules, collect_secrets
 from foretell.terraform.plan.stack_result import StackRun
 from foretell.terraform.stack import DATA_DIR, read_module_files
-from foretell.terraform.stand_ins.watch import StandIns
+from foretell.terraform.stand_ins.watch import StandInWatcher
 from foretell.terraform.terragrunt.copy import UnitTools, reject_removed_options
 from foretell.terraform.versions.needs import VersionNeeds
 from foretell.terraform.working_directory import WorkingDirectory
@@ -152,7 +152,7 @@ class PlanCommands:
         directory: WorkingDirectory,
         environment: PlanEnvironment,
         variable_options: Sequence[str],
-        stand_ins: StandIns,
+        stand_ins: StandInWatcher,
     ) -> None:
         self.stand_ins = stand_ins
         self._variable_options = variable_options

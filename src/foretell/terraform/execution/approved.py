@@ -83,7 +83,7 @@ from foretell.terraform.origin_search import read_standalone_origins
 from foretell.terraform.plan.approval import StackSetup
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.plan.remainder import ChangePattern, make_patterns
-from foretell.terraform.stand_ins.watch import NOT_WATCHED, StandIns
+from foretell.terraform.stand_ins.watch import NOT_WATCHED, StandInWatcher
 from foretell.terraform.terragrunt.copy import EXCLUDED, UnitCopy
 from foretell.terraform.versions.choice import describe_override
 from foretell.terraform.working_directory import set_up_directory
@@ -121,7 +121,7 @@ class _Setup:
     root: RootModule
     backend_config: tuple[str, ...]
     unit: UnitCopy | None = None
-    stand_ins: StandIns | None = None
+    stand_ins: StandInWatcher | None = None
 
 
 async def apply_approved(
@@ -222,7 +222,7 @@ async def _set_up_copy(
     else:
         backend_config = approval.backend_config
     root = copy.make_root_module(apply.cli.path, apply.environment, confine(copy.root))
-    return _Setup(copy.root, root, backend_config, copy.unit, StandIns(approval.stack, copy))
+    return _Setup(copy.root, root, backend_config, copy.unit, StandInWatcher(approval.stack, copy))
 
 
 def _set_up_in_place(

@@ -11,7 +11,7 @@ from foretell.terraform.driver import Terraform
 from foretell.terraform.execution.operations import PlanReview, RunFailed
 from foretell.terraform.execution.result import ErrorKind, RunError, RunResult
 from foretell.terraform.plan.plan import ParsedPlan
-from foretell.terraform.stand_ins.watch import StandIns
+from foretell.terraform.stand_ins.watch import StandInWatcher
 
 _AFTER_APPLY: Final = "The tool didn't get the content, so check what it has done"
 
@@ -21,7 +21,7 @@ class WatchedReview:
     """Lets `review` see a plan only if no stand-in was opened for it."""
 
     review: PlanReview
-    stand_ins: StandIns
+    stand_ins: StandInWatcher
 
     def make_planning_driver(self) -> Terraform:
         return self.review.make_planning_driver()
@@ -35,7 +35,7 @@ class WatchedReview:
         return await self.review.approve(plan, plan_file)
 
 
-def add_opened_stand_ins(result: RunResult, stand_ins: StandIns) -> RunResult:
+def add_opened_stand_ins(result: RunResult, stand_ins: StandInWatcher) -> RunResult:
     """Return a failed result if a stand-in was opened, even if Terraform has succeeded."""
     problem = _find_problem(stand_ins)
     if problem is None:
@@ -50,7 +50,7 @@ def add_opened_stand_ins(result: RunResult, stand_ins: StandIns) -> RunResult:
     return structs.replace(result, error=error)
 
 
-def _find_problem(stand_ins: StandIns) -> str | None:
+def _find_problem(stand_ins: StandInWatcher) -> str | None:
     try:
         stand_ins.check()
     except AgentError as error:

@@ -45,7 +45,7 @@ _CAN_WATCH: Final = sys.platform == "linux"
 _OPENS_PER_COPY: Final = 2
 
 
-class StandIns:
+class StandInWatcher:
     """The stand-ins of one plan or apply. Use it as a context manager, in the event loop's thread.
 
     Attributes:
@@ -183,9 +183,9 @@ class StandIns:
 @asynccontextmanager
 async def reject_opened_stand_ins(
     stack: Stack, directory: WorkingDirectory
-) -> AsyncIterator[StandIns]:
+) -> AsyncIterator[StandInWatcher]:
     """Call `check` at the end. Its error replaces that of a command, whose cause it explains."""
-    with StandIns(stack, directory) as stand_ins:
+    with StandInWatcher(stack, directory) as stand_ins:
         try:
             yield stand_ins
         except AgentError:
