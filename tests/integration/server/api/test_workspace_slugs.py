@@ -108,6 +108,15 @@ async def test_a_named_slug_is_free_only_if_no_existing_workspace_had_it(
     assert (await put(idle_api, "shop")).status_code == 201
 
 
+async def test_a_slug_that_an_older_server_has_saved_counts_too(idle_api: ApiHarness) -> None:
+    """During a rolling update, that server saves workspaces without their history."""
+    execute(idle_api.dsn, "UPDATE workspace SET slug = 'store' WHERE slug = 'shop'")
+    await put(idle_api, "store", slug="market")
+    name_workspace(idle_api, "store", "FORETELL_SIGN_IN_GRANTS")
+
+    assert (await put(idle_api, "store")).status_code == 403
+
+
 async def test_a_creation_waits_for_a_rename_on_another_server(idle_api: ApiHarness) -> None:
     """That server may not have the setting yet."""
     name_workspace(idle_api, "shop", "FORETELL_SIGN_IN_GRANTS")

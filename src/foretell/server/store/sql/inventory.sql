@@ -16,13 +16,17 @@ WHERE workspace_slug.slug = %(slug)s
 ORDER BY workspace.slug
 LIMIT 1
 
+-- The table `workspace` still shows the old slug here. An older server may have saved that one.
 -- name: put_workspace
 WITH saved AS (
     INSERT INTO workspace (id, slug, name) VALUES (%(id)s, %(slug)s, %(name)s)
     ON CONFLICT (id) DO UPDATE SET slug = EXCLUDED.slug, name = EXCLUDED.name
     RETURNING slug, id
 )
-INSERT INTO workspace_slug (slug, workspace_id) SELECT slug, id FROM saved
+INSERT INTO workspace_slug (slug, workspace_id)
+SELECT slug, id FROM saved
+UNION
+SELECT slug, id FROM workspace WHERE id = %(id)s
 ON CONFLICT DO NOTHING
 
 -- name: inventory
