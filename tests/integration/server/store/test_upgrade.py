@@ -69,11 +69,20 @@ async def test_a_database_of_the_first_schema_keeps_its_plans_records_and_overri
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    "rename",
+    [
+        pytest.param("UPDATE workspace SET slug = 'store', name = 'The Store'", id="in-a-plan"),
+        pytest.param(
+            "UPDATE workspace SET slug = 'store'; DELETE FROM deployment_plan", id="in-the-name"
+        ),
+    ],
+)
 async def test_a_slug_from_before_the_upgrade_is_not_given_to_another_workspace(
-    new_database: str, tmp_path: Path
+    new_database: str, tmp_path: Path, rename: str
 ) -> None:
     load_first_schema(new_database)
-    execute(new_database, "UPDATE workspace SET slug = 'store'")
+    execute(new_database, rename)
 
     async with run_server(new_database, tmp_path, github_repositories={"acme/*": "shop"}) as server:
         response = await server.client.put("/v1/workspaces/shop", json={})
