@@ -2,7 +2,7 @@
 
 `copy.py` prepares a private copy of the unit's files. It turns off mock outputs, and installs
 `wrapper.py`, which translates between Terraform's command line and Terragrunt. `graph/units.py`
-finds the files that a unit reads.
+finds the files that a unit reads, and `secrets.py` the values to mask.
 
 Terragrunt runs a pull request's hooks and `run_cmd` calls. Start reading at `copy.py`, which states
 the rules that follow from that.

@@ -24,7 +24,7 @@ import os
 import posixpath
 import shutil
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -35,7 +35,6 @@ import msgspec
 from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import digest
-from foretell.secrets.search import find_phrases
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.tree import safe_join
 from foretell.terraform.cli import TerraformCli
@@ -45,16 +44,14 @@ from foretell.terraform.graph.outputs import PlannedOutputs
 from foretell.terraform.graph.syntax import HclBlock, get_text, parse_file
 from foretell.terraform.graph.unit_configs import AUTOINCLUDE_FILE
 from foretell.terraform.graph.unit_dependencies import find_read_outputs
-from foretell.terraform.graph.unit_secrets import ANY_LABEL
 from foretell.terraform.graph.units import UNIT_FILE, Unit
 from foretell.terraform.installation import LOCK_FILE, list_module_directories
 from foretell.terraform.plan.approval import LOCAL_BACKEND, StackSetup, StateBackend
 from foretell.terraform.plan.origins import SecretOrigins
 from foretell.terraform.plan.parse import parse
-from foretell.terraform.plan.unmarked import find_possible_credentials
-from foretell.terraform.stack import DATA_DIR, DiskTree, Stack, digest_directory, read_module_files
+from foretell.terraform.stack import DATA_DIR, Stack, digest_directory, read_module_files
 from foretell.terraform.terragrunt import wrapper
-from foretell.terraform.terragrunt.generated import find_filled_strings
+from foretell.terraform.terragrunt.secrets import EvaluatedUnit
 from foretell.text.nested import find_strings, get_map
 from foretell.text.wording import join_names
 
@@ -223,67 +220,22 @@ class UnitCopy(Frozen):
         return TerraformCall((), {})
 
     def read_secrets(self) -> frozenset[str]:
-        """Return the secrets without an origin that Terraform gets without a `sensitive` mark.
-
-        These are the sensitive outputs of the upstreams that Terragrunt has read so far, and the
-        possible credentials that any command fills into a generated file. Those need `evaluate`.
-        """
-        sensitive = [one.get("value") for _, one in self._list_outputs() if one.get("sensitive")]
-        filled = list(self._list_filled_strings(self.unit.secret_generators))
-        return frozenset({*find_strings(sensitive), *find_possible_credentials(filled)} - {""})
+        """Return `EvaluatedUnit.read_secrets` for the commands so far. Call `evaluate` first."""
+        return self._read_values().read_secrets()
 
     def complete_origins(self, origins: SecretOrigins) -> SecretOrigins:
-        """Add the strings of the origins that only Terragrunt can read. This needs `evaluate`."""
-        unit = self.unit
-        values: list[Any] = list(self._list_filled_strings(unit.quiet_generators))
-        if unit.has_secret_inputs:
-            for name, value in get_map(_read_json(self.home / _RENDERED_FILE), "inputs").items():
-                # Foretell can't evaluate a secret source, so a value that it predicted isn't one.
-                if name not in unit.public_inputs and value != unit.inputs.get(name):
-                    values.append(value)
-        if unit.has_secret_arguments:
-            values += self._list_filled_arguments()
+        """Add the strings of the origins that only Terragrunt can read. Call `evaluate` first."""
+        return self._read_values().complete_origins(origins)
 
-        outputs = ((name, output.get("value")) for name, output in self._list_outputs())
-        return origins.add_values(values).add_outputs(outputs)
-
-    def _list_outputs(self) -> Iterator[tuple[str, Mapping[str, Any]]]:
-        """Yield the name and the JSON of each output of the upstreams."""
-        for file in (self.home / wrapper.OUTPUTS_DIRECTORY).glob("*"):
-            outputs = _read_json(file)
-            yield from ((name, get_map(outputs, name)) for name in outputs)
-
-    def _list_filled_arguments(self) -> set[str]:
-        """Return the variables' values in `extra_arguments` that the unit's files don't have."""
-        blocks = get_map(_read_json(self.home / _RENDERED_FILE), "terraform", "extra_arguments")
-        values: set[str] = set()
-        for block in (get_map(blocks, label) for label in blocks):
-            values.update(find_strings(block.get("env_vars")))
-            for argument in find_strings(block.get("arguments")):
-                if not argument.startswith("-") or argument.startswith("-var="):
-                    values.add(argument.removeprefix("-var=").partition("=")[2])
-        return values - find_phrases(values, self._read_configs())
-
-    def _read_configs(self) -> str:
-        return "\n".join(DiskTree(self.tree).read_text(path) or "" for path in self.unit.configs)
-
-    def _list_filled_strings(self, labels: Set[str]) -> Iterator[str]:
-        """Yield the strings that Terragrunt has filled into the files of some `generate` blocks."""
-        disk = DiskTree(self.tree)
-        generators = get_map(_read_json(self.home / _RENDERED_FILE), "generate")
-        for label in generators:
-            if labels.isdisjoint((label, ANY_LABEL)):
-                continue
-
-            template = self.unit.templates.get(label)
-            if template is None:  # the block is in a file that the unit reads as config
-                template = self._read_configs()
-
-            # A command can print another token each time, so the plan's own file counts too.
-            block = get_map(generators, label)
-            path = os.path.relpath((self.module / str(block.get("path"))).resolve(), self.tree)
-            for contents in (block.get("contents"), disk.read_text(path)):
-                yield from find_filled_strings(path, str(contents or ""), template)
+    def _read_values(self) -> EvaluatedUnit:
+        outputs = (self.home / wrapper.OUTPUTS_DIRECTORY).glob("*")
+        return EvaluatedUnit(
+            self.unit,
+            tree=self.tree,
+            module=self.module,
+            rendered=_read_json(self.home / _RENDERED_FILE),
+            upstream_outputs=list(map(_read_json, outputs)),
+        )
 
     def list_generated_providers(self, stack: Stack) -> tuple[str, ...]:
         """Return a glob for each `provider` block that isn't from one of the stack's files.
