@@ -14,6 +14,7 @@ dependencies that form a cycle are a *contradiction*, and the stacks in it are h
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import lru_cache
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
@@ -35,6 +36,31 @@ class OrderedStack(Frozen):
     directory: str | None = None
     workspace: str | None = None
     is_removed: bool = False
+
+    def has_deployment_of(self, other: OrderedStack) -> bool:
+        """Return whether both have one deployment, or names that differ only by the environment.
+
+        Discovery keeps an unusual environment in a deployment's name, as in `pilot-db`.
+        """
+        return self.deployment == other.deployment or any(
+            _omit_word(own, self.environment) & _omit_word(theirs, other.environment)
+            for own, theirs in (
+                (self.deployment, other.deployment),
+                (self.directory, other.directory),
+            )
+        )
+
+
+@lru_cache(maxsize=4096)
+def _omit_word(text: str | None, word: str) -> frozenset[str]:
+    """Return the text with `*` in place of each occurrence of a word, one at a time.
+
+    >>> sorted(_omit_word("live/live/delivery", "live"))
+    ['*/live/delivery', 'live/*/delivery']
+    """
+    text = text or ""
+    matches = re.finditer(rf"(?i)(?<![a-z0-9]){re.escape(word)}(?![a-z0-9])", text)
+    return frozenset(f"{text[: match.start()]}*{text[match.end() :]}" for match in matches)
 
 
 class ApplyOrder(Frozen):
@@ -99,7 +125,7 @@ class ApplyOrder(Frozen):
         return [
             other_name
             for other_name, other in self.stacks.items()
-            if other.deployment == stack.deployment and not (stack.is_removed or other.is_removed)
+            if not (stack.is_removed or other.is_removed) and stack.has_deployment_of(other)
             if self.environments.precedes(other.environment, stack.environment)
         ]
 
@@ -186,8 +212,7 @@ def _select_entries(stack: OrderedStack, entries: Mapping[int, OrderEntry]) -> l
     projects = [index for index in projects if entries[index].workspace == workspace] or projects
     names = stack.environment, stack.resource
     exact = [index for index in projects if entries[index].name in names]
-    word = re.compile(rf"(?<![a-zA-Z0-9]){re.escape(stack.environment)}(?![a-zA-Z0-9])")
-    similar = [index for index in projects if word.search(entries[index].name)]
+    similar = [index for index in projects if _omit_word(entries[index].name, stack.environment)]
     # `db-prod` is closer to `prod` than `db-non-prod` is.
     closest = sorted(similar, key=lambda index: len(entries[index].name))[:1]
     return [*(exact or closest or projects), *others]

@@ -134,11 +134,11 @@ async def _predict(
         return Outlook(waiting, {}, order, open_failures=open_failures)
 
     tip = reader.window.tip.commit
-    # A declared order can lead through any stack.
-    is_declared = bool(order_settings.entries or order_settings.base_entries)
-    at_tip = await (
-        reader.compare(tip, tip) if is_declared else reader.compare_some(tip, tip, stacks)
-    )
+    # A declared order can lead through any stack, and any stack can be a failed precursor.
+    if order_settings.entries or order_settings.base_entries or open_failures:
+        at_tip = await reader.compare(tip, tip)
+    else:
+        at_tip = await reader.compare_some(tip, tip, stacks)
     order = _make_order(all_stacks, order_settings, at_tip)
     rollout = _make_rollout(stacks, order, at_tip)
     failures = tuple(

@@ -196,6 +196,7 @@ def test_a_canceled_change_needs_a_reaction_once(rollout: Rollout) -> None:
     rollout.assert_announced()
     assert_prod_needs_reaction(rollout)
 
+    rollout.delete(STAGING, "change.tf")  # this closes the failure
     rollout.add(PROD, "queue")
     rollout.land()
     rollout.assert_applied_as_reviewed()
@@ -220,6 +221,7 @@ def test_a_canceled_change_holds_each_stack_until_it_is_reverted(rollout: Rollou
 def test_a_canceled_change_that_is_no_longer_pending_holds_nothing(rollout: Rollout) -> None:
     cancel_after_failure(rollout)
     rollout.apply_by_hand(PROD)
+    rollout.delete(STAGING, "change.tf")  # this closes the failure
     rollout.add(PROD, "cache")
     rollout.land()
 

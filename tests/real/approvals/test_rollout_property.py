@@ -238,7 +238,7 @@ class History:
         output = self.rollout.run_job(None, number)
         self.log.append(f"job of {number or self.rollout.merged[-1]}")
         self.log += re.findall(
-            r"^db / \w+: (?!Running|Plan |Applying)[A-Z].*", output, re.MULTILINE
+            r"^\S*db / \w+: (?!Running|Plan |Applying)[A-Z].*", output, re.MULTILINE
         )
 
         label = f"db / {self.staging.partition('/')[0]}"
@@ -258,7 +258,7 @@ class History:
         self.log.append(f"🚀 by {people}")
         for comment in self.rollout.list_requests():
             shown = [
-                one for one in self.stacks if f"**db / {one.partition('/')[0]}**" in comment.body
+                one for one in self.stacks if f"db / {one.partition('/')[0]}**" in comment.body
             ]
             for person in people:
                 if (person, "rocket") not in comment.reactions:

@@ -98,6 +98,30 @@ def test_a_dependency_outranks_only_the_environments_that_it_contradicts() -> No
     assert "depend on dns@prod" in summarize(order)[0]
 
 
+@pytest.mark.parametrize(
+    ("earlier", "production", "is_precursor"),
+    [
+        (("db", "database"), ("db", "database"), True),
+        (("pilot-db", "live/pilot/db"), ("db", "live/live/db"), True),
+        (("pilot", "pilot"), ("shop", "live"), True),
+        (("db-pilot", "database"), ("db-live", "database"), True),
+        (("pilot-db", "live/pilot/db"), ("dns", "live/live/dns"), False),
+        (("north", "tenant"), ("south", "tenant"), False),
+    ],
+)
+def test_a_precursor_has_the_same_deployment_apart_from_its_environment(
+    earlier: tuple[str, str], production: tuple[str, str], is_precursor: bool
+) -> None:
+    stacks = {
+        name: OrderedStack(deployment, name, directory=directory)
+        for name, (deployment, directory) in {"pilot": earlier, "live": production}.items()
+    }
+    order = ApplyOrder(stacks)
+
+    assert order.list_precursors("live") == (["pilot"] if is_precursor else [])
+    assert order.list_precursors("pilot") == []
+
+
 ENVIRONMENTS = ("dev", "staging", "tools", "canary", "prod", "live")
 STACKS = [f"{directory}@{name}" for directory in ("a", "b") for name in ENVIRONMENTS]
 
