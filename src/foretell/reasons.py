@@ -190,6 +190,14 @@ class Reason(StrEnum):
     `a tool that this stack runs opens people/ann.txt, which the stack's files don't include`
 
     Add the `# reads` comment from the message. It can also name a whole directory."""
+    PREPARED_SOURCE = "prepared-source", _HIDDEN, "a prepared file's source isn't in git"
+    """An entry of `discovery.stacks.prepared` lists a source that isn't in git, and your change
+    edits a file that no target reads. That may be the real source.
+
+    `db/size.auto.tfvars may change, because its real source may be a changed file`
+
+    Correct the [entry](../guides/terraform-setup.md#use-generated-or-encrypted-files), in this pull
+    request or in an earlier one."""
     MISSING_STATE = "missing-state", _HIDDEN, "the stack's local state isn't in git"
     """An existing Terraform stack keeps its state in a local file that the repository lacks,
     usually because git ignores it. A plan would show every resource as new, and no deletion.

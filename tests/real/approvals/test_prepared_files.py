@@ -18,6 +18,14 @@ discovery:
 """
 GENERATED = '"live/dev/*/backend.tf": [templates/backend.tf]'
 DECRYPTED = '"vars/*.tfvars": []'
+SIZE_ENTRY = '"live/dev/db/size.auto.tfvars": [tools/%s]'
+READS_SIZE = """\
+data "terraform_remote_state" "db" {
+  backend = "local"
+  config  = { path = "%s" }
+}
+output "size" { value = data.terraform_remote_state.db.outputs.size }
+"""
 USES_VARIABLE = 'variable "seat" {}\n' + resource("db", "input = var.seat")
 
 
@@ -64,8 +72,7 @@ def test_a_review_applies_a_stack_with_a_generated_backend(generated: Team) -> N
 
 
 def test_a_misspelled_source_makes_its_stack_unknown(team: Team) -> None:
-    entry = '"live/dev/db/size.auto.tfvars": [tools/%s]'
-    team.stacks.write("foretell.yaml", LIST % ("", entry % "size.py"))
+    team.stacks.write("foretell.yaml", LIST % ("", SIZE_ENTRY % "size.py"))
     team.stacks.write(".gitignore", "*.auto.tfvars\n")
     team.stacks.write("tools/sizes.py", "print(1)\n")
     team.stacks.write("live/dev/db/size.auto.tfvars", "")
@@ -86,13 +93,49 @@ def test_a_misspelled_source_makes_its_stack_unknown(team: Team) -> None:
     assert warning in comment
     assert "Unknown" not in comment
 
-    team.stacks.write("foretell.yaml", LIST % ("", entry % "sizes.py"))
+    team.stacks.write("foretell.yaml", LIST % ("", SIZE_ENTRY % "sizes.py"))
     comment = team.merge()
     assert "isn't in git" not in comment
     assert "Unknown" not in comment
 
     team.stacks.git("mv", "tools/sizes.py", "tools/size.py")
     assert "the source tools/sizes.py isn't in git" in team.propose(code=1)
+
+
+@pytest.fixture
+def misspelled(team: Team) -> Team:
+    """`db` has a prepared file with a misspelled source, which is edited. `app` reads `db`."""
+    team.stacks.write("foretell.yaml", LIST % ("", SIZE_ENTRY % "size.py"))
+    team.stacks.write(".gitignore", "*.auto.tfvars\n")
+    team.stacks.write("tools/sizes.py", "print(1)\n")
+    team.stacks.write("live/dev/db/size.auto.tfvars", "size = 1\n")
+    team.write("db", 'variable "size" {}\noutput "size" { value = var.size }\n')
+    team.write("app", READS_SIZE % (team.states / "db"))
+    team.deploy()
+
+    team.stacks.write("tools/sizes.py", "print(2)\n")
+    team.stacks.write("live/dev/db/size.auto.tfvars", "size = 2\n")
+    return team
+
+
+def test_a_reader_of_a_misspelled_source_is_unknown_in_two_jobs(
+    misspelled: Team, tmp_path: Path, monkeypatch
+) -> None:
+    team = misspelled
+    team.github.open(2, is_planned=False)
+    team.stacks.git("switch", "-q", "pull-2")
+    monkeypatch.setenv("FORETELL_TRANSFER_KEY", "t" * 32)
+    with monkeypatch.context() as job:
+        job.delenv("FORETELL_PLAN_KEY")
+        job.setenv("FORETELL_SAVE_TERRAFORM", str(tmp_path / "plans"))
+        team.shop.run("plan --local --comment")
+    monkeypatch.setenv("FORETELL_LOAD_TERRAFORM", str(tmp_path / "plans"))
+    team.shop.run("plan --local --comment")
+
+    (comment,) = team.github.read(2)
+    assert "**Unknown** in db: live/dev/db/size.auto.tfvars may change" in comment
+    assert "**Unknown** in app: this stack may read outputs of live/dev/db" in comment
+    assert "will refuse" not in comment
 
 
 def test_pending_changes_are_marked_until_a_source_changes(generated: Team) -> None:

@@ -70,6 +70,7 @@ from foretell.terraform.cli_agent.target_stack import (
     compare_inputs,
     read_target_stack,
 )
+from foretell.terraform.cli_agent.uncertain_files import diagnose_uncertain_files
 from foretell.terraform.graph.outputs import UpstreamEffect
 from foretell.terraform.isolation import NOT_ISOLATED
 from foretell.terraform.plan.plan import REMOTE_STATE
@@ -195,6 +196,7 @@ class TerraformAgent(Agent):
 
     async def _plan_and_report(self, context: DispatchContext) -> Done:
         outcome, target = await self._find_outcome(context)
+        outcome = await self._flag_uncertain_files(context, outcome)
         done = await report_outcome(context, outcome, self._tools)
         phases = self._phases.pop(context.invocation_id, None)
         return replace(_add_reads(done, target), phases=phases.list_phases() if phases else ())
@@ -204,7 +206,7 @@ class TerraformAgent(Agent):
         target = TargetStack(context)
         try:
             with limit_attempts(context.attempt, is_local=self._tools.settings.is_local):
-                if all(other.invocation_id != context.invocation_id for other in self._targets):
+                if self._is_standalone(context):
                     return await self._plan_standalone(context), target
 
                 schedule = await self._get_schedule(context)
@@ -222,6 +224,21 @@ class TerraformAgent(Agent):
                 return StackOutcome(diagnostics=(diagnostic,)), target
             error.changed_files = target.changed_files
             raise
+
+    async def _flag_uncertain_files(
+        self, context: DispatchContext, outcome: StackOutcome
+    ) -> StackOutcome:
+        if not context.hints.uncertain_prepared:
+            return outcome
+
+        schedule = None if self._is_standalone(context) else await self._get_schedule(context)
+        stacks = schedule.stacks if schedule else None
+        if diagnostic := await diagnose_uncertain_files(context, stacks, self._tools):
+            return replace(outcome, diagnostics=(*outcome.diagnostics, diagnostic))
+        return outcome
+
+    def _is_standalone(self, context: DispatchContext) -> bool:
+        return all(other.invocation_id != context.invocation_id for other in self._targets)
 
     async def _plan_standalone(self, context: DispatchContext) -> StackOutcome:
         if context.proposed is None and not context.destroys:
@@ -352,6 +369,7 @@ class TerraformAgent(Agent):
         if claims_unaffected and target.is_changed:
             raise AgentRejected("the stack changes, but the job that runs Terraform didn't plan it")
 
+        outcome = await self._flag_uncertain_files(context, outcome)
         done = await report_outcome(context, outcome, self._tools, Omit.CREDENTIALS)
         return _add_reads(done, target)
 

@@ -17,7 +17,6 @@ from foretell.model.digest import Key
 from foretell.model.inputs.context import ComparisonMode, DispatchContext
 from foretell.model.results.baseline import ComparedRevisions
 from foretell.model.results.result import PLAN_KIND, Done, KindResult, require_proof_of_no_changes
-from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.terraform.cli_agent.environment import is_isolation_available
@@ -28,7 +27,6 @@ from foretell.terraform.cli_agent.side import (
     check_out_tree,
     prepare_side,
 )
-from foretell.terraform.cli_agent.target_stack import read_side
 from foretell.terraform.cli_agent.version import PinlessPlan, PlanFacts, read_version
 from foretell.terraform.diagnostics import format_warnings
 from foretell.terraform.fingerprints import save_fingerprint
@@ -53,10 +51,7 @@ from foretell.terraform.plan.stack_result import (
     add_encryption_change,
     add_stack_facts,
 )
-from foretell.terraform.prepared import OPTION
-from foretell.terraform.stack import Stack, list_unused_var_files
-from foretell.text.globs import matches_any
-from foretell.text.wording import join_names
+from foretell.terraform.stack import Stack
 
 
 async def report_outcome(
@@ -70,8 +65,6 @@ async def report_outcome(
     Args:
         omit: The secrets that this job lacks, if another job ran Terraform.
     """
-    if uncertain := await _diagnose_prepared_files(context, tools):
-        outcome = replace(outcome, diagnostics=(*outcome.diagnostics, uncertain))
     if outcome.run is None:
         return _report_without_plan(outcome)
 
@@ -95,26 +88,6 @@ async def report_outcome(
         apply_command=prepared.format_apply_command(),
     )
     return require_proof_of_no_changes(done)
-
-
-async def _diagnose_prepared_files(
-    context: DispatchContext, tools: AgentTools
-) -> Diagnostic | None:
-    """Return a diagnostic if the stack uses one of the hint's `uncertain_prepared` files."""
-    patterns = context.hints.uncertain_prepared
-    if not patterns:
-        return None
-
-    stack = (await read_side(context, context.side, tools)).stack
-    unused = set(await tools.isolation.run(list_unused_var_files, stack)) - {*stack.backend_files}
-    paths = [path for path in stack.prepared if path not in unused and matches_any(path, patterns)]
-    if not paths:
-        return None
-    return Diagnostic(
-        Reason.MISSING_SETTING,
-        f"{join_names(paths)} may change, because its real source may be a changed file that no "
-        f"target reads. Correct {OPTION}",
-    )
 
 
 def _report_without_plan(outcome: StackOutcome) -> Done:
