@@ -29,6 +29,7 @@ from foretell.discovery.scan.graph import SourceGraph
 from foretell.discovery.stack_ambiguities import list_terraform_ambiguities
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.terraform.list_writer import format_stack_list
+from foretell.discovery.terraform.prepared_sources import add_head_sources
 from foretell.discovery.terraform.stacks import RepositoryStackFinder
 from foretell.frozen import Frozen, replace
 from foretell.inventory.load import DiscoveredItems
@@ -78,11 +79,14 @@ def discover_repository(
     Args:
         settings: The trusted settings, usually the base's. They apply to all revisions.
         revision_settings: The settings in each revision's own inventory. They only let a change
-            edit the list of Terraform stacks, and give an edited `settings.apps` its baseline.
-            Credentials never come from them.
+            edit the list of Terraform stacks and add sources of prepared files, and give an edited
+            `settings.apps` its baseline. Credentials never come from them.
         deleted: Directories that a commit between the revisions has deleted. They haven't moved,
             even if a later commit has added the same files elsewhere.
     """
+    if revision_settings:
+        settings = add_head_sources(settings, revision_settings[-1])
+
     graph, aliases = build_graph(files, origin.url, settings)
     stack_lists = _choose_stack_lists(files, settings, revision_settings)
     stacks = RepositoryStackFinder(graph.layout, settings, stack_lists)

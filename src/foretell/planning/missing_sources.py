@@ -14,28 +14,22 @@ from foretell.planning.change import PlannedChange
 from foretell.planning.coverage import compute_coverage
 from foretell.planning.planner import Planner
 from foretell.terraform.cli_agent.agent import TerraformAgent
-from foretell.text.globs import matches_any
 
 
 async def flag_missing_sources(
     change: PlannedChange, planner: Planner, reports: Sequence[PlanReport]
 ) -> list[PlanReport]:
     """Plan the Terraform deployments again if a wrong entry may miss one of the changed files."""
-    real_sources = change.list_review.problems.sources.real_sources
-    if not real_sources:
+    missing = change.list_review.problems.sources.preexisting
+    slugs = {report.deployment_slug for report in reports if _has_stacks(report)}
+    if not (missing and slugs):
         return list(reports)
 
     files = await planner.isolation.run(compute_coverage, change, reports)
-    unread = [file.path for file in files if _has_no_reader(file)]
-    patterns = tuple(
-        pattern
-        for pattern, sources in real_sources
-        if any(matches_any(path, sources) for path in unread)
-    )
-    slugs = {report.deployment_slug for report in reports if _has_stacks(report)}
-    if not (patterns and slugs):
+    if not any(map(_has_no_reader, files)):
         return list(reports)
 
+    patterns = tuple(source.pattern for source in missing)
     selected = [one for one in change.all_inputs if one.deployment.slug in slugs]
     others = [one for one in change.all_inputs if one.deployment.slug not in slugs]
     replanned = await planner.plan([_with_hint(one, patterns) for one in selected], others)

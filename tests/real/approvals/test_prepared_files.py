@@ -138,6 +138,17 @@ def test_a_reader_of_a_misspelled_source_is_unknown_in_two_jobs(
     assert "will refuse" not in comment
 
 
+def test_a_pull_request_corrects_a_source_and_edits_it(misspelled: Team) -> None:
+    misspelled.stacks.write("foretell.yaml", LIST % ("", SIZE_ENTRY % "sizes.py"))
+
+    comment = misspelled.merge()
+    misspelled.shop.run("apply")
+
+    assert "Unknown" not in comment
+    (app,) = json.loads((misspelled.states / "app").read_text())["outputs"].values()
+    assert app["value"] == 2
+
+
 def test_pending_changes_are_marked_until_a_source_changes(generated: Team) -> None:
     generated.stacks.write("live/dev/db/main.tf", resource("db") + resource("pending"))
     generated.github.push()

@@ -10,13 +10,13 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from foretell.frozen import Frozen
+from foretell.inventory.load.schema import DiscoveryModel
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RepositoryFiles
 from foretell.text.globs import expand_pattern
 
 type PreparedList = Mapping[str, Sequence[str]]
 
 PREPARED_KEY: Final = "discovery.stacks.prepared"
-_ANY_FILE: Final = ("**",)
 
 
 class MissingSource(Frozen):
@@ -30,18 +30,15 @@ class MissingSource(Frozen):
 
 
 class SourceProblems(Frozen):
-    """The missing sources of a change's head, and the entries that may miss one of its edits.
+    """The missing sources of a change's head.
 
     Attributes:
         new: The change causes them.
         preexisting: Both revisions have them.
-        real_sources: For each wrong entry of the base, whose list applies to the change: patterns
-            for the files that it may have meant.
     """
 
     new: tuple[MissingSource, ...] = ()
     preexisting: tuple[MissingSource, ...] = ()
-    real_sources: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
 def list_missing_sources(prepared: PreparedList, paths: frozenset[str]) -> list[MissingSource]:
@@ -58,14 +55,23 @@ def compare_sources(old: PreparedList, new: PreparedList, files: RepositoryFiles
     """Check the base's list against the base's files, and the head's against the head's."""
     in_base = list_missing_sources(old, files.revisions[BASE].paths)
     in_head = list_missing_sources(new, files.revisions[HEAD].paths)
-
-    still_wrong = {missing.pattern for missing in in_head}
-    real_sources = {
-        pattern: _ANY_FILE if pattern in still_wrong else tuple(new.get(pattern, ()))
-        for pattern in (missing.pattern for missing in in_base)
-    }
     return SourceProblems(
         new=tuple(missing for missing in in_head if missing not in in_base),
         preexisting=tuple(missing for missing in in_head if missing in in_base),
-        real_sources=tuple(real_sources.items()),
     )
+
+
+def add_head_sources(trusted: DiscoveryModel, head: DiscoveryModel) -> DiscoveryModel:
+    """Return the trusted settings, with the sources that the head adds to their entries.
+
+    So a change can correct a source and edit it. This gives a stack no other file of the job.
+    """
+    if trusted.stacks is None:
+        return trusted
+
+    prepared = {
+        pattern: list(dict.fromkeys([*sources, *head.prepared_files.get(pattern, ())]))
+        for pattern, sources in trusted.prepared_files.items()
+    }
+    stacks = trusted.stacks.model_copy(update={"prepared": prepared})
+    return trusted.model_copy(update={"stacks": stacks})
