@@ -17,6 +17,7 @@ from foretell.approvals.pull_change import UNPROVEN_DELETION
 from foretell.approvals.records import NO_CHANGES, PlanRecord
 from foretell.approvals.schedule import format_stack_name
 from foretell.forges.pipeline import retry_request
+from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.pull_request_history import ReviewState, Vote
 from foretell.reasons import Reason
 from foretell.report.markdown.escape import escape_inline
@@ -65,6 +66,10 @@ _UNREAD_STEP: Final = (
 _APPROVER: Final = (
     "the approval of somebody with write access, who didn't open this pull request or commit to it."
 )
+_LISTED_APPROVERS: Final = (
+    "a review by its environment's approvers. Those who opened this pull request or committed to "
+    "it don't count."
+)
 
 
 async def list_next_steps(
@@ -74,6 +79,7 @@ async def list_next_steps(
     conversation: Conversation,
     *,
     cut: Collection[str],
+    rules: Collection[ApproverRule],
 ) -> list[str]:
     """Explain what the apply job will do. The comment has too little room for the `cut` stacks."""
     label = partial(format_stack_name, repository=conversation.signer.repository)
@@ -88,9 +94,14 @@ async def list_next_steps(
             obstacles[name] = _CONTRADICTED_STEP.format(cycle=describe(cycle))
         elif step := _choose_step(stack, [*outlook.holds.get(name, ()), *too_long]):
             obstacles[name] = step
-    reviewable = [
-        name for name in stacks if name not in obstacles and stacks[name].plan != NO_CHANGES
+
+    rechecked = _list_rechecked(stacks, outlook)
+    changing = [
+        name
+        for name, stack in stacks.items()
+        if (stack.plan != NO_CHANGES or name in rechecked) and not stack.is_skipped
     ]
+    reviewable = [name for name in changing if name not in obstacles]
 
     # This merge takes over the stacks that it affects, so only the others keep waiting.
     waiting = (outlook.waiting or {}).keys() - stacks.keys()
@@ -114,16 +125,15 @@ async def list_next_steps(
     if reviewable:
         promised = [name for name in reviewable if name not in obstacles]
         which = f"of {describe(promised)}" if obstacles else "above"
+        environments = {stacks[name].coordinates.environment for name in reviewable}
+        has_rules = environments <= {rule.environment for rule in rules}
+        approval = _LISTED_APPROVERS if has_rules else _APPROVER
         step = (
             f"The merge applies the Terraform changes {which}, if your pipeline has the apply job. "
-            f"That needs {_APPROVER}"
+            f"That needs {approval}"
         )
-        step = step if promised else f"An apply needs {_APPROVER}"
+        step = step if promised else f"An apply needs {approval}"
         steps.append(f"{step} {await _describe_reviews(record, conversation)}".rstrip())
-
-    changing = [
-        name for name, stack in stacks.items() if stack.plan != NO_CHANGES and not stack.is_skipped
-    ]
     steps += map(escape_inline, summarize_order(outlook.order, changing, label))
 
     names_by_step = defaultdict[str, list[str]](list)
@@ -132,15 +142,24 @@ async def list_next_steps(
     return steps + [step.replace(_STACKS, describe(names)) for step, names in names_by_step.items()]
 
 
+def _list_rechecked(stacks: Mapping[str, PlannedStack], outlook: Outlook) -> list[str]:
+    """Return the stacks whose last apply has failed, so that even an empty plan is applied."""
+    return [
+        name
+        for name, failure in outlook.open_failures.items()
+        if failure.has_started and name in stacks and stacks[name].plan == NO_CHANGES
+        if not stacks[name].is_removed
+    ]
+
+
 def _list_earlier_steps(
     stacks: Mapping[str, PlannedStack], outlook: Outlook, describe: Callable[[Iterable[str]], str]
 ) -> Iterator[tuple[str, str]]:
     """Yield a stack and its step for each failed or unapplied change of an earlier merge."""
-    failures = outlook.open_failures
-    for name, failure in failures.items():
-        if failure.has_started and name in stacks and stacks[name].plan == NO_CHANGES:
-            yield name, _RECHECK_STEP
+    for name in _list_rechecked(stacks, outlook):
+        yield name, _RECHECK_STEP
 
+    failures = outlook.open_failures
     waiting = outlook.waiting or {}
     for name, pull in waiting.items():
         if name in stacks:

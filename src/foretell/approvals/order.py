@@ -3,9 +3,9 @@
 There are three kinds of rules, and each yields to those above it:
 
 1. A stack comes after its *dependencies*: the stacks whose outputs it reads, and those that it
-   declares for Atlantis or Terramate.
+   declares for Atlantis or Terramate. For a destruction, this order is reversed.
 2. It comes after the earlier environments that the same pull request changes.
-3. It follows its *preferences*: the groups of Atlantis, and the reverse order for destructions.
+3. It comes after the lower `execution_order_group` of Atlantis in its own environment.
 
 So production waits for staging, except for a stack of production that staging reads. Declared
 dependencies that form a cycle are a *contradiction*, and the stacks in it are held.
@@ -14,7 +14,7 @@ dependencies that form a cycle are a *contradiction*, and the stacks in it are h
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from functools import lru_cache
+from functools import lru_cache, reduce
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
@@ -74,7 +74,7 @@ class ApplyOrder(Frozen):
     stacks: Mapping[str, OrderedStack] = field(default_factory=dict)
     environments: EnvironmentOrder = EnvironmentOrder()
     dependencies: Graph = field(default_factory=dict)
-    preferences: Graph = field(default_factory=dict)
+    groups: Graph = field(default_factory=dict)
     unresolved: Mapping[str, Collection[str]] = field(default_factory=dict)
     contradictions: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
@@ -92,48 +92,74 @@ class ApplyOrder(Frozen):
             for name, earlier in declared.items()
         }
 
-        preferences = [head.link_groups()]
+        dependencies = merge_graphs([dict.fromkeys(stacks, ()), upstreams, consistent])
+        groups = head.link_groups()
         if removed := stacks.keys() - remaining.keys():
             base = _Declarations.match(settings.base_entries, stacks)
-            old_order = merge_graphs([base.link_dependencies(), base.link_groups()])
-            preferences.insert(0, _reverse_destructions(old_order, removed))
+            dependencies = extend_order(dependencies, _reverse(base.link_dependencies(), removed))
+            groups = merge_graphs([groups, _reverse(base.link_groups(), removed)])
         return cls(
             stacks,
             settings.environments,
-            dependencies=merge_graphs([dict.fromkeys(stacks, ()), upstreams, consistent]),
-            preferences=merge_graphs(preferences),
+            dependencies=dependencies,
+            groups=groups,
             unresolved=head.list_problems(),
             contradictions=contradictions,
         )
 
     def sequence(self, names: Collection[str]) -> Graph:
         """Return the order of all stacks, for a pull request that changes those with `names`."""
-        graph = extend_order(self.dependencies, self._link_environments(names))
-        return extend_order(graph, self.preferences)
+        edges = self._link_environments(names)
+        # If a dependency contradicts several edges together, those of production are kept.
+        is_production = self.environments.is_production
+        first = {
+            name: edges[name] for name in edges if is_production(self.stacks[name].environment)
+        }
+        return reduce(extend_order, (first, edges, self.groups), self.dependencies)
 
     def list_earlier(self, names: Collection[str]) -> Graph:
-        """Return the edges of the `sequence` that lead to an earlier environment."""
+        """Return for each of some stacks those of the others that have to get a change first."""
         graph = self.sequence(names)
-        return {
-            name: sorted(set(earlier).intersection(graph[name]))
-            for name, earlier in self._link_environments(names).items()
+        remaining = {
+            name for name in self.stacks.keys() & names if not self.stacks[name].is_removed
         }
+
+        earlier = {}
+        for name, wanted in self._link_environments(names).items():
+            kept = set(wanted).intersection(graph[name])
+            earlier[name] = sorted(remaining & (kept | self._list_stages(name)))
+        return earlier
 
     def list_precursors(self, name: str) -> list[str]:
         """Return the stacks of the same deployment in earlier environments, changed or not."""
         stack = self.stacks[name]
+        if stack.is_removed:
+            return []
+
+        stages = self._list_stages(name)
         return [
             other_name
             for other_name, other in self.stacks.items()
-            if not (stack.is_removed or other.is_removed) and stack.has_deployment_of(other)
-            if self.environments.precedes(other.environment, stack.environment)
+            if not other.is_removed and stack.has_deployment_of(other)
+            if other_name in stages
+            or self.environments.precedes(other.environment, stack.environment)
         ]
+
+    def _list_stages(self, name: str) -> set[str]:
+        """Return a stack's dependencies that are its own deployment in another environment."""
+        stack = self.stacks[name]
+        others = self.stacks.keys() & list_reachable([name], self.dependencies)
+        return {
+            other
+            for other in others
+            if self.stacks[other].environment != stack.environment
+            if stack.has_deployment_of(self.stacks[other])
+        }
 
     def _link_environments(self, names: Collection[str]) -> Graph:
         members = defaultdict[str, list[str]](list)
         for name in sorted(self.stacks.keys() & names):
-            if not self.stacks[name].is_removed:
-                members[self.stacks[name].environment].append(name)
+            members[self.stacks[name].environment].append(name)
 
         edges: dict[str, Collection[str]] = {}
         for environment, own in members.items():
@@ -232,7 +258,7 @@ def _find_cycles(graph: Graph) -> dict[str, list[str]]:
     return {}
 
 
-def _reverse_destructions(graph: Graph, removed: Collection[str]) -> Graph:
+def _reverse(graph: Graph, removed: Collection[str]) -> Graph:
     """Return edges that put a removed stack before its dependencies, and after its dependents."""
     edges = defaultdict[str, set[str]](set)
     for name in graph:

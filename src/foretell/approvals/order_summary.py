@@ -23,7 +23,7 @@ def summarize_order(order: ApplyOrder, names: Collection[str], label: StackLabel
 def _describe_environments(
     order: ApplyOrder, names: Collection[str], label: StackLabel
 ) -> str | None:
-    stacks = {name: order.stacks[name] for name in names if not order.stacks[name].is_removed}
+    stacks = {name: order.stacks[name] for name in names}
     environments = sorted({stack.environment for stack in stacks.values()})
     if len(environments) < 2:
         return None

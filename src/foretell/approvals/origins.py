@@ -213,9 +213,8 @@ class OriginReader:
         if discussion.pull.number not in self._rollouts:
             record = discussion.head_record
             affected = self.reader.select_affected(compared, record.stacks if record else ())
-            self._rollouts[discussion.pull.number] = Rollout.from_order(
-                compared.order,
-                affected,
+            self._rollouts[discussion.pull.number] = Rollout(
+                compared.order.list_earlier(affected),
                 {name: target.edited_files for name, target in compared.targets.items()},
                 empty=set(filter(discussion.has_empty_plan, affected)),
             )

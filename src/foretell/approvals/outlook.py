@@ -227,7 +227,7 @@ def _make_rollout(
         files[name] = frozenset(changed_files if has_same_settings else ())
 
     empty = {name for name, stack in stacks.items() if stack.plan == NO_CHANGES}
-    return Rollout.from_order(order, stacks, files, empty=empty)
+    return Rollout(order.list_earlier(stacks), files, empty)
 
 
 async def _list_waiting(reader: MergeReader) -> dict[str, int]:

@@ -157,11 +157,14 @@ class GuardedStack:
         self._record_result(result)
         carried = self._list_carried()
         own = self.standing.own
+        # Only the report says whether the run that has used the approval has failed.
+        is_report_lost = self.merge.receipts[self.name] and not self.merge.discussion.progress
+        is_unproven = bool(is_report_lost) and result.state is StackState.UP_TO_DATE
         return replace(
             result,
             plan=self._label_started_plan(),
             carried=tuple(number for number in carried if number != own.number),
-            lacks_change=own.is_edited_since and own.number not in carried,
+            lacks_change=is_unproven or (own.is_edited_since and own.number not in carried),
         )
 
     def _list_carried(self) -> tuple[int, ...]:

@@ -93,7 +93,9 @@ async def sign_plans(
     if not passed:
         return SignedPlans(attach, [])
 
-    steps = await list_next_steps(record, stacks, outlook, conversation, cut=cut)
+    steps = await list_next_steps(
+        record, stacks, outlook, conversation, cut=cut, rules=report.approvers
+    )
     changing_environments = {
         stack.target.environment_name
         for name, stack in stacks.items()

@@ -14,7 +14,6 @@ from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from typing import Final
 
 from foretell.approvals.discussion import Discussion
-from foretell.approvals.order import ApplyOrder
 from foretell.approvals.pull_change import PullChange
 from foretell.approvals.schedule import Graph, StackProgress, StackState
 from foretell.frozen import Frozen, replace
@@ -26,31 +25,21 @@ class Rollout(Frozen):
     """The order of the environments that one pull request changes.
 
     Attributes:
-        earlier: For each of its stacks, those of earlier environments whose plans aren't empty.
+        earlier: For each of its stacks, those of earlier environments.
         files: The `MergedTarget.edited_files` of each.
+        empty: The stacks whose plans are empty, so that they have no change to get first.
     """
 
     earlier: Graph
     files: Mapping[str, Set[str]]
-
-    @classmethod
-    def from_order(
-        cls,
-        order: ApplyOrder,
-        names: Collection[str],
-        files: Mapping[str, Set[str]],
-        *,
-        empty: Set[str],
-    ) -> Rollout:
-        edges = order.list_earlier(names)
-        return cls({name: sorted(set(edges[name]) - empty) for name in edges}, files)
+    empty: Set[str] = frozenset()
 
     def describe(self, change: PullChange, name: str) -> PullChange:
         """Return a stack's change with the stacks that come before it."""
         earlier = self.earlier.get(name, ())
         return replace(
             change,
-            earlier=earlier,
+            earlier=[one for one in earlier if one not in self.empty],
             shared_with={one for one in earlier if is_shared(self.files[one], self.files[name])},
         )
 

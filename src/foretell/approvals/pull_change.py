@@ -29,8 +29,8 @@ class PullChange(Frozen):
         crossed_by: The pull requests that changed the stack's files after that plan.
         files_problem: Why its files aren't the reviewed ones, if those don't explain it.
         earlier: The stacks that have to get the change first.
-        shared_with: Those of the `earlier` stacks in which it only edits files of this one.
-        in_step: Those of them in which all later commits do so.
+        shared_with: The stacks of earlier environments in which it only edits files of this one.
+        in_step: Those of the `earlier` stacks in which all later commits do so.
         known_failures: As in `PlanRecord`.
         is_pending: Whether the stack's next apply would carry it out, unlike a mere crossing.
         is_applied: Whether a run has applied it, so that it had enough approvals.

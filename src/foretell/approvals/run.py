@@ -179,7 +179,8 @@ class ApplyRun:
             for reader, outcome in self._state.list_outcomes(other).items()
             if reader in other.to_destroy and outcome.state is StackState.SKIPPED
         }
-        if names := predecessors & kept:
+        upstreams = merge_graphs([other.upstreams for other in self.merges])
+        if names := list_reachable([name], upstreams) & kept:
             return (
                 f"for {describe(names)}, whose destruction is skipped. To keep this stack too, "
                 "remove its entry in `destroy`"

@@ -13,7 +13,6 @@ from foretell.errors import InvalidRequest
 from foretell.frozen import Frozen
 from foretell.terraform.plan.parts import CurrentPlan
 from foretell.terraform.plan.remainder import ChangePattern
-from foretell.text.paths import find_reachable
 
 Graph = Mapping[str, Collection[str]]
 """The names of the stacks that come before each stack, such as `{"app": ["db"], "db": []}`."""
@@ -50,7 +49,7 @@ class StackProgress(Frozen):
         is_claimed: False if the stack was already gone when the pull request was merged. An older
             pull request then still decides about it.
         carried: The other pull requests whose changes the stack has got with this outcome.
-        lacks_change: Whether a later commit may have taken its own pull request's change out.
+        lacks_change: Whether its own pull request's change may have been taken out, or have failed.
         is_blocking: Whether it holds the stacks after it, although it's held itself.
     """
 
@@ -143,8 +142,10 @@ def merge_graphs(graphs: Iterable[Graph]) -> Graph:
 
 def list_reachable(names: Iterable[str], graph: Graph) -> set[str]:
     """Return the stacks that come before any of `names`, directly or not."""
-    direct = [earlier for name in names for earlier in graph.get(name, ())]
-    return set(find_reachable(direct, lambda name: graph.get(name, ())))
+    reached: set[str] = set()
+    while names := set[str]().union(*(graph.get(name, ()) for name in names)) - reached:
+        reached |= names
+    return reached
 
 
 def extend_order(graph: Graph, edges: Graph) -> Graph:
@@ -163,8 +164,10 @@ def extend_order(graph: Graph, edges: Graph) -> Graph:
 
     # Earlier environments have fewer edges. Starting with those keeps the searches short.
     for name in sorted(edges, key=lambda name: (len(edges[name]), name)):
-        added = set(edges[name]).difference(find_reachable(name, later.__getitem__))
-        extended.setdefault(name, set()).update(added)
+        added = set(edges[name]) - extended.setdefault(name, set())
+        if added:
+            added -= {name, *list_reachable([name], later)}
+        extended[name] |= added
         for other in added:
             later[other].add(name)
     return extended

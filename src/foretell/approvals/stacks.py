@@ -280,7 +280,10 @@ class MergedRepository(Frozen):
 
         loaded = inventories.head
         trees = base_revision.directory, head_revision.directory
-        return contexts, read_order_settings(loaded, loaded.inventory.environments, *trees)
+        settings = read_order_settings(
+            loaded, loaded.inventory.environments, *trees, repository=self.origin.name
+        )
+        return contexts, settings
 
     async def _list_terraform_contexts(
         self, inventories: RevisionInventories, base: str, head: str

@@ -62,11 +62,6 @@ class Objections(Frozen):
         """Return the approver rules of the `changes`."""
         return {rule for change in self.changes for rule in change.requirements.rules}
 
-    def explain_ineligibility(self, person: str) -> str | None:
-        """Return why a person's 🚀 helps none of the `changes`, or None if it does."""
-        reasons = [change.explain_ineligibility(person) for change in self.changes]
-        return reasons[-1] if reasons and all(reasons) else None
-
 
 class Standing(Frozen):
     """All changes that matter for the next apply of one stack.
@@ -118,9 +113,9 @@ class Standing(Frozen):
 
         known = {(setback.stack, setback.failed_in) for setback in setbacks}
         for stack in precursors if change.is_pending else ():
-            failed_in = self._find_failure(change, stack, progress)
-            if failed_in and (stack, failed_in) not in known:
-                setbacks.append(Withdrawal(Cause.FAILED_PRECURSOR, failed_in, stack, failed_in))
+            numbers = list(self._list_failures(change, stack, progress))
+            if numbers and (stack, numbers[0]) not in known:
+                setbacks += (Withdrawal(Cause.FAILED_PRECURSOR, one, stack, one) for one in numbers)
         return setbacks
 
     def _find_setback(
@@ -144,23 +139,28 @@ class Standing(Frozen):
             return None
         return Withdrawal(Cause.NOT_APPLIED, change.number, stack)
 
-    def _find_failure(self, change: PullChange, stack: str, progress: BranchProgress) -> int | None:
-        """Return the pull request whose failure in a precursor counts against a change.
+    def _list_failures(
+        self, change: PullChange, stack: str, progress: BranchProgress
+    ) -> Iterator[int]:
+        """Yield the pull requests whose failures in a precursor hold a change, the newest first.
 
-        A change that was merged after a failure may promote the failed one. So it stays held if the
-        precursor only recovers through a later pull request, which may be a revert.
+        Each open failure holds the own change. And a change that was merged while a failure was
+        open may promote the failed one, so only resuming releases it: a takeover may be a revert.
         """
         position = progress.locate(change.number)
         for failure in progress.list_failures(stack):
-            is_older = progress.locate(failure.number) < position
+            may_promote = progress.locate(failure.number) < position
             if failure.closed_by is None:
-                if is_older or change.number == self.own.number:
-                    return failure.number
-            elif is_older and position < progress.locate(failure.closed_by):
+                holds = may_promote or change.number == self.own.number
+            else:
+                was_open = may_promote and position < progress.locate(failure.closed_by)
                 fix = self._get_fix(failure.closed_by)
-                if not (stack in fix.shared_with and (failure.number, stack) in fix.known_failures):
-                    return failure.number
-        return None
+                is_shared = stack in fix.shared_with
+                holds = was_open and not (
+                    is_shared and (failure.number, stack) in fix.known_failures
+                )
+            if holds:
+                yield failure.number
 
     def _get_fix(self, number: int | None) -> PullChange:
         """Return a pull request's change of this stack, or an empty one if it has none left."""
@@ -200,12 +200,25 @@ class Standing(Frozen):
         if not objections:
             return objections
 
-        reasons = {vote.person: objections.explain_ineligibility(vote.person) for vote in votes}
+        reasons = {
+            vote.person: self._explain_ignored(vote.person, votes, objections) for vote in votes
+        }
         counted = {vote.person for vote in votes}
         for vote, reason in self.own.ignored_votes:
             if vote.approval.receipts == receipts and vote.person not in counted:
                 reasons[vote.person] = reason
         return replace(objections, missing=[*objections.missing, *_describe_ignored(reasons)])
+
+    def _explain_ignored(
+        self, person: str, votes: Sequence[PlanVote], objections: Objections
+    ) -> str | None:
+        """Return why a person's 🚀 helps none of the changes that lack approvals, if it doesn't."""
+        reason = None
+        for change in objections.changes:
+            if person in self._list_reactors(change, votes) and change.requirements.accepts(person):
+                return None
+            reason = change.explain_ineligibility(person) or "a newer comment replaces its request"
+        return reason
 
     def covers_files(self, current: CurrentPlan) -> bool:
         """Return whether the files of an empty plan have enough approvals, even used ones."""

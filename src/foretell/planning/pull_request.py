@@ -104,7 +104,7 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
         changes=(*weakenings, *configs.list_review.dropped, *inventory_changes),
         head_policies=head.inventory.policies if changes_policies else (),
         approvers=tuple(sorted({*base.approvers, *head.approvers})),
-        order=_read_order(head, planned.head, changes),
+        order=_read_order(head, planned.head, files),
     )
 
     return PlannedChange(
@@ -128,7 +128,9 @@ def read_pull_request(files: PullRequestFiles) -> PlannedChange:
     )
 
 
-def _read_order(head: LoadedInventory, planned: LoadedInventory, changes: Changes) -> OrderSettings:
+def _read_order(
+    head: LoadedInventory, planned: LoadedInventory, files: PullRequestFiles
+) -> OrderSettings:
     """Return the order for the apply job. `planned` has the head's targets, not its settings."""
     if all(agent.type != "terraform" for agent in planned.inventory.agents):
         return OrderSettings()
@@ -136,7 +138,10 @@ def _read_order(head: LoadedInventory, planned: LoadedInventory, changes: Change
     from foretell.discovery.terraform.order import read_order_settings  # slow to import
 
     loaded = head if head.lists_deployments == planned.lists_deployments else planned
-    return read_order_settings(loaded, planned.inventory.environments, changes.base, changes.head)
+    trees = files.changes.base, files.changes.head
+    return read_order_settings(
+        loaded, planned.inventory.environments, *trees, repository=files.origin.name
+    )
 
 
 def _group_inputs(

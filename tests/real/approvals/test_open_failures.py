@@ -104,7 +104,28 @@ def test_the_hooks_of_an_empty_plan_need_the_option(team: Team) -> None:
     assert "--allow-provisioners" in log
     assert "Running apply" not in log
 
+    team.stacks.write("live/dev/db/notes.tf", "# It has recovered.\n")
+    assert "--allow-provisioners" in team.merge()
     assert "Running apply" in team.shop.run("apply --allow-provisioners")
+
+
+def test_a_shared_fix_with_an_empty_plan_in_staging_approves_prod(rollout: Rollout) -> None:
+    def write_module(body: str) -> None:
+        rollout.team.stacks.write("modules/db/main.tf", resource("db", body))
+
+    write_module('input = "old"')
+    rollout.inventory["approvers"] = {name: {"users": ["kim"]} for name in ("staging", "prod")}
+    rollout.start('module "db" { source = "../../../modules/db" }\n', STAGING, PROD)
+    write_module(f'input = "new"\n{rollout.make_fragile(STAGING, "postcondition")}')
+    assert "write access" not in rollout.read_plan(rollout.land())
+    rollout.start_outage(STAGING)
+    rollout.assert_held(PROD, 1)
+
+    write_module('input = "new"')
+    rollout.land()
+
+    rollout.assert_applied_as_reviewed()
+    assert rollout.read(PROD) == {"db": "new"}
 
 
 def test_a_promotion_of_a_failed_change_needs_a_reaction(rollout: Rollout) -> None:

@@ -69,12 +69,31 @@ def test_production_waits_for_any_other_name(other: str, production: str) -> Non
         ("prod-eu prod-us canary", "prod-us canary", "prod-us, then canary, then prod-eu"),
         ("canary us tools", "canary us", "canary and tools, then us"),
         ("us tools prod", "canary us", "tools and us, then prod"),
+        ("dev staging prod", "staging prod", "dev, then staging, then prod"),
         ("eu-prod eu-staging us", "eu-* us", "eu-staging, then eu-prod, then us"),
     ],
 )
 def test_the_order_of_environments(names: str, listed: str, expected: str) -> None:
     order = make_order(names.split(), listed=listed.split())
     assert summarize(order) == [f"Apply order: {expected}."]
+
+
+def test_a_repository_of_all_environments_is_not_production() -> None:
+    order = EnvironmentOrder.from_names([], ["infra-live", "prod"], repository="infra-live")
+    assert order.precedes("infra-live", "prod")
+
+
+def test_a_destruction_in_production_waits_too() -> None:
+    names = "db@staging", "db@prod"
+    order = make_order(names, removed=names)
+
+    assert list_waits(order) == {"db@staging < db@prod"}
+    assert summarize(order) == ["Apply order: staging, then prod."]
+
+
+def test_production_overtakes_only_the_stacks_that_depend_on_it() -> None:
+    order = make_order(["app@dev", "dns@staging", "dns@prod"], upstreams={"app@dev": ["dns@prod"]})
+    assert "dns@staging < dns@prod" in list_waits(order)
 
 
 def test_one_environment_has_no_order_to_state() -> None:

@@ -1019,13 +1019,7 @@ async def test_a_promotion_in_the_same_job_takes_its_turn_after_staging(project:
     await project.merge("db/staging")
     await project.merge("db/prod")
 
-    async def fail_only_staging(target: Target, permit: ApplyPermit) -> StackProgress | ShownPlan:
-        await asyncio.sleep(0)
-        if not permit.find_approved(CurrentPlan(PLAN)):
-            return REVIEWED_PLAN
-        return FAILED if target.name == "db/staging" else APPLIED
-
-    outcomes = await project.run_job(fail_only_staging, concurrency=2)
+    outcomes = await project.run_job(apply_except({"db/staging": FAILED}), concurrency=2)
     assert outcomes == {1: ["Failed"], 2: ["Needs approval"]}
 
 
@@ -1059,16 +1053,71 @@ async def test_a_failure_stays_open_without_a_successful_apply(project: Project,
 async def test_an_empty_plan_does_not_release_production(project: Project) -> None:
     thread = await fail_in_staging(project, "db/prod")
 
-    async def find_only_staging_empty(target: Target, _: ApplyPermit) -> StackProgress | ShownPlan:
-        return UP_TO_DATE if target.name == "db/staging" else REVIEWED_PLAN
-
     project.trigger = JobTrigger(project.commits[1], is_rerun=True)
-    await project.run_job(find_only_staging_empty)
+    await project.run_job(apply_except({"db/staging": UP_TO_DATE}))
 
     assert await project.apply() == {1: ["Up to date", "Needs approval"]}
     assert "| db/staging | ❌ Failed | its plan is empty" in thread.find("Foretell Apply").body
     thread.confirm()
     assert await project.apply() == {1: ["Up to date", "Applied"]}
+
+
+def apply_except(results: dict[str, StackProgress]) -> Any:
+    """Return a stand-in for Terraform that gives some stacks another result than "Applied"."""
+
+    async def apply_stack(target: Target, permit: ApplyPermit) -> StackProgress | ShownPlan:
+        result = results.get(target.name, APPLIED)
+        if result is not UP_TO_DATE:
+            if not permit.find_approved(REVIEWED_PLAN.current):
+                return REVIEWED_PLAN
+            await permit.announce(PLAN, REVIEWED_PLAN.current)
+        return result
+
+    return apply_stack
+
+
+async def test_deleting_the_report_does_not_release_production(project: Project) -> None:
+    thread = await fail_in_staging(project, "db/prod")
+    thread.delete_report()
+
+    outcomes = await project.run_job(apply_except({"db/staging": UP_TO_DATE}))
+
+    assert outcomes == {1: ["Up to date", "Needs approval"]}
+
+
+async def test_a_declared_order_of_environments_outlasts_a_takeover(project: Project) -> None:
+    project.order_entries = OrderEntry("db/eu"), OrderEntry("db/us", after=(0,))
+    await project.merge("db/eu", "db/us")
+    await project.apply(FAILED)
+    await project.merge("db/eu")
+
+    assert await project.apply() == {1: ["Skipped", "Needs approval"], 2: ["Applied"]}
+
+
+@pytest.mark.slow
+async def test_the_newest_request_still_counts_after_staging_recovers(project: Project) -> None:
+    await fail_in_staging(project)
+    thread = await project.merge("db/prod")
+    await project.apply()
+    for result in (FAILED, APPLIED):
+        await project.merge("db/staging")
+        await project.run_job(apply_except({"db/staging": result}))
+
+    thread.confirm()
+
+    assert await project.apply() == {2: ["Applied"]}
+
+
+async def test_a_failure_voids_an_earlier_reaction_with_a_reason(project: Project) -> None:
+    thread = await project.merge("db/prod", reviewer="")
+    await project.apply()
+    thread.confirm()
+    await project.merge("db/staging")
+
+    outcomes = await project.run_job(apply_except({"db/staging": FAILED}))
+
+    assert outcomes == {1: ["Needs approval"], 2: ["Failed"]}
+    assert "🚀 of kim doesn't count, because a newer comment" in thread.find("Foretell Apply").body
 
 
 async def test_an_empty_plan_closes_a_failure_from_before_the_apply(project: Project) -> None:

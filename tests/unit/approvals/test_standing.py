@@ -155,7 +155,7 @@ def test_a_reaction_from_before_a_withdrawal_does_not_count() -> None:
         voted = replace(own, votes=[PlanVote(request, "lee")])
         return str(replace(withdrawn, changes=[voted], own=voted).judge(current, 0))
 
-    assert judge_vote(standing.make_request("db", current, 0)).endswith("was canceled with 👎")
+    assert "was canceled with 👎" in judge_vote(standing.make_request("db", current, 0))
     assert judge_vote(withdrawn.make_request("db", current, 0)) == ""
 
 

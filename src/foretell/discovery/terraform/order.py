@@ -34,13 +34,19 @@ _MAX_QUOTED_LENGTH: Final = 80
 
 
 def read_order_settings(
-    loaded: LoadedInventory, environments: Iterable[Environment], base: Path, head: Path
+    loaded: LoadedInventory,
+    environments: Iterable[Environment],
+    base: Path,
+    head: Path,
+    *,
+    repository: str,
 ) -> OrderSettings:
     """Return the order for the change between two checkouts.
 
     Args:
         loaded: The head's inventory, which may list the environments in their order.
         environments: All environments of the head, including the discovered ones.
+        repository: The repository's name, without its owner.
     """
     listed = loaded.discovery.environments
     if loaded.lists_deployments:
@@ -49,7 +55,7 @@ def read_order_settings(
 
     old, new = open_checkouts(base, head).revisions
     return OrderSettings(
-        EnvironmentOrder.from_names(listed, names),
+        EnvironmentOrder.from_names(listed, names, repository),
         entries=read_entries(new),
         base_entries=read_entries(old),
     )

@@ -3,9 +3,10 @@
 import re
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Final
 
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.text.stages import STAGES
 
 _WORD: Final = re.compile(r"[A-Z]++(?![a-z])|[A-Z]?[a-z]++")
@@ -19,15 +20,20 @@ class EnvironmentOrder(Frozen):
     Attributes:
         listed: The globs in the order of the inventory's list, if it has one.
         names_production: Whether the name of any environment means production.
+        repository: The name that a stack without an environment gets in its place.
     """
 
     listed: tuple[str, ...] = ()
     names_production: bool = False
+    repository: str = ""
 
     @classmethod
-    def from_names(cls, listed: Sequence[str], names: Iterable[str]) -> EnvironmentOrder:
+    def from_names(
+        cls, listed: Sequence[str], names: Iterable[str], repository: str = ""
+    ) -> EnvironmentOrder:
         """Return the order of a repository's environments."""
-        return cls(tuple(listed), names_production=_PRODUCTION in map(_read_stage, names))
+        order = cls(tuple(listed), repository=repository)
+        return replace(order, names_production=_PRODUCTION in map(order._find_stage, names))
 
     def precedes(self, first: str, second: str) -> bool:
         """Return whether `second` waits for `first`.
@@ -38,29 +44,34 @@ class EnvironmentOrder(Frozen):
         """
         first_entry = self._find_entry(first)
         second_entry = self._find_entry(second)
-        if first_entry is not None and first_entry != second_entry:
-            return (
-                self._is_production(second) if second_entry is None else first_entry < second_entry
-            )
-        if self._is_production(first) != self._is_production(second):
-            return self._is_production(second)
+        if first_entry is not None and second_entry is None:
+            # Only production waits from outside of the list. Others could close a cycle with it.
+            return self.is_production(second)
+        if first_entry is not None and second_entry is not None and first_entry != second_entry:
+            return first_entry < second_entry
 
-        first_stage = _read_stage(first)
-        second_stage = _read_stage(second)
-        if first_entry != second_entry or first_stage is None or second_stage is None:
-            return False
-        return first_stage < second_stage
+        if self.is_production(first) or self.is_production(second):
+            return not self.is_production(first)
+        first_stage = self._find_stage(first)
+        second_stage = self._find_stage(second)
+        return first_stage is not None and second_stage is not None and first_stage < second_stage
+
+    def is_production(self, name: str) -> bool:
+        """Return whether an environment is production: by its name, or as the last of the list."""
+        if self.names_production or not self.listed:
+            return self._find_stage(name) == _PRODUCTION
+        return self._find_entry(name) == len(self.listed) - 1
 
     def _find_entry(self, name: str) -> int | None:
         entries = (index for index, glob in enumerate(self.listed) if fnmatchcase(name, glob))
         return next(entries, None)
 
-    def _is_production(self, name: str) -> bool:
-        if self.names_production or not self.listed:
-            return _read_stage(name) == _PRODUCTION
-        return self._find_entry(name) == len(self.listed) - 1
+    def _find_stage(self, name: str) -> int | None:
+        # A repository such as `infrastructure-live` has all environments.
+        return _read_stage(name.replace("-live", "") if name == self.repository else name)
 
 
+@lru_cache(maxsize=4096)
 def _read_stage(name: str) -> int | None:
     """Return the index in `STAGES` of an environment's name, or None if it has no stage.
 
