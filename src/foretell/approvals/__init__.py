@@ -16,7 +16,7 @@ To audit this, start reading at the top of this list:
       crossings     the merges that have changed its files since the review,
       new_stacks    the pull request that has added the stack,
       promotion     and what has become of each change in earlier environments.
-    withdrawal    The facts that void approvals, such as a failure in staging.
+    setbacks      Find each `withdrawal` that voids approvals, such as a failure in staging.
     order         The order of the stacks. Both jobs ask this too.
     finder        Apply job: find the unfinished pull requests (`MergeFinder.find`).
     run           Apply job: process their stacks in order (`ApplyRun.execute`).

@@ -12,7 +12,7 @@ A review counts for its own pull request. A 🚀 counts for all changes in the p
 What no pull request causes, such as drift, is approved together with the last one.
 
 A `Withdrawal` voids a change's approvals: a 👎, or a setback in an earlier environment (see
-`promotion`). After that, a 🚀 counts only on a comment that was posted because of it.
+`setbacks`). After that, a 🚀 counts only on a comment that was posted because of it.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -25,7 +25,8 @@ from foretell.approvals.decisions import PlanVote
 from foretell.approvals.promotion import BranchProgress
 from foretell.approvals.pull_change import PullChange, describe_difference
 from foretell.approvals.records import NO_CHANGES, Approval, FailedApply
-from foretell.approvals.withdrawal import Cause, StackLabel, Withdrawal
+from foretell.approvals.setbacks import Setbacks
+from foretell.approvals.withdrawal import StackLabel, Withdrawal
 from foretell.frozen import Frozen, replace
 from foretell.model.inputs.approvers import ApproverRule
 from foretell.model.pull_request_history import Vote
@@ -86,15 +87,7 @@ class Standing(Frozen):
         # The stack waits for these anyway, and a resumed apply there needs no new approval.
         awaited = {stack for _, stack in self.list_awaited(progress)}
         precursors = [stack for stack in self.precursors if stack not in awaited]
-
-        withdrawals = {}
-        cancellations: list[Withdrawal] = []
-        for change in reversed(self.changes):
-            if change.is_canceled:  # its plan had the older changes too
-                cancellations.append(Withdrawal(Cause.CANCELED, change.number))
-            if not change.is_overtaken:
-                setbacks = self._list_setbacks(change, precursors, progress)
-                withdrawals[change.number] = [*cancellations, *setbacks]
+        withdrawals = Setbacks(self.changes, self.own, progress).list_withdrawals(precursors)
         return replace(self, withdrawals=withdrawals, label=label)
 
     def list_awaited(self, progress: BranchProgress) -> Iterator[tuple[PullChange, str]]:
@@ -104,68 +97,6 @@ class Standing(Frozen):
                 is_open = progress.trace(change.number, stack).finished_by is None
                 if is_open and stack in progress.unfinished:
                     yield change, stack
-
-    def _list_setbacks(
-        self, change: PullChange, precursors: Collection[str], progress: BranchProgress
-    ) -> list[Withdrawal]:
-        candidates = (self._find_setback(change, stack, progress) for stack in change.earlier)
-        setbacks = [setback for setback in candidates if setback]
-
-        known = {(setback.stack, setback.failed_in) for setback in setbacks}
-        for stack in precursors if change.is_pending else ():
-            numbers = list(self._list_failures(change, stack, progress))
-            if numbers and (stack, numbers[0]) not in known:
-                setbacks += (Withdrawal(Cause.FAILED_PRECURSOR, one, stack, one) for one in numbers)
-        return setbacks
-
-    def _find_setback(
-        self, change: PullChange, stack: str, progress: BranchProgress
-    ) -> Withdrawal | None:
-        """Return why a change needs a new approval to get past one of its `earlier` stacks."""
-        passage = progress.trace(change.number, stack)
-        failed_in = passage.failed_in
-
-        # A later pull request may fix both stacks. If it was planned after the failure, its review
-        # is the new approval.
-        fix = self._get_fix(passage.finished_by)
-        is_fixed = stack in fix.shared_with and stack in change.in_step
-        has_passed = passage.has_change or (is_fixed and stack not in progress.unfinished)
-        if has_passed and (failed_in is None or (failed_in, stack) in fix.known_failures):
-            return None
-
-        if failed_in:
-            return Withdrawal(Cause.FAILED, change.number, stack, failed_in)
-        if passage.finished_by is None and stack in progress.unfinished:
-            return None
-        return Withdrawal(Cause.NOT_APPLIED, change.number, stack)
-
-    def _list_failures(
-        self, change: PullChange, stack: str, progress: BranchProgress
-    ) -> Iterator[int]:
-        """Yield the pull requests whose failures in a precursor hold a change, the newest first.
-
-        Each open failure holds the own change. And a change that was merged while a failure was
-        open may promote the failed one, so only resuming releases it: a takeover may be a revert.
-        """
-        position = progress.locate(change.number)
-        for failure in progress.list_failures(stack):
-            may_promote = progress.locate(failure.number) < position
-            if failure.closed_by is None:
-                holds = may_promote or change.number == self.own.number
-            else:
-                was_open = may_promote and position < progress.locate(failure.closed_by)
-                fix = self._get_fix(failure.closed_by)
-                is_shared = stack in fix.shared_with
-                holds = was_open and not (
-                    is_shared and (failure.number, stack) in fix.known_failures
-                )
-            if holds:
-                yield failure.number
-
-    def _get_fix(self, number: int | None) -> PullChange:
-        """Return a pull request's change of this stack, or an empty one if it has none left."""
-        changes = (one for one in self.changes if one.number == number and not one.is_undone)
-        return next(changes, PullChange(0))
 
     # The questions of the two jobs
 
