@@ -21,6 +21,7 @@ Both expire. Who can do what:
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
+from itertools import chain
 from typing import Final, NamedTuple
 
 from msgspec import field, structs
@@ -37,6 +38,7 @@ from foretell.model.pull_request_history import (
     ReviewState,
     Vote,
 )
+from foretell.terraform.plan.parts import CurrentPlan
 
 _BOT: Final = re.compile(r"\[bot\]$|^(?:project|group)_\d++_bot|^service_account_")
 """Matches the names that GitHub gives to Apps, and GitLab to access tokens and service accounts."""
@@ -127,6 +129,17 @@ class Approvals(Frozen):
             and all(plan.knows(withdrawals[plan.key], label) for plan in posted)
             for posted in self.pending
         )
+
+    def reuse_request(self, request: Approval, current: CurrentPlan) -> Approval:
+        """Return the request with the digests of a pending one for the same plan, if there is one.
+
+        Those of an earlier release differ, so the plan would otherwise be posted a second time.
+        """
+        for posted in chain.from_iterable(self.pending):
+            is_same_use = (posted.stack, posted.receipts) == (request.stack, request.receipts)
+            if is_same_use and posted.plan.approval == current.pinless_approval:
+                return structs.replace(request, plan=posted.plan)
+        return request
 
     def find_rejecter(self, name: str) -> str | None:
         """Return who has chosen not to apply a stack."""

@@ -296,8 +296,9 @@ class ApplyRun:
         reason = str(objections)
 
         self.log(f"\n{merge.format_name(name)}\n{plan.text}")
+        request = stack.standing.make_request(name, plan.current, merge.receipts[name])
         waiting = WaitingPlan(
-            stack.standing.make_request(name, plan.current, merge.receipts[name]),
+            merge.approvals.reuse_request(request, plan.current),
             reason,
             plan,
             is_removed=stack.is_removed,

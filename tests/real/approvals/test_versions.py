@@ -331,6 +331,10 @@ def test_a_released_request_still_counts(team: Team, released_state: StateServer
     for name in ("plan", "report", "request"):
         post_released(team, name)
 
+    team.shop.run("apply", 2)
+    _, report, request = team.github.read(1)
+    assert request.partition("plan ")[2][:8] in report
+
     team.github.react(1)
     team.shop.run("apply")
 
