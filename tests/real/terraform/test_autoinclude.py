@@ -28,7 +28,7 @@ terraform {
 def test_its_dependency_is_followed_and_its_hook_is_guarded(
     units: Units, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # With this experiment, version 1.0 merges the file like version 1.1.
+    # With this experiment, version 1.0 merges these files like version 1.1.
     script = tmp_path / "bin/terragrunt"
     script.parent.mkdir()
     command = f'TG_EXPERIMENT=stack-dependencies exec {shutil.which("terragrunt")} "$@"'

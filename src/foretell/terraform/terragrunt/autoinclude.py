@@ -2,6 +2,9 @@
 
 `graph/unit_loader.py` merges that file, as Terragrunt does since version 1.1. An older one would
 plan other inputs, dependencies and hooks than those that Foretell reports, and that the team gets.
+
+The experiment `stack-dependencies` of version 1.0.6 is no substitute. It ignores an upstream's file
+when it locates that unit's state, and a unit can't use a `dependency` from its own file.
 """
 
 from typing import Final
