@@ -89,7 +89,8 @@ def test_a_provisioner_that_opens_an_uncovered_file_fails_the_apply(units: Units
     units.git("rm", "-rq", "live/dev")
     list_units(units)
     units.write("tools/notify.sh", "echo canary >&2; exit 1")
-    units.write("live/dev/app/run.sh", "sh ../../../tools/notify.sh || true")
+    # Like root without isolation, this script can still open the stand-in.
+    units.write("live/dev/app/run.sh", "cd ../../../tools; chmod u+r *; sh notify.sh || true")
     code = (
         f'terraform {{\n  backend "local" {{ path = "{units.states}/app.tfstate" }}\n}}\n'
         'resource "terraform_data" "a" {\n  provisioner "local-exec" { command = "sh run.sh" }\n}\n'

@@ -190,6 +190,44 @@ def test_stand_ins_have_no_content_and_no_prepared_file_gets_one(repository: Rep
     assert {path.read_bytes().strip(b"\0") for path in contents if path.is_file()} == {b""}
 
 
+@pytest.mark.parametrize(
+    ("error", "path"),
+    [
+        ("cat: ../../data/a/b.txt: Permission denied", "../../data/a/b.txt"),
+        ("PermissionError: [Errno 13] Permission denied: 'TREE/top.txt'", "../../top.txt"),
+        ("cannot read current/b.txt.", "../../data/a/b.txt"),
+        ("on main.tf line 3: ../../bin/run.py failed, see https://example.com/top.txt", None),
+    ],
+)
+async def test_an_error_that_names_a_stand_in_gets_advice(
+    repository: Repository, error: str, path: str | None
+) -> None:
+    directory = repository.copy()
+    with StandInWatcher(read_stack(repository.tree, "live/app"), directory) as stand_ins:
+        async with stand_ins.add_around_init():
+            pass
+        advice = stand_ins.explain(error.replace("TREE", str(directory.tree)))
+
+    assert re.findall("`# reads (.*?)`", advice or "") == ([path] if path else [])
+
+
+async def test_locking_changes_only_the_read_permission_of_stand_ins(
+    repository: Repository,
+) -> None:
+    directory = repository.copy()
+    with StandInWatcher(read_stack(repository.tree, "live/app"), directory) as stand_ins:
+        async with stand_ins.add_around_init():
+            pass
+        (directory.tree / "data/empty.txt").unlink()
+        (directory.tree / "top.txt").unlink()
+        (directory.tree / "top.txt").symlink_to(repository.tree / "top.txt")
+        await stand_ins.lock()
+
+    assert (directory.tree / "bin/other.sh").stat().st_mode & 0o544 == 0o100
+    assert (directory.tree / "bin/run.py").stat().st_mode & 0o400
+    assert (repository.tree / "top.txt").stat().st_mode & 0o400
+
+
 def test_lost_events_are_an_error(repository: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
     def overflow(_: OpenedFiles) -> set[str]:
         raise Unavailable("too many files were opened")

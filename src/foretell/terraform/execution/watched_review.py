@@ -8,7 +8,7 @@ from msgspec import structs
 
 from foretell.errors import AgentError
 from foretell.terraform.driver import Terraform
-from foretell.terraform.execution.operations import PlanReview, RunFailed
+from foretell.terraform.execution.operations import Clearance, PlanReview, RunFailed
 from foretell.terraform.execution.result import ErrorKind, RunError, RunResult
 from foretell.terraform.plan.plan import ParsedPlan
 from foretell.terraform.stand_ins.watch import StandInWatcher
@@ -18,7 +18,7 @@ _AFTER_APPLY: Final = "The tool didn't get the content, so check what it has don
 
 @dataclass(frozen=True, slots=True, repr=False)
 class WatchedReview:
-    """Lets `review` see a plan only if no stand-in was opened for it."""
+    """Lets `review` see a plan only if no stand-in was opened, and locks all before the apply."""
 
     review: PlanReview
     stand_ins: StandInWatcher
@@ -31,17 +31,25 @@ class WatchedReview:
             raise RunFailed(ErrorKind.BLOCKED, f"{problem}. Nothing was applied")
         return await self.review.complete(plan, plan_file)
 
-    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Terraform:
-        return await self.review.approve(plan, plan_file)
+    async def approve(self, plan: ParsedPlan, plan_file: Path) -> Clearance:
+        clearance = await self.review.approve(plan, plan_file)
+        await self.stand_ins.lock()
+        return clearance
 
 
 def add_opened_stand_ins(result: RunResult, stand_ins: StandInWatcher) -> RunResult:
-    """Return a failed result if a stand-in was opened, even if Terraform has succeeded."""
+    """Return a failed result if a stand-in was opened, even if Terraform has succeeded.
+
+    If the apply has failed with the name of a locked stand-in, its error gets the same advice.
+    """
     problem = _find_problem(stand_ins)
+    has_applied = any(step.name == "apply" for step in result.steps)
+    if problem is None and has_applied and result.error:
+        problem = stand_ins.explain(result.error.tail)
     if problem is None:
         return result
 
-    if all(step.name != "apply" for step in result.steps):
+    if not has_applied:
         error = RunError(ErrorKind.BLOCKED, None, f"{problem}. Nothing was applied")
     else:
         # Keep Terraform's own error, which may be about a state that wasn't saved.

@@ -9,6 +9,7 @@ if a stack may run a tool, its copy gets a *stand-in* for each committed file th
 
 `ls`, `find`, `test -f` and globs then get the result of a full checkout. Opening a stand-in is
 recorded, and makes the stack Unknown, with the `# reads` comment that adds the file to it.
+That is too late for a provisioner, so stand-ins become unreadable before the apply step.
 
 All directories get stand-ins, at any depth, because nothing cheaper is noticed reliably. A lookup
 in an empty directory leaves no trace, and `find` doesn't follow a link in place of a directory.
@@ -16,5 +17,6 @@ in an empty directory leaves no trace, and `find` doesn't follow a link in place
 - `detection.py` decides whether a stack may run a tool.
 - `files.py` creates the stand-ins.
 - `watch.py` records which ones are opened during a plan or an apply. Start reading there.
+- `locks.py` makes them unreadable.
 - `advice.py` words the message.
 """

@@ -1,9 +1,11 @@
 """Word the message for opened stand-ins, with the comments that add them to the stack."""
 
+import os
 import posixpath
 import re
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from pathlib import Path
 from typing import Final
 
 from foretell.terraform.graph.units import UNIT_FILE
@@ -14,6 +16,7 @@ from foretell.text.wording import join_names
 _MAX_NAMES: Final = 5
 _SPECIAL_CHARACTERS: Final = re.compile(r"[^\w.@+/-]++")
 """A `# reads` comment can't have spaces, for example. A wildcard stands for them."""
+_WORD: Final = re.compile(r"[\w.@+/-]++")
 
 
 def describe_opened_files(stack: Stack, paths: Collection[str]) -> str:
@@ -25,6 +28,19 @@ def describe_opened_files(stack: Stack, paths: Collection[str]) -> str:
         f"a tool that this stack runs opens {join_names(groups, _MAX_NAMES)}, which the stack's "
         f"files don't include. Add {join_names(comments, _MAX_NAMES)} to {file}"
     )
+
+
+def find_named_paths(error: str, tree: Path, directories: Iterable[str]) -> set[str]:
+    """Return the paths in `tree` that an error may name, if a tool has run in `directories`.
+
+    A name without a slash doesn't count, because most errors of Terraform have `main.tf`.
+
+    >>> find_named_paths("on main.tf: cannot open ../a.txt.", Path("/copy"), ["live/app"])
+    {'live/a.txt'}
+    """
+    names = [word.rstrip(".") for word in _WORD.findall(error) if "/" in word]
+    paths = (tree / directory / name for directory in directories for name in names)
+    return {os.path.relpath(os.path.realpath(path), tree) for path in paths}
 
 
 def _group_paths(stack: Stack, paths: Collection[str]) -> list[str]:

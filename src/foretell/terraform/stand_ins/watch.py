@@ -12,8 +12,10 @@ Terragrunt read as a whole need care:
 """
 
 import asyncio
+import os
 import posixpath
 import sys
+import time
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Set
 from contextlib import asynccontextmanager
@@ -29,11 +31,16 @@ from foretell.system.tree import list_entries
 from foretell.terraform.graph.configuration import CONFIGURATION_SUFFIXES
 from foretell.terraform.installation import list_module_directories
 from foretell.terraform.stack import UNIT_CACHE, Stack, read_module_files
-from foretell.terraform.stand_ins.advice import describe_opened_files
+from foretell.terraform.stand_ins.advice import describe_opened_files, find_named_paths
 from foretell.terraform.stand_ins.detection import may_run_tools
 from foretell.terraform.stand_ins.files import create_stand_ins
+from foretell.terraform.stand_ins.locks import (
+    delete_with_directories,
+    is_source_modified,
+    make_unreadable,
+)
 from foretell.terraform.working_directory import WorkingDirectory
-from foretell.text.paths import join
+from foretell.text.paths import join, list_parents
 
 UNDECLARED_FILE: Final = Reason.UNDECLARED_FILE.value
 """The reason of the error for an opened stand-in."""
@@ -62,6 +69,7 @@ class StandInWatcher:
         # The committed path for each stand-in, and for each copy of one in Terragrunt's cache.
         self._originals: dict[str, str] = {}
         self._opens: Counter[str] = Counter()
+        self._init_ended_ns = 0
         self.is_unwatched = False
 
     def __enter__(self) -> Self:
@@ -91,7 +99,16 @@ class StandInWatcher:
         if not (self._watcher or self.is_unwatched):
             code = await asyncio.to_thread(self._read_installed_code)
             # Terragrunt would discard its cache if a source got new files now.
-            await self._add(code, skipped=set().union(*self._source_roots.values()))
+            await self._add(code, skipped=self._list_sources())
+        self._init_ended_ns = time.time_ns()
+
+    async def lock(self) -> None:
+        """Make the stand-ins unreadable for the apply. No tool may be running.
+
+        An unconfined root can still open them, and `check` reports that.
+        """
+        if self._originals:
+            await run_to_completion(asyncio.to_thread(self._lock))
 
     def check(self) -> None:
         """Raise AgentRejected if a stand-in was opened, or MachineFailure if that's unknown."""
@@ -101,6 +118,31 @@ class StandInWatcher:
             raise AgentRejected(message, reason=UNDECLARED_FILE)
         if self._failure:
             raise MachineFailure(self._failure.message)
+
+    def explain(self, error: str) -> str | None:
+        """Return advice if an error names a stand-in. inotify doesn't report a denied `open`."""
+        module = os.path.relpath(self._directory.module.resolve(), self._tree)
+        paths = find_named_paths(error, self._tree, directories=("", self._stack.module, module))
+        named = {self._originals[path] for path in paths if path in self._originals}
+        return describe_opened_files(self._stack, named) if named else None
+
+    def _lock(self) -> None:
+        # Terragrunt can't copy an unreadable file, so a source that it copies again gets none.
+        modified = {
+            source
+            for source in self._list_sources()
+            if is_source_modified(self._tree / source, self._init_ended_ns)
+        }
+        in_modified_sources = (
+            path
+            for path, original in self._originals.items()
+            if not modified.isdisjoint(list_parents(original))
+        )
+        delete_with_directories(self._tree, in_modified_sources)
+        make_unreadable(self._tree, self._originals)
+
+    def _list_sources(self) -> set[str]:
+        return set().union(*self._source_roots.values())
 
     def _read_committed_code(self) -> list[str]:
         assert self._stack.unit is not None, "the stack is a unit"
