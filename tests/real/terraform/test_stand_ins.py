@@ -31,7 +31,7 @@ def add_people(units: Units, script: str) -> None:
 
 
 def test_a_script_that_lists_files_gets_the_plan_of_a_full_checkout(units: Units) -> None:
-    add_people(units, f"find {_PEOPLE} -type f | wc -l")
+    add_people(units, f"(find {_PEOPLE} -type f; git ls-files {_PEOPLE}) | wc -l")
     units.write(DNS, f"# a comment\n{_COUNT}")
 
     assert units.plan()["dev/dns"]["hasChanges"] is False

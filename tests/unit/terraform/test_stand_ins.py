@@ -2,7 +2,9 @@
 
 import asyncio
 import re
+import shutil
 import subprocess
+import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -98,12 +100,18 @@ def repository(tmp_path: Path) -> Repository:
         "test -x ../../bin/other.sh && ! test -e ../../missing && echo yes",
         "test -f ../../current/b.txt && test -f dns/main.tf && echo yes",
         "cat main.tf ../../bin/run.py",
+        "git ls-files ../..",
+        "git ls-files -s ../.. | cut -c1-6",
+        'ls "$(git rev-parse --show-toplevel)/data"',
+        f"{sys.executable} -c \"import os; print(sorted(os.listdir('../../data')))\"",
     ],
 )
 def test_a_script_that_opens_no_other_file_sees_a_full_checkout(
     repository: Repository, script: str
 ) -> None:
-    expected = run_script(script, repository.tree / "live/app")
+    checkout = shutil.copytree(repository.tree, repository.root / "checkout", symlinks=True)
+    run_script("git init -q && git add --all", checkout)
+    expected = run_script(script, checkout / "live/app")
 
     assert expected
     assert repository.run(script) == expected
@@ -118,6 +126,7 @@ def test_a_script_that_opens_no_other_file_sees_a_full_checkout(
         ("cat ../../data/a/deep/*", ["../../data/a/deep/c*d.txt"]),
         ("../../bin/other.sh; cat ../../top.txt", ["../../bin/other.sh", "../../top.txt"]),
         ("cp ../../current/b.txt b; cat b", ["../../data/a/b.txt"]),
+        ("git grep canary ../../top.txt", ["../../top.txt"]),
         ("cat ../../linked.txt", ["../../top.txt"]),
     ],
 )

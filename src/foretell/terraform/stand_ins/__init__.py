@@ -15,7 +15,7 @@ All directories get stand-ins, at any depth, because nothing cheaper is noticed 
 in an empty directory leaves no trace, and `find` doesn't follow a link in place of a directory.
 
 - `detection.py` decides whether a stack may run a tool.
-- `files.py` creates the stand-ins.
+- `files.py` creates the stand-ins, and `git_index.py` lists them for git.
 - `watch.py` records which ones are opened during a plan or an apply. Start reading there.
 - `locks.py` makes them unreadable.
 - `advice.py` words the message.

@@ -34,6 +34,7 @@ from foretell.terraform.stack import UNIT_CACHE, Stack, read_module_files
 from foretell.terraform.stand_ins.advice import describe_opened_files, find_named_paths
 from foretell.terraform.stand_ins.detection import may_run_tools
 from foretell.terraform.stand_ins.files import create_stand_ins
+from foretell.terraform.stand_ins.git_index import create_git_index
 from foretell.terraform.stand_ins.locks import (
     delete_with_directories,
     is_source_modified,
@@ -174,7 +175,8 @@ class StandInWatcher:
             skipped |= set(map(posixpath.dirname, modules))
 
         checkout = (self._stack.committed_tree or self._stack.tree).resolve()
-        # The thread must have ended before the working directory is deleted.
+        # The threads must have ended before the working directory is deleted.
+        await run_to_completion(asyncio.to_thread(create_git_index, checkout, self._tree))
         creation = asyncio.to_thread(create_stand_ins, checkout, self._tree, skipped)
         self._watch({path: path for path in await run_to_completion(creation)})
 
