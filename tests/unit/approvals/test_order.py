@@ -259,7 +259,7 @@ def test_terramate_orders_nested_stacks(tmp_path: Path) -> None:
         (terramate(sluice="after = global.first"), "isn't a list of plain paths"),
         (terramate(sluice="after = ["), "sluice/stack.tm.hcl is invalid"),
         (atlantis("dir: sluice, depends_on: [wier]"), 'has no project named "wier"'),
-        (atlantis("dir: sluice, depends_on: weir"), "atlantis.yaml is invalid"),
+        (atlantis("dir: sluice, depends_on: weir"), "projects[0].depends_on"),
     ],
 )
 def test_an_unresolved_entry_is_named(tmp_path: Path, files: dict[str, str], problem: str) -> None:

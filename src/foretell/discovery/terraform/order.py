@@ -78,7 +78,7 @@ def _read_atlantis_entries(revision: RevisionTree) -> Iterator[OrderEntry]:
             path for path in revision.files if path.endswith(CONFIGURATION_SUFFIXES + UNIT_FILES)
         )
         for directory in sorted(set(map(posixpath.dirname, code))):
-            yield OrderEntry(directory, problems=(f"{ATLANTIS_FILE} is invalid",))
+            yield OrderEntry(directory, problems=(f"Foretell can't read {config.error}",))
         return
 
     projects = [(directory, one) for directory, ones in config.projects.items() for one in ones]
