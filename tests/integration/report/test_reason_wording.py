@@ -468,6 +468,8 @@ WITHOUT_SCENARIO = {
     Reason.UNPROVEN_DELETION: "it needs Terraform: see test_reviews.py",
     Reason.UNMANAGED: "it needs Terraform: see test_destroy.py",
     Reason.MISSING_STATE: "it needs Terraform: see test_missing_state.py",
+    Reason.UNDECLARED_FILE: "it needs Terraform: see test_stand_ins.py",
+    Reason.PREPARED_SOURCE: "it needs Terraform: see test_prepared_files.py",
     Reason.UNSEEN_EDIT: "it needs auto-detection: see test_unseen_edits.py",
     Reason.MISSING_VALUES: "it needs auto-detection: see test_unseen_edits.py",
     Reason.ONLY_DEFAULTS: "it needs auto-detection: see test_real_teams.py",
