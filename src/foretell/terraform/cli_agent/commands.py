@@ -51,6 +51,7 @@ from foretell.terraform.installation import (
     read_previous_outputs,
 )
 from foretell.terraform.plan.approval import StackSetup, StateBackend
+from foretell.terraform.plan.messages import mask_message
 from foretell.terraform.plan.origins import NO_ORIGINS, SecretOrigins
 from foretell.terraform.plan.parse import parse
 from foretell.terraform.plan.plan import REMOTE_STATE
@@ -331,8 +332,10 @@ class PlanCommands:
             rules = replace(rules, secrets=unit.read_secrets())
         secrets = collect_secrets(*plans, rules=rules)
         # A failed function quotes its argument, and any output of another state may be sensitive.
-        read_values = [output.value for plan in plans for output in list_read_outputs(plan)]
-        secrets.collect(read_values, True)
+        outputs = [output for plan in plans for output in list_read_outputs(plan)]
+        secrets.collect([output.value for output in outputs], True)
+        origins = rules.origins.add_outputs((output.name, output.value) for output in outputs)
+        rules = replace(rules, secrets=secrets.list_values(), origins=origins)
 
         paths = [directory.tmp, directory.module, directory.tree, directory.root]
         if unit:
@@ -340,7 +343,7 @@ class PlanCommands:
         return make_error(
             command,
             failure.output,
-            mask=lambda text: secrets.mask_text(self._mask(text)),
+            mask=lambda text: mask_message(self._mask(text), rules),
             secret_names=self._secret_names,
             directories=paths,
         )

@@ -26,6 +26,7 @@ from foretell.secrets.sensitivity import SensitiveFlags, get_child_flags, normal
 from foretell.terraform.diagnostics import read_diagnostics
 from foretell.terraform.graph.outputs import DeclaredOutputs, add_read_outputs
 from foretell.terraform.hcl import find_literals
+from foretell.terraform.plan.messages import mask_message
 from foretell.terraform.plan.origins import SecretOrigins
 from foretell.terraform.plan.plan import ParsedPlan, list_resources
 from foretell.terraform.plan.redaction import (
@@ -41,7 +42,6 @@ _SUSPICIOUS_NAME: Final = re.compile(
     r"(?i)KEY|SECRET|TOKEN|PASS|CREDENTIAL|PRIVATE|AUTH|CERT|SESSION|^TF_VAR_"
 )
 _LONG_VALUE_BYTES: Final = 16
-_MIN_SECRET_BYTES: Final = 4
 
 
 class Masker:
@@ -116,18 +116,12 @@ class Masker:
 
     def mask_errors(self, output: str) -> str:
         """Return the errors in Terraform's output, without secrets and source excerpts."""
-        values = frozenset(
-            value
-            for value in self._possible_secrets
-            if _count_bytes(value.strip()) >= _MIN_SECRET_BYTES
-        )
-        # Terraform wraps its messages, so any space in a secret may have become a line break.
-        patterns = tuple(r"\s+".join(map(re.escape, value.split())) for value in values)
-        rules = replace(self.rules, secrets=values, patterns=self.rules.patterns + patterns)
-        secrets = collect_secrets(*self._plans, rules=rules)
+        rules = replace(self.rules, secrets=frozenset(self._possible_secrets))
+        secrets = collect_secrets(*self._plans, rules=rules).list_values()
+        rules = replace(rules, secrets=rules.secrets | secrets)
 
         # Mask first: `read_diagnostics` removes and cuts text, which could leave half of a secret.
-        masked = secrets.mask_text(output)
+        masked = mask_message(output, rules)
         errors = read_diagnostics(masked, mask=lambda text: text, secret_names=rules.names)
         return errors.replace(MASK, SENSITIVE)
 

@@ -18,6 +18,7 @@ Mask its secrets, before it is shown or stored:
     sensitive_flags  Determines which parts of the JSON are sensitive.
     origins          Finds the strings that come from a decrypted file or a quiet command.
     unmarked         Guesses the other secrets that Terraform doesn't mark.
+    messages         Masks the secrets that errors quote.
 
 Decide whether it is the approved plan. These need the unmasked plan:
 
