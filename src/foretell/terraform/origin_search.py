@@ -104,7 +104,7 @@ def _add_prepared_files(
         if _is_var_file(stack, path):
             values += read_variables(path, content)
         elif path in filtered:
-            values += read_file_values(path, content)
+            values += read_file_values(path, content, is_secret=True)
         else:  # it's no origin, but a job can write a token into any file
             values += find_possible_credentials(read_file_values(path, content))
 

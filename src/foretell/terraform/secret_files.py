@@ -32,8 +32,11 @@ def read_variables(path: str, content: bytes) -> list[Any]:
     return [*find_literals(text), *(dict.fromkeys(mapping) for mapping in find_maps(values))]
 
 
-def read_file_values(path: str, content: bytes) -> list[Any]:
+def read_file_values(path: str, content: bytes, *, is_secret: bool = False) -> list[Any]:
     r"""Return the values that Terraform's code can take from a file.
+
+    Args:
+        is_secret: The whole file is secret, so a line such as `abc:12` may be one password.
 
     >>> read_file_values("a.yaml", b"seat: quiet harbor # old\nrow: 2")
     [{'seat': 'quiet harbor', 'row': 2}]
@@ -51,9 +54,10 @@ def read_file_values(path: str, content: bytes) -> list[Any]:
             return [one.value for one in load_documents(text, source=path, limits=YAML_LIMITS)]
 
     settings = (value.strip().strip("\"'") for value in _SETTING.findall(text))
-    cells = re.split(r"[,\n]", text) if path.endswith(".csv") else ()
+    cells = re.split(r"[,\n]", text) if path.lower().endswith(".csv") else ()
     fields = parse_fields(text) or ()
-    return [fields, *find_literals(text), *settings, *cells, _SETTING.sub("", text)]
+    lines = text if is_secret else _SETTING.sub("", text)
+    return [fields, *find_literals(text), *settings, *cells, lines]
 
 
 def _list_code_values(path: str, text: str) -> Iterator[Any]:

@@ -60,6 +60,7 @@ FILTER = {".gitattributes": "secret* filter=crypt\n"}
         ("secret.env", f"export A='{PHRASE}'\r\nB={TOKEN}\r\n"),
         ("secret.txt", f"{PHRASE}\n{TOKEN}\n"),
         ("secret.csv", f"user,seat\nada,{PHRASE}\nbob,{TOKEN}\n"),
+        ("secret.CSV", f"user,seat\r\nada,{PHRASE}\r\nbob,{TOKEN}\r\n"),
         ("secret.tf", f'locals {{\n a = "{PHRASE} ${{var.b}}"\n c = {{ {TOKEN} = 1 }}\n}}'),
         ("secret.auto.tfvars", f'a = "{PHRASE}"\nb = {{ {TOKEN} = 1 }}'),
         ("secret.auto.tfvars.json", f'{{"a": "{PHRASE}", "b": {{"{TOKEN}": 1}}}}'),
@@ -71,6 +72,13 @@ async def test_the_strings_of_a_filtered_file_are_secret(tmp_path: Path, name: s
     assert origins.exist
     assert origins.strings >= {PHRASE, TOKEN}
     assert origins.find_plain([PHRASE, "canal"]) == {"canal"}
+
+
+@pytest.mark.parametrize("secret", ["Sommer:2026", "cThadDFWblI0a0x3MQ=="])
+async def test_a_password_may_look_like_a_setting(tmp_path: Path, secret: str) -> None:
+    origins = await read(tmp_path, {"app/secret.txt": f"{secret}\n"}, FILTER, FILTER)
+
+    assert secret in origins.strings
 
 
 @pytest.mark.parametrize(

@@ -15,12 +15,14 @@ it, which are the stack's files without its origins.
 import ipaddress
 import json
 import re
+import unicodedata
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.secrets.common_values import is_ambiguous_reference, is_common_value
+from foretell.secrets.documents import is_config_file, parse_fields
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES
@@ -70,9 +72,11 @@ class SecretOrigins(Frozen):
 
     def add_values(self, values: Any) -> SecretOrigins:
         """Add the strings of values that come from an origin, and the keys that may be secret."""
+        values = [values, *map(_parse_document, set(find_strings(values)))]
         strings = set(find_strings(values))
         # Terraform keeps a heredoc's line endings, so its lines count on their own too.
         strings |= {line.strip() for text in strings for line in text.splitlines()}
+        strings |= {unicodedata.normalize("NFC", text) for text in strings}  # as Terraform does
         keys = set(list_credential_keys(values))
 
         # A file of secrets also has settings such as `prod`, which the plain files give away.
@@ -135,7 +139,7 @@ def find_old_strings(
     old_values += (change.get("before") for change in get_map(document, "output_changes").values())
 
     parts = _list_suspects(old_values)
-    parts.update(list_credential_keys([*old_values, dict.fromkeys(old_keys)]))
+    parts.update(list_credential_keys(old_values), filter(may_be_credential, old_keys))
     shown = set(_list_shown(document, old_values))
     parts -= shown
     parts -= origins.find_plain(parts)
@@ -146,6 +150,12 @@ def find_old_strings(
     common = {part for part in parts if is_common_value(part, is_password=True)}
     values = (text for text in find_strings(old_values) if not common.isdisjoint(_split(text)))
     return OldStrings(frozenset(parts), frozenset(values))
+
+
+def _parse_document(text: str) -> Any:
+    """Return the fields of JSON, YAML or settings, which the code may decode. Otherwise None."""
+    is_document = is_config_file(text) or parse_json_container(text) is not None
+    return parse_fields(text) if is_document else None
 
 
 def _list_entries(document: Mapping[str, Any], *sections: str) -> Iterator[Mapping[str, Any]]:

@@ -127,6 +127,27 @@ def test_current_strings_are_masked_but_common_values_only_as_a_whole() -> None:
     }
 
 
+@pytest.mark.parametrize(
+    "template", ['{{"a": "{}"}}', '["{}"]', "a: {}", "a:\n- {}\n", "A={}\nB=1\n"]
+)
+def test_the_strings_inside_a_document_of_an_origin_are_masked(template: str) -> None:
+    planned = plan(change("app.web", "create", after={"input": PHRASE}))
+
+    assert PHRASE not in show(planned, ORIGINS.add_values(template.format(PHRASE)))
+
+
+def test_a_string_is_masked_after_terraform_has_composed_its_accents() -> None:
+    planned = plan(change("app.web", "create", after={"input": "quiet h\u00e4rbor"}))
+
+    assert "quiet" not in show(planned, ORIGINS.add_values("quiet ha\u0308rbor"))
+
+
+def test_a_removed_instance_key_is_no_field_of_a_schema() -> None:
+    deleted = change('app.web["sommer_2026"]', "delete", {"id": "1"}, index="sommer_2026")
+
+    assert "sommer_2026" not in show(plan(deleted))
+
+
 def test_a_common_value_of_an_origin_is_masked_in_generated_code() -> None:
     resource = {"address": "app.web", "expressions": {"input": {"constant_value": ["swordfish"]}}}
     planned = plan(configuration={"root_module": {"resources": [resource]}})
