@@ -169,6 +169,22 @@ def test_a_refusal_says_why_it_cannot_list_differences(foretell: Foretell, monke
 
 
 @OPENTOFU_ONLY
+def test_a_failed_plan_masks_a_variable_that_its_error_wraps(
+    foretell: Foretell, monkeypatch
+) -> None:
+    monkeypatch.setenv("TF_VAR_seat", " ".join(["quiet harbor Lantern7"] * 6))
+    Path("foretell.yaml").write_text(INVENTORY.replace("TF_VAR_password", "TF_VAR_seat"))
+    commit = "git -c user.name=a -c user.email=a@example.com commit -qm"
+    run_shell(f"git init -q; git add .; {commit} infra")
+    MODULE.write_text('variable "seat" {}\nlocals { size = tonumber(var.seat) }\n')
+
+    report = run_shell("foretell plan --base HEAD 2>&1", 1)
+
+    assert "cannot convert" in report
+    assert "harbor" not in report
+
+
+@OPENTOFU_ONLY
 def test_an_empty_plan_logs_only_its_steps(foretell: Foretell) -> None:
     foretell(f"apply infra --expect-plan {hash_plan(foretell)}")
 

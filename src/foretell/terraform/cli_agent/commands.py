@@ -24,6 +24,7 @@ from typing import Any, Final
 from foretell.errors import AgentError, AgentRejected, InvalidRequest
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.model.digest import digest
+from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.system.isolation.confinement import Confinement
 from foretell.system.isolation.process import TimedOut
@@ -120,7 +121,7 @@ class PlanEnvironment(Frozen):
     Attributes:
         timeout: The time limit for all commands together.
         variables: Terraform's environment variables: those of the config's `env`, and defaults.
-        mask: Masks the config's secrets in a message.
+        secrets: The config's secrets, to mask in messages.
         confine: Returns the confinement, given the working directory's `root` and `tmp`. None if
             this machine has no isolation.
         checkout: The user's work tree, or a relative path if there is none.
@@ -133,7 +134,7 @@ class PlanEnvironment(Frozen):
     needs: VersionNeeds
     timeout: timedelta
     variables: NoRepr[Mapping[str, str]]
-    mask: Callable[[str], str]
+    secrets: NoRepr[frozenset[str]]
     secret_names: SecretNames
     confine: Callable[[Path, Path], Confinement] | None
     checkout: Path
@@ -161,7 +162,7 @@ class PlanCommands:
         self.directory = directory
         self._checkout = environment.checkout
         self._initializer = Initializer(directory.root, directory.unit, environment.network)
-        self._mask = environment.mask
+        self._secrets = environment.secrets
         self._secret_names = environment.secret_names
         self._origins = environment.origins
 
@@ -220,7 +221,7 @@ class PlanCommands:
                 terraform, files, *options, workspace=workspace
             )
         except AgentError as error:  # it names the backend's settings
-            raise type(error)(self._mask(error.message)) from error
+            raise type(error)(Secrets(values=self._secrets).mask_text(error.message)) from error
         if selected := terraform.environment.get(WORKSPACE_VARIABLE):
             environment = {**self._terraform.environment, WORKSPACE_VARIABLE: selected}
             self._terraform = replace(self._terraform, environment=environment)
@@ -335,7 +336,7 @@ class PlanCommands:
         outputs = [output for plan in plans for output in list_read_outputs(plan)]
         secrets.collect([output.value for output in outputs], True)
         origins = rules.origins.add_outputs((output.name, output.value) for output in outputs)
-        rules = replace(rules, secrets=secrets.list_values(), origins=origins)
+        rules = replace(rules, secrets=self._secrets | secrets.list_values(), origins=origins)
 
         paths = [directory.tmp, directory.module, directory.tree, directory.root]
         if unit:
@@ -343,7 +344,7 @@ class PlanCommands:
         return make_error(
             command,
             failure.output,
-            mask=lambda text: mask_message(self._mask(text), rules),
+            mask=lambda text: mask_message(text, rules),
             secret_names=self._secret_names,
             directories=paths,
         )

@@ -106,7 +106,7 @@ class EnvironmentMaker(Frozen):
             needs=needs,
             timeout=prepared.config.timeout,
             variables={"GIT_SSH_COMMAND": "ssh -o BatchMode=yes", **prepared.variables},
-            mask=prepared.mask,
+            secrets=prepared.secrets,
             secret_names=secret_names,
             confine=confine,
             checkout=find_checkout(context, prepared.config.repository.url),
