@@ -26,6 +26,7 @@ from foretell.secrets.documents import is_config_file, parse_fields
 from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import DEFAULT_NAMES
+from foretell.secrets.randomness import UUID
 from foretell.secrets.readable import is_name
 from foretell.secrets.references import is_ref_or_setting
 from foretell.secrets.search import find_phrases
@@ -89,13 +90,14 @@ class SecretOrigins(Frozen):
         if not self.are_upstream:
             return self
 
-        values = [value for name, value in outputs if not self._is_public_output(name)]
+        values = [value for name, value in outputs if not self._is_public_output(name, value)]
         suspects = _list_suspects(values) | set(list_credential_keys(values))
         public = _find_in_files(suspects, self.plain_files | self.upstream_files)
         return replace(self, strings=self.strings | (suspects - public))
 
-    def _is_public_output(self, name: str) -> bool:
-        is_id = bool(_ID_NAME.search(name)) and not DEFAULT_NAMES.is_secret(name)
+    def _is_public_output(self, name: str, value: Any) -> bool:
+        is_named_so = bool(_ID_NAME.search(name)) and not DEFAULT_NAMES.is_secret(name)
+        is_id = is_named_so and all(map(UUID.fullmatch, find_strings(value)))
         return is_id or name in self.public_outputs
 
     def find_plain(self, texts: Collection[str]) -> set[str]:

@@ -163,7 +163,7 @@ def test_a_common_value_of_an_origin_is_masked_in_generated_code() -> None:
         ("secret_id", PHRASE, True),
         ("seat", "written upstream", False),
         ("seat", "vpc-0a1b2c3d", False),
-        ("network_id", "shop network", False),
+        ("client_id", PHRASE, True),
         ("zone", "computed elsewhere", False),
     ],
 )
@@ -197,3 +197,11 @@ def test_origins_change_neither_the_digests_nor_the_input_of_rules() -> None:
     assert digest(rules) == digest(MaskingRules())
     assert redact_references(planned, rules) is planned
     assert PHRASE not in repr(rules)
+
+
+def test_a_uuid_in_an_output_is_an_id_only_by_its_name() -> None:
+    uuid = "2bab3107-343c-8589-d15e-68441b04b3dc"
+    origins = SecretOrigins(exist=True, are_upstream=True)
+
+    assert not origins.add_outputs([("network_id", uuid)]).strings
+    assert origins.add_outputs([("seat", uuid)]).strings == {uuid}
