@@ -33,6 +33,8 @@ policies:
 WRAPPER = """\
 #!/bin/sh
 [ "$1" = apply ] || exec {tool} "$@"
+# The next job applies the stack's empty plan, to confirm that it has succeeded.
+grep -qsx "${{PWD##*/live/}}" {journal} && exec {tool} "$@"
 {tool} "$@" || exit
 echo "${{PWD##*/live/}}" >> {journal}
 echo "applied.stack: Waiting..."
@@ -120,7 +122,7 @@ def test_a_fixed_change_is_applied_once_although_the_job_is_killed_at_each_stack
         assert applied.index(f"{environment}/network") < applied.index(f"{environment}/database")
         assert NEW_PASSWORD in (stacks.states / environment / "database.tfstate").read_text()
     plan, report = (comment["body"] for comment in pull.list_comments())
-    assert "**4 stacks: 4 up to date.**" in report
+    assert "**4 stacks: 4 applied.**" in report
     assert "p2:" not in plan + report
     for secret in (KEY, PASSWORD, NEW_PASSWORD):
         assert_absent(secret, "".join([plan, report, *outputs]))
