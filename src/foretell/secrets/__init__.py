@@ -7,7 +7,7 @@ Finding secrets           `walker` in a document, `scanner` inside a string
   by name                 `names`, applied by `secret_fields` (objects, and strings that
                           parse as YAML) and `notations` (scripts)
   by format               `credentials`, `gitleaks_rules`
-  in Helm values          `tracing`, or `inputs` if the render fails or hashes them
+  in Helm values          `tracing`, `inputs` if the render fails, `hashed_inputs` if it hashes them
   by position             `rotation`, for the old value of a known secret
 Finding their copies      `collector` fills a `secret_set`, `documents` parses, `search` searches
 Keeping values readable   `readable`, `common_values`, `identifiers`, `references`, `privileges`,

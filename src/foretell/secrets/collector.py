@@ -71,7 +71,9 @@ class SecretCollection:
         seen_strings, seen_secrets: Texts that are already collected, and needn't be parsed again.
     """
 
-    def __init__(self, names: SecretNames, configured_secrets: Iterable[str]) -> None:
+    def __init__(
+        self, names: SecretNames, configured_secrets: Iterable[str], confirmed: Iterable[str] = ()
+    ) -> None:
         self.names = names
         self.field_finder = SecretFieldFinder(names)
         self.scan = cache(partial(scan_string, names=names))
@@ -89,6 +91,8 @@ class SecretCollection:
         for secret in map(str.strip, configured_secrets):
             if not is_common_value(secret, is_password=True) or is_ambiguous_reference(secret):
                 self.secrets.add_unfiltered(secret)
+        for secret in confirmed:
+            self.secrets.add_unfiltered(secret)
 
     def resolve_secrets(self) -> frozenset[str]:
         """Add the inputs that ended up in a sensitive value, and return all secrets so far."""

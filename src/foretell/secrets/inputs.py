@@ -11,7 +11,8 @@ module selects:
   render. Versions, digests, and names in fields such as `namespace` stay readable.
 
 A successful render hides the evidence too if it transforms a value, for example with `htpasswd`.
-`find_transformed_secrets` and `find_changed_credentials` handle that case.
+`hashed_inputs.py` then selects the changed strings. `find_transformed_secrets` adds the unchanged
+values that look like credentials, and a short value that such a credential replaces.
 """
 
 import re
@@ -29,16 +30,9 @@ from foretell.secrets.names import SecretNames, is_non_secret_key, normalize_nam
 from foretell.secrets.object_names import ObjectNames
 from foretell.secrets.public_fields import remove_public_fields
 from foretell.secrets.randomness import find_tokens
-from foretell.secrets.readable import is_name, is_ordinary_setting, may_be_object_name
+from foretell.secrets.readable import is_ordinary_setting, may_be_object_name
 from foretell.secrets.search import find_substrings
-from foretell.secrets.secret_manifests import is_secret_manifest
-from foretell.secrets.tracing import (
-    CONNECTION_KEY,
-    SUSPICIOUS_KEY,
-    find_in_entries,
-    list_possible_credentials,
-    may_be_credential,
-)
+from foretell.secrets.tracing import SUSPICIOUS_KEY, list_possible_credentials, may_be_credential
 from foretell.text.nested import find_maps, find_strings, get_field
 from foretell.text.yaml import load_documents
 
@@ -59,12 +53,12 @@ _PUBLIC_ID = re.compile(
     re.VERBOSE,
 )
 # `1.2`, `1.2.x` or the end of `web-v1.2.3-rc1`, but not a part of `3.14Pie`.
-_VERSION = re.compile(r"(?<![\w.])v?\d++(?>\.[\dx]++)++(?:[+-][a-z\d.+-]{1,128}+)?(?![^\s,/@\"'])")
+VERSION = re.compile(r"(?<![\w.])v?\d++(?>\.[\dx]++)++(?:[+-][a-z\d.+-]{1,128}+)?(?![^\s,/@\"'])")
 _TEMPLATE_ACTION = re.compile(r"\{\{[^{}]*+\}*+")
 _MIN_SENTENCE_WORDS = 3
 
 
-class _Setting(NamedTuple):
+class Setting(NamedTuple):
     """A string or integer in an input.
 
     Attributes:
@@ -75,6 +69,7 @@ class _Setting(NamedTuple):
     key: str
     value: str
     is_for_secret: bool
+    is_number: bool = False
 
 
 def find_input_secrets(
@@ -93,12 +88,12 @@ def find_input_secrets(
             but only a name elsewhere, such as in another release.
     """
     secrets: set[str] = set()
-    changed: set[_Setting] = set()
-    removed: set[_Setting] = set()
-    object_names: set[_Setting] = set()
+    changed: set[Setting] = set()
+    removed: set[Setting] = set()
+    object_names: set[Setting] = set()
     for old_content, new_content in inputs:
-        old = set(_list_settings(old_content))
-        new = set(_list_settings(new_content))
+        old = set(list_settings(old_content))
+        new = set(list_settings(new_content))
         secrets.update(setting.value for setting in old | new if setting.is_for_secret)
         changed |= old ^ new
         removed |= old - new
@@ -106,8 +101,8 @@ def find_input_secrets(
 
     # `loginSecret: shop-login` makes the name of that Secret look secret, but not every `name`.
     copies = {setting for setting in changed - object_names if setting.value in known}
-    for setting in _list_settings(related):
-        if not _is_public_by_key(setting) and setting.value in known:
+    for setting in list_settings(related):
+        if not is_public_by_key(setting) and setting.value in known:
             copies.add(setting)
 
     # An ordinary value can equal an unconfirmed secret by chance. That doesn't make its key secret.
@@ -124,24 +119,24 @@ def find_input_secrets(
     for setting in changed:
         if setting.key in secret_keys or setting in copies:
             secrets.add(setting.value)
-        elif "\n" not in setting.value and not _is_public_by_key(setting):
+        elif "\n" not in setting.value and not is_public_by_key(setting):
             secrets.update(filterfalse(names.has_readable_part, _list_credentials(setting)))
     return secrets
 
 
-def _list_object_names(content: Any) -> Iterator[_Setting]:
+def _list_object_names(content: Any) -> Iterator[Setting]:
     """Yield the `name` of each Kubernetes object, unless it looks random."""
     for manifest in find_maps(content):
         name = get_field(manifest, "metadata", "name")
         if "kind" in manifest and isinstance(name, str) and may_be_object_name(name):
-            yield _Setting("name", name, is_for_secret=False)
+            yield Setting("name", name, is_for_secret=False)
 
 
 def find_transformed_secrets(old_values: Any, new_values: Any) -> set[str]:
     """Return the values that look like credentials, for a release in which a Secret changes."""
-    old = set(_list_settings(old_values))
-    new = set(_list_settings(new_values))
-    changed_by_key = defaultdict[str, set[_Setting]](set)
+    old = set(list_settings(old_values))
+    new = set(list_settings(new_values))
+    changed_by_key = defaultdict[str, set[Setting]](set)
     for setting in old ^ new:
         if not _parse_embedded(setting.value):  # otherwise, its parts are listed too
             changed_by_key[setting.key].add(setting)
@@ -163,30 +158,6 @@ def find_transformed_secrets(old_values: Any, new_values: Any) -> set[str]:
     return secrets
 
 
-def find_changed_credentials(old_values: Any, new_values: Any) -> set[str]:
-    """Return the changed values that may be credentials, except for versions, users and hosts.
-
-    This includes passphrases, but also many ordinary values. So mask only those that the render
-    lacks: see `find_rendered_values`.
-    """
-    credentials = set()
-    for setting in set(_list_settings(old_values)) ^ set(_list_settings(new_values)):
-        is_connection_name = CONNECTION_KEY.search(setting.key) and is_name(setting.value)
-        if is_connection_name or _is_public_by_key(setting) or _VERSION.fullmatch(setting.value):
-            continue
-        if may_be_credential(setting.value) and not _parse_embedded(setting.value):
-            credentials.add(setting.value)
-    return credentials
-
-
-def find_rendered_values(values: Collection[str], objects: Sequence[Any]) -> set[str]:
-    """Return the values that occur anywhere in the objects, even in a key or inside a Secret."""
-    keys = (key for fields in find_maps(list(objects)) for key in fields)
-    rendered = find_substrings(values, "\0".join([*keys, *find_strings(objects)]))
-    secrets = list(filter(is_secret_manifest, objects))
-    return rendered | find_in_entries(values, find_strings(secrets))
-
-
 def find_shown_values(
     values: Collection[str], objects: Sequence[Any], names: SecretNames
 ) -> set[str]:
@@ -203,10 +174,10 @@ def find_shown_values(
     return find_substrings(present, "\0".join(find_strings(masked)))
 
 
-def _looks_like_credential(setting: _Setting) -> bool:
+def _looks_like_credential(setting: Setting) -> bool:
     """Return whether a value may be a credential, and isn't a tag, URL, path, host or user."""
     value = setting.value
-    if _is_public_by_key(setting) or "://" in value or is_public_identifier(value):
+    if is_public_by_key(setting) or "://" in value or is_public_identifier(value):
         return False
     if SUSPICIOUS_KEY.search(setting.key):
         return may_be_credential(value)
@@ -220,14 +191,15 @@ def _looks_like_credential(setting: _Setting) -> bool:
     return any(may_be_credential(word) and not is_ordinary_setting(word) for word in words)
 
 
-def _is_public_by_key(setting: _Setting) -> bool:
+def is_public_by_key(setting: Setting) -> bool:
+    """Return whether the key is one such as `image`, `tag` or `fullname`."""
     return _NON_SECRET_KEY.search(normalize_name(setting.key)) is not None
 
 
-def _list_credentials(setting: _Setting) -> set[str]:
+def _list_credentials(setting: Setting) -> set[str]:
     """Return the possible credentials among a value and its words."""
     # A line break splits the value, so that only the words around a version are candidates.
-    text = _VERSION.sub("\n", _PUBLIC_ID.sub("\n", setting.value))
+    text = VERSION.sub("\n", _PUBLIC_ID.sub("\n", setting.value))
     tokens = set(find_tokens(text))
     text = _TEMPLATE_ACTION.sub("\n", text)  # its words are code, such as `sha256sum`
     text = text.replace(": ", "\n")  # the line `replicas: 2` is no passphrase
@@ -243,7 +215,7 @@ def _is_prose(text: str) -> bool:
     return not any(map(str.isdigit, text)) and all(map(is_common_value, words))
 
 
-def _expects_name(setting: _Setting) -> bool:
+def _expects_name(setting: Setting) -> bool:
     """Return whether the key is one such as `namespace` or `hosts`."""
     return any(map(is_non_secret_key, (setting.key, setting.key.removesuffix("s"))))
 
@@ -254,9 +226,9 @@ def _is_path_of_names(text: str) -> bool:
     return " " not in text and all(map(may_be_object_name, parts))
 
 
-def _list_settings(
+def list_settings(
     value: Any, key: str = "", kind: str = "", depth: int = 0, *, is_for_secret: bool = False
-) -> Iterator[_Setting]:
+) -> Iterator[Setting]:
     """Yield each string and integer, including those in embedded YAML such as an inline patch.
 
     Args:
@@ -265,19 +237,19 @@ def _list_settings(
     """
     if isinstance(value, list):
         for element in value:
-            yield from _list_settings(element, key, kind, depth, is_for_secret=is_for_secret)
+            yield from list_settings(element, key, kind, depth, is_for_secret=is_for_secret)
     elif isinstance(value, dict):
         kind = str(get_field(value, "target", "kind") or value.get("kind") or kind)
         for field, child in remove_public_fields(value).items():
             # Treat `{name: SALT, value: abc}` like `SALT: abc`.
             child_key = value.get("name", field) if field == "value" else field
             is_secret = is_for_secret or _writes_to_secret(value, field, kind)
-            yield from _list_settings(child, str(child_key), kind, depth, is_for_secret=is_secret)
+            yield from list_settings(child, str(child_key), kind, depth, is_for_secret=is_secret)
     elif type(value) in (str, int):
         text = str(value)
         embedded = _parse_embedded(text) if depth < _MAX_EMBEDDING_DEPTH else []
-        yield _Setting(key, text.strip(), is_for_secret)
-        yield from _list_settings(embedded, key, kind, depth + 1, is_for_secret=is_for_secret)
+        yield Setting(key, text.strip(), is_for_secret, is_number=type(value) is int)
+        yield from list_settings(embedded, key, kind, depth + 1, is_for_secret=is_for_secret)
 
 
 def _writes_to_secret(parent: dict[str, Any], key: str, kind: str) -> bool:

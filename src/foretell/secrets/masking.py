@@ -88,6 +88,7 @@ class Secrets:
         names: The rules for which keys, such as `password`, indicate a secret.
         values: Secrets that are known in advance, such as credentials from the environment.
         patterns: Regular expressions whose matches are masked too.
+        confirmed: Like `values`, but masked even if they're plain words.
     """
 
     def __init__(
@@ -95,10 +96,12 @@ class Secrets:
         names: SecretNames = DEFAULT_NAMES,
         values: Iterable[str] = (),
         patterns: Iterable[str] = (),
+        *,
+        confirmed: Iterable[str] = (),
     ) -> None:
         self._names = names
         self._patterns = [_compile_pattern(pattern) for pattern in patterns]
-        self._collection = SecretCollection(names, values)
+        self._collection = SecretCollection(names, values, confirmed)
         self._collector = Collector(self._collection)
         self._masker: _Masker | None = None
 

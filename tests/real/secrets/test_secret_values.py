@@ -1,6 +1,7 @@
 """Masking follows a Helm value into a Secret, whatever the template does with it."""
 
 import hashlib
+import json
 import uuid
 from collections.abc import Callable, Mapping
 from itertools import product
@@ -255,3 +256,56 @@ async def test_plain_words_are_masked_if_a_secret_has_their_digest(
 
     assert_absent("canary", output)
     assert "gate: (sensitive value, changed)" in output
+
+
+CHECKSUM = """\
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: proxy}
+spec:
+  template:
+    metadata: {annotations: {checksum/gate: {{ print .Values.gate "salt" | sha256sum }}}}
+"""
+
+
+@pytest.mark.parametrize("deployer", ["helm", "flux", "argo-cd", "helmfile"])
+async def test_plain_words_are_masked_if_a_secret_changes_and_no_other_object_has_them(
+    shop: Shop, deployer: str
+) -> None:
+    def write(gate: str, door: str, greeting: str) -> dict[str, str]:
+        values = {"gate": gate, "door": door, "greeting": greeting}
+        secret = make_secret({key: f'htpasswd "admin" .Values.{key}' for key in ("gate", "door")})
+        app = App(values, files=secret | {"templates/proxy.yaml": CHECKSUM})
+        files = ROUTES[deployer]({"web": app})
+        inline = f'"valuesObject": {json.dumps(values)}, "valueFiles"'
+        return {path: text.replace('"valueFiles"', inline) for path, text in files.items()}
+
+    pull_request = await shop.plan(
+        write("correct canary battery", "canaries", "good morning"),
+        write("another canary staple", "canarybird", "good evening"),
+        "--no-validate",
+    )
+    output = pull_request.text + await print_all_formats(shop)
+
+    assert_absent("canar", output)
+    assert "GREETING: good evening" in pull_request.comment
+
+
+async def test_a_flux_variable_of_plain_words_inside_a_secret_is_masked(shop: Shop) -> None:
+    def write(gate: str) -> dict[str, str]:
+        files = ROUTES["flux"]({"web": App()})
+        variables = f'"postBuild": {json.dumps({"substitute": {"GATE": gate}})}, "prune"'
+        files["clusters/prod/web.yaml"] = files["clusters/prod/web.yaml"].replace(
+            '"prune"', variables
+        )
+        files["apps/web/secret.yaml"] = (
+            "apiVersion: v1\nkind: Secret\nmetadata: {name: gate, namespace: default}\n"
+            "stringData:\n  gate: v1|${GATE}|eu\n"
+        )
+        return files
+
+    shop.propose(write("correct canary battery"), write("another canary staple"))
+    output = await print_all_formats(shop)
+
+    assert_absent("canary", output)
+    assert "GATE: (sensitive value, changed)" in output

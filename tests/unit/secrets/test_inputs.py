@@ -1,15 +1,12 @@
 """Which inputs are masked if a render fails or transforms them."""
 
 import json
-from base64 import b64encode
 from typing import Any
 
 import pytest
 
 from foretell.secrets.inputs import (
-    find_changed_credentials,
     find_input_secrets,
-    find_rendered_values,
     find_shown_values,
     find_transformed_secrets,
 )
@@ -122,10 +119,6 @@ def test_a_possible_credential_is_secret_without_a_render(canary: str) -> None:
     assert find_added_secrets({"gate": canary}) == {canary}
     assert find_added_secrets({"env": [{"name": "GATE", "value": canary}]}) == {canary}
     assert find_added_secrets({"config": f"size: 2\ngate: {canary}\n"}) == {canary}
-    assert find_changed_credentials({"door": "plum7-harbor"}, {"gate": canary}) == {
-        "plum7-harbor",
-        canary,
-    }
 
 
 @pytest.mark.parametrize(
@@ -150,13 +143,3 @@ def test_versions_and_names_are_readable_without_a_render(values: Any) -> None:
 
 def test_a_password_beside_a_template_is_masked_without_a_render() -> None:
     assert find_added_secrets({"dsn": "{{ .Release.Name }}:fig7-harbor"}) >= {"fig7-harbor"}
-
-
-def test_a_value_is_rendered_even_as_a_key_or_inside_a_secret() -> None:
-    objects = [
-        {"kind": "ConfigMap", "data": {"pool-a-01": "to db-main-02"}},
-        {"kind": "Secret", "data": {"url": b64encode(b"redis://cache-03/1").decode()}},
-    ]
-    rendered = {"pool-a-01", "db-main-02", "cache-03"}
-
-    assert find_rendered_values({*rendered, "blue-horse-42"}, objects) == rendered

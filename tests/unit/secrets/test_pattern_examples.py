@@ -411,7 +411,7 @@ EXAMPLES = {
         ["web@«sha256:3f9a»", "?ref=" + chars(40), "ami-0a1b2c3d4e5f60718"], [chars(40)]
     ),
     "inputs._TEMPLATE_ACTION": search(["«{{ .a }}»:b", "«{{ .a»"], ["{a}"]),
-    "inputs._VERSION": search(["«1.2»", "web-«v1.2.3-rc1»", ">=«1.2.x»"], ["3.14Pie", "a1.2"]),
+    "inputs.VERSION": search(["«1.2»", "web-«v1.2.3-rc1»", ">=«1.2.x»"], ["3.14Pie", "a1.2"]),
     "masking.MASKED_VALUE_PATTERN": fullmatch(
         [
             "(sensitive value)",

@@ -276,6 +276,7 @@ def _collect_input_secrets(
         options.names,
         values=diff_config.placeholders | diff_config.always_masked,
         patterns=map(_make_whole_word_pattern, diff_config.always_masked),
+        confirmed=diff_config.hashed_inputs,
     )
     secrets.set_inputs([old.values, new.values], diff_config.outside_git)
     for side in (old, new):

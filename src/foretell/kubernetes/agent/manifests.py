@@ -114,6 +114,7 @@ class DiffConfig:
             unchanged lines, because those may contain unknown secrets.
         unrendered_inputs: The titles of the objects that pass values to a skipped or failed source.
         always_masked: Secrets that are masked even if they're short or plain words.
+        hashed_inputs: The inputs that a chart may have hashed into a Secret. They are masked.
         outside_git: The renderer's inputs that don't come from git, or None if that is unknown.
     """
 
@@ -130,6 +131,7 @@ class DiffConfig:
     unrendered_inputs: frozenset[str] = frozenset()
     always_masked: frozenset[str] = field(default=frozenset(), repr=False)
     outside_git: tuple[str, ...] | None = field(default=None, repr=False)
+    hashed_inputs: frozenset[str] = field(default=frozenset(), repr=False)
 
 
 class ManifestDiff(Frozen):
@@ -150,6 +152,7 @@ def make_cache_key(base: Manifests | None, head: Manifests | None, diff_config: 
         sorted(diff_config.without_context),
         sorted(diff_config.unrendered_inputs),
         sorted(diff_config.always_masked),
+        sorted(diff_config.hashed_inputs),
         diff_config.related,
         diff_config.outside_git,
         asdict(diff_config.settings),

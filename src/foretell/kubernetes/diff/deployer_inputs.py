@@ -21,7 +21,14 @@ from foretell.secrets.randomness import find_tokens
 from foretell.secrets.search import find_substrings
 from foretell.text.diff.align import align
 from foretell.text.diff.unified import diff_texts
-from foretell.text.nested import FieldPath, find_scalars, is_equal, replace_at
+from foretell.text.nested import (
+    MISSING,
+    FieldPath,
+    find_by_name,
+    find_scalars,
+    is_equal,
+    replace_at,
+)
 from foretell.text.yaml import dump
 
 OMITTED: Final = "(unchanged, not shown)"
@@ -75,6 +82,15 @@ def omit_unchanged_inputs(old: Any, new: Any, *, is_input: bool = False) -> tupl
         for number, setting in enumerate(_list_unseen_moves(old, new, is_input=is_input), 1)
     }
     return _replace_settings(old, placeholders), _replace_settings(new, placeholders)
+
+
+def remove_inputs(deployer: Any) -> Any:
+    """Return a deployer without the values, variables and patches that it passes on.
+
+    >>> remove_inputs({"spec": {"interval": "1h", "values": {"gate": "open sesame"}}})
+    {'spec': {'interval': '1h'}}
+    """
+    return replace_at(deployer, dict.fromkeys(find_by_name(deployer, _INPUT_KEYS), MISSING))
 
 
 def _omit(old: Any, new: Any, *, is_input: bool) -> tuple[Any, Any]:

@@ -28,6 +28,7 @@ class ComparedValues:
         manifests: The rendered objects of each revision.
         related: Other values that may contain secrets, such as the defaults of dependencies.
         secrets: Other strings to mask, such as the placeholders for secret references.
+        object_secrets: The strings that the diff of the objects masks.
         outside_git: The values that don't come from git, or None if that is unknown.
         has_failed: A render has failed, so any value may be secret, and unchanged ones are omitted.
     """
@@ -37,13 +38,14 @@ class ComparedValues:
     manifests: Sequence[str]
     related: Sequence[Values]
     secrets: Sequence[str]
+    object_secrets: Sequence[str]
     outside_git: Sequence[str] | None
     has_failed: bool
 
 
 def compare_masked_values(values: ComparedValues, names: SecretNames, hmac_key: Key) -> KindResult:
     """Compare the values of both revisions, and mask those that the release uses as secrets."""
-    secrets = Secrets(names, values.secrets)
+    secrets = Secrets(names, values.secrets, confirmed=values.object_secrets)
     secrets.set_inputs([values.base, values.head], values.outside_git)
     for manifest in values.manifests:
         collect_secrets(manifest, secrets)

@@ -62,6 +62,7 @@ from foretell.kubernetes.argocd.server.temporary_application import (
 )
 from foretell.kubernetes.argocd.spec import ApplicationSource
 from foretell.kubernetes.deployers.releases import ReleaseObjects
+from foretell.kubernetes.diff.deployer_inputs import remove_inputs
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.inputs.context import DispatchContext, Version
 from foretell.model.inputs.revision import COMMIT_KEYS, is_commit_id, is_same_commit
@@ -73,12 +74,8 @@ from foretell.model.results.result import Done, Kind, KindResult, Unsupported
 from foretell.model.sides import Sides
 from foretell.prose import ObjectKey
 from foretell.reasons import Reason
-from foretell.secrets.inputs import (
-    find_changed_credentials,
-    find_rendered_values,
-    find_shown_values,
-    find_transformed_secrets,
-)
+from foretell.secrets.hashed_inputs import find_changed_strings, remove_rendered
+from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import get_name_patterns
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -391,9 +388,10 @@ async def _configure_application_diff(
         names = get_name_patterns(target.context.compare)
         secrets = await run(find_transformed_secrets, live_options, desired_options)
         secrets -= await run(find_shown_values, sorted(secrets), objects, names)
-        changed = await run(find_changed_credentials, live_options, desired_options)
-        secrets |= changed - await run(find_rendered_values, sorted(changed), objects)
-        diff_config = replace(diff_config, placeholders=diff_config.placeholders | secrets)
+        changed = await run(find_changed_strings, live_options, desired_options)
+        settings = remove_inputs([*live_options, *desired_options])  # such as `valueFiles`
+        secrets |= await run(remove_rendered, sorted(changed), [*objects, settings])
+        diff_config = replace(diff_config, hashed_inputs=frozenset(secrets))
 
     # A value from `argocd app set` may have been kept out of git because it's secret.
     if live_options and live_options != desired_options:

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.frozen import Frozen, replace
+from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.deployers.chart_updates import assess_chart_updates
@@ -73,6 +73,7 @@ class ClusterComparer(Frozen):
     cascade: Cascade
     left_out: LeftOut
     failed_sources: FailedSources
+    hashed_inputs: NoRepr[frozenset[str]]
 
     async def compare(
         self, application: ApplicationObjects, cluster: str, secrets: frozenset[str]
@@ -134,6 +135,7 @@ class ClusterComparer(Frozen):
             target.subject,
             has_findings=False,  # all applications are checked together later
             outside_git=target.outside_git,
+            hashed_inputs=self.hashed_inputs,
             # The values of a failed source may be secrets that no render has revealed.
             without_context=self.failed_sources.failed_input_titles,
             unrendered_inputs=self.failed_sources.unrendered_input_titles & application.titles,

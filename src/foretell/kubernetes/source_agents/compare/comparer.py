@@ -45,8 +45,8 @@ from foretell.kubernetes.source_agents.compare.environments import (
 from foretell.kubernetes.source_agents.compare.failed_sources import UNKNOWN_RESULT, FailedSources
 from foretell.kubernetes.source_agents.compare.joint_breaks import JointCheck
 from foretell.kubernetes.source_agents.compare.shared_secrets import (
+    find_hashed_inputs,
     find_shared_secrets,
-    guess_transformed_secrets,
     list_input_values,
 )
 from foretell.kubernetes.source_agents.compare.target import ComparedTarget
@@ -122,7 +122,8 @@ class ApplicationComparer(Frozen):
         shared_secrets = await find_shared_secrets(target, pairs, affected, self.tools.isolation)
         common_secrets = target.placeholders | await failed_sources.guess_secrets()
         names = get_name_patterns(target.dispatch.compare)
-        common_secrets |= await guess_transformed_secrets(pairs, names, self.tools.isolation)
+        hashed_inputs = await find_hashed_inputs(pairs, names, self.tools.isolation)
+        common_secrets |= hashed_inputs
 
         comparer = ClusterComparer(
             self.tools,
@@ -131,6 +132,7 @@ class ApplicationComparer(Frozen):
             cascade=self.cascade,
             left_out=self.left_out,
             failed_sources=failed_sources,
+            hashed_inputs=hashed_inputs,
         )
         outcomes = {application.name: UNAFFECTED for application in applications}
         all_diffs: list[ClusterDiff] = []

@@ -9,6 +9,7 @@ These secrets are collected once. Doing so for each application would take quadr
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from foretell.kubernetes.diff.deployer_inputs import remove_inputs
 from foretell.kubernetes.flux.references import FluxReference, list_references, list_references_to
 from foretell.kubernetes.objects.identity import KubeObject
 from foretell.kubernetes.source_agents.compare.applications import (
@@ -19,13 +20,10 @@ from foretell.kubernetes.source_agents.compare.target import ComparedTarget
 from foretell.kubernetes.source_agents.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.source_agents.readers import is_deployer
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.inputs.inventory import CompareSettings
-from foretell.secrets.inputs import (
-    find_changed_credentials,
-    find_rendered_values,
-    find_shown_values,
-    find_transformed_secrets,
-)
+from foretell.secrets.hashed_inputs import find_changed_strings, remove_rendered
+from foretell.secrets.inputs import find_shown_values, find_transformed_secrets
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.secrets.secret_manifests import is_secret_manifest
@@ -91,31 +89,42 @@ def _list_renders_with_peers(pairs: SourcePairs) -> list[Render]:
     return [*pairs.renders, *(render for peer in pairs.peers.pairs for render in peer)]
 
 
-async def guess_transformed_secrets(
+async def find_hashed_inputs(
     pairs: SourcePairs, names: SecretNames, isolation: Isolation
 ) -> frozenset[str]:
-    """Return the Helm values that a chart may have hashed into a Secret, and no object shows."""
-    secrets = set[str]()
+    """Return the Helm values and Flux variables that may be in a Secret, and no object shows."""
+    credentials = set[str]()
     changed = set[str]()
     for pair in pairs.affected:
-        old_values = list(pair.base.values) if pair.base else []
-        new_values = list(pair.head.values) if pair.head else []
-        if not any(render.charts for render in pair):
+        # Compare the raw text: the diff ignores a salted hash, because it differs on each render.
+        if _list_secret_texts(pair.base) == _list_secret_texts(pair.head):
             continue
 
-        # Compare the raw text: the diff ignores a salted hash, because it differs on each render.
-        if _list_secret_texts(pair.base) != _list_secret_texts(pair.head):
-            secrets |= await isolation.run(find_transformed_secrets, old_values, new_values)
-            # A failed render lacks every value. `FailedSources` decides which of them to mask.
-            if all(render.objects or not render.lacks_objects for render in pair):
-                changed |= await isolation.run(find_changed_credentials, old_values, new_values)
+        old_values = list(pair.base.values) if pair.base else []
+        new_values = list(pair.head.values) if pair.head else []
+        has_chart = any(render.charts for render in pair)
+        if has_chart:
+            credentials |= await isolation.run(find_transformed_secrets, old_values, new_values)
 
-    objects = _list_objects_without_inputs(pairs) if secrets or changed else []
-    if secrets:
-        secrets -= await isolation.run(find_shown_values, sorted(secrets), objects, names)
+        # A failed render lacks every value. `FailedSources` decides which of them to mask.
+        if all(render.objects or not render.lacks_objects for render in pair):
+            if not has_chart:
+                old_values, new_values = _get_variables(pair.base), _get_variables(pair.head)
+            changed |= await isolation.run(find_changed_strings, old_values, new_values)
+
+    objects = _list_objects_without_inputs(pairs) if credentials or changed else []
+    if credentials:
+        credentials -= await isolation.run(find_shown_values, sorted(credentials), objects, names)
     if changed:
-        changed -= await isolation.run(find_rendered_values, sorted(changed), objects)
-    return frozenset(secrets | changed)
+        # The report names these files, so `values-production.yaml` shows `production`.
+        files = [file for pair in pairs.affected for file in pair.changed_files]
+        changed = await isolation.run(remove_rendered, sorted(changed), [*objects, files])
+    return frozenset(credentials | changed)
+
+
+def _get_variables(render: Render | None) -> list[Mapping[str, object]]:
+    spec = render.source.spec if render else None
+    return [spec.variables.values] if isinstance(spec, DeploySpec) and spec.variables else []
 
 
 def list_input_values(
@@ -128,18 +137,28 @@ def list_input_values(
 
 
 def _list_objects_without_inputs(pairs: SourcePairs) -> list[KubeObject]:
-    """Return a target's objects, except for deployers and their sources, such as `valuesFrom`.
+    """Return a target's objects, without the inputs of deployers and sources such as `valuesFrom`.
 
     This applies to all deployers. Otherwise, two releases with the same password would reveal it.
     """
     references = set[FluxReference]()
+    deployers = []
     others = []
     for obj in list_objects(pairs.renders):
         if is_deployer(obj):
             references.update(list_references(obj, ()))
+            deployers.append(obj)
         else:
             others.append(obj)
-    return _list_unique(obj for obj in others if references.isdisjoint(list_references_to(obj)))
+
+    outputs = []
+    names = []
+    for obj in others:
+        if references.isdisjoint(list_references_to(obj)):
+            outputs.append(obj)
+        else:
+            names.append(obj.identity.name)
+    return [*_list_unique(outputs), *map(remove_inputs, _list_unique(deployers)), {"names": names}]
 
 
 def _list_secret_texts(render: Render | None) -> set[str]:

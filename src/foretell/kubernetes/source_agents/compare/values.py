@@ -31,7 +31,7 @@ async def add_values_diff(
     if root.head_or_base.merged_values is None or objects is None or target.dispatch.application:
         return diff
 
-    secrets = objects.secrets | target.placeholders
+    secrets = target.placeholders
     if not is_shown:  # a rule can still print the values
         layers = [layer for render in root for layer in render.values]
         secrets |= await tools.isolation.run(find_transformed_secrets, [], layers)
@@ -43,6 +43,7 @@ async def add_values_diff(
         manifests=[join_documents(render.objects) for render in root],
         related=[*of_peers, *(layer for render in root for layer in render.other_values)],
         secrets=sorted(secrets),
+        object_secrets=sorted(objects.secrets),
         outside_git=target.outside_git,
         has_failed=has_failed(root),
     )
