@@ -17,6 +17,7 @@ from foretell.system.allowed_locations import AllowedLocations
 from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
+from foretell.system.git.work_tree import WorkTree
 from foretell.system.memory_cache import ContentCache
 from foretell.system.reads import Changes, compare_directories
 from foretell.system.tree import list_submodules
@@ -34,6 +35,7 @@ class PlannedCheckouts:
     """Reads the repository being planned, wherever it is on this machine."""
 
     def __init__(self, settings: AgentSettings) -> None:
+        self._cache_dir = settings.cache_dir
         self._cache_root = settings.cache_dir / "checkouts"
         self._checkouts = AllowedLocations(entries=None).make_checkouts(settings)
         # A `Checkout` never changes, so git runs once for all targets.
@@ -95,8 +97,12 @@ class PlannedCheckouts:
             commit = base if base.revision else head
             sha = await self._get_commit_id(commit)
             files = await asyncio.to_thread(compare_directories, base_dir, head_dir)
-            work_tree = LocalRepository.at(Path(commit.repository).absolute())
-            files.update(await work_tree.list_changed_submodules(sha))
+            root = Path(commit.repository).absolute()
+            files.update(await LocalRepository.at(root).list_changed_submodules(sha))
+
+            submodules = await asyncio.to_thread(list_submodules, head_dir, "")
+            work_tree = WorkTree(root, self._cache_dir)
+            files.update(await work_tree.select_edited_submodules(submodules))
             return files
 
         # Without a commit to compare with, any submodule may have changed.

@@ -24,10 +24,9 @@ from foretell.terraform.graph.configuration import (
 from foretell.terraform.graph.expressions import UNKNOWN, may_be_equal
 from foretell.terraform.prepared import make_missing_error
 from foretell.terraform.stack import GIT_CRYPT_HEADER, Stack, make_encryption_error
+from foretell.text.lfs import POINTER_START
 from foretell.text.paths import list_parents
 
-_POINTER = b"version https://git-lfs.github.com/spec/"
-"""The start of a pointer file (Git LFS, "Specification")."""
 _DOCUMENTATION = re.compile(r"(?i)\.(?:png|jpe?g|gif|svg|webp|pdf|drawio|vsdx|psd|mp4|mov)\Z")
 _PROSE = re.compile(r"(?m)^[ \t]*+(?:#|//|description\b).*+")
 """Lines that are comments or descriptions."""
@@ -51,7 +50,7 @@ def require_content(stack: Stack) -> None:
                     f"the stack reads the submodule {path}, which Foretell doesn't check out. "
                     "Commit its files, or load them as a module with a `git::` source"
                 )
-        elif _starts_with(stack.tree / path, _POINTER):
+        elif _starts_with(stack.tree / path, POINTER_START):
             is_unused_documentation = _DOCUMENTATION.search(path) and not _may_read(stack, path)
             if not is_unused_documentation:
                 raise AgentRejected(

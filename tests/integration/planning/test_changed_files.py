@@ -94,3 +94,17 @@ def test_a_submodule_counts_only_if_it_changes(capsys: pytest.CaptureFixture[str
         run_git(Path(), "commit", "-m", "Update the submodule")
         assert plan() == 0
         assert "changed file" not in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_an_edit_in_a_deployed_submodule_is_unknown(
+    work_tree: GitRepository, capsys: pytest.CaptureFixture[str]
+) -> None:
+    GitRepository(Path("web/vendor")).commit({"service.yaml": SERVICE % "cache"})
+    work_tree.commit()
+    assert plan() == 0
+    capsys.readouterr()
+
+    Path("web/vendor/service.yaml").write_text(SERVICE % "queue")
+    assert plan("-o", "json") == 2
+    assert json.loads(capsys.readouterr().out)["risk"] == "unknown"

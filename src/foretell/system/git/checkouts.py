@@ -45,6 +45,7 @@ from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
 from foretell.system.git.mirrors import Mirrors, make_directory_name
 from foretell.system.git.names import is_ref_name, is_revision
+from foretell.system.git.work_tree import WorkTree
 from foretell.system.isolation.process import EMPTY_ENV
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.memory_cache import ContentCache
@@ -76,6 +77,7 @@ class Checkouts:
     Checkouts stay in the cache until they have been unused for a week, or until it's too full.
 
     Args:
+        cache_root: A directory directly in the cache directory.
         env: Variables for git, such as SSH_AUTH_SOCK, or HOME for known_hosts.
         roots: On a server, the directories that must contain the git objects of a local
             repository. Revisions then can't be expressions like `main~1`. None lifts both
@@ -212,10 +214,10 @@ class Checkouts:
         """Return a read-only copy of the work tree, without the files that git ignores.
 
         Unmodified files come from the commit. In the work tree, they may have other line endings,
-        be decrypted by a filter, or be missing from a sparse checkout.
+        be decrypted or downloaded by a filter, or be missing from a sparse checkout.
         """
         work_tree = await self._find_work_tree(repository)
-        statuses = await self._open(work_tree).read_statuses()
+        edits = await WorkTree(work_tree, self._cache_root.parent, self._env).list_edits()
         head = await self._open(work_tree).resolve_commit("HEAD")
         head_dir = await self.check_out(work_tree, head) if head else None
         await self._prune_if_due()
@@ -225,11 +227,13 @@ class Checkouts:
             content = staging_dir / "tree"
             content.mkdir()
             if head_dir:
-                head_names = tree.list_entries(head_dir, "")
-                unmodified = (name for name in head_names if name not in statuses)
+                edited = {edit.path for edit in edits}
+                unmodified = (
+                    name for name in tree.list_entries(head_dir, "") if name not in edited
+                )
                 await asyncio.to_thread(tree.copy_entries, head_dir, unmodified, content)
 
-            not_deleted = (name for name, status in statuses.items() if "D" not in status)
+            not_deleted = (edit.path for edit in edits if not edit.is_deleted)
             await asyncio.to_thread(tree.copy_entries, work_tree, not_deleted, content)
 
             # Reuse the staging directory's unique name, without the dot that marks it unfinished.

@@ -56,7 +56,6 @@ _SAFE_CONFIG: Final = {
     "protocol.ext.allow": "never",
     "core.hooksPath": "/dev/null",
     "core.fsmonitor": "false",
-    "core.sparseCheckout": "false",
     "core.attributesFile": "/dev/null",
     "safe.directory": "*",
     "fetch.unpackLimit": "1",  # one file for each fetch, so that its size can be limited

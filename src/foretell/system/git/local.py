@@ -77,14 +77,3 @@ class LocalRepository(Frozen):
         fields = output.split(b"\0")
         entries = zip(fields[::2], fields[1::2], strict=False)
         return [os.fsdecode(name) for modes, name in entries if modes.startswith(_SUBMODULE_MODES)]
-
-    async def read_statuses(self) -> dict[str, str]:
-        """Return the two letters of `git status` for each path that differs from the commit."""
-        options = ("--untracked-files=all", "--no-renames", "--ignore-submodules=dirty", "-z")
-        failure = f"cannot read the work tree {self.name}"
-        output = await self.read("status", *options, failure=failure)
-
-        # Entries look like `?? new.yaml` or ` D deleted.yaml`. A name with a final slash is a
-        # nested repository that isn't a submodule.
-        entries = map(os.fsdecode, output.split(b"\0")[:-1])
-        return {entry[3:]: entry[:2] for entry in entries if not entry.endswith("/")}
