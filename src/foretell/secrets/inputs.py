@@ -155,7 +155,7 @@ def find_transformed_secrets(old_values: Any, new_values: Any) -> set[str]:
         is_one_word = len(setting.value.split()) == 1
         if is_one_word and _looks_like_credential(setting):
             secrets.add(setting.value)
-    return secrets
+    return set(Secrets(values=secrets).list_values())  # without common values, such as `true`
 
 
 def find_shown_values(

@@ -99,6 +99,10 @@ def test_a_weak_password_is_secret_whether_or_not_it_changes(key: str, canary: s
     assert find_transformed_secrets({key: canary}, {key: canary}) == {canary}
 
 
+def test_a_common_value_that_a_credential_replaces_is_not_secret() -> None:
+    assert find_transformed_secrets({"gate": "none"}, {"gate": "Winter2024"}) == {"Winter2024"}
+
+
 def test_a_secret_looking_object_name_does_not_mask_other_names() -> None:
     objects = [{"kind": "Secret", "metadata": {"name": name}} for name in ("shop-login", "till")]
     assert not find_input_secrets([([], objects)], related={}, known={"shop-login"})
