@@ -30,7 +30,9 @@ from foretell.secrets.names import SecretNames, is_non_secret_key, is_password_n
 from foretell.secrets.object_names import ObjectNames, list_used_names
 from foretell.secrets.randomness import UUID, find_random_words, find_tokens
 from foretell.secrets.readable import field_holds_name, is_account_or_host_field, is_name
+from foretell.secrets.references import list_vault_references
 from foretell.secrets.scanner import scan_string
+from foretell.secrets.search import find_substrings
 from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.secret_set import SecretSet, is_url_or_multiline
 from foretell.secrets.sensitivity import SpecialFlag
@@ -68,6 +70,7 @@ class SecretCollection:
             names, and no sensitive value contains them.
         secret_keys: The `guesses` that are keys of a Secret.
         untraced_values: Sensitive values that haven't been searched for `inputs` yet.
+        vault_references: Those in any string. A path that is split off one isn't a secret.
         seen_strings, seen_secrets: Texts that are already collected, and needn't be parsed again.
     """
 
@@ -84,6 +87,7 @@ class SecretCollection:
         self.secret_keys: set[str] = set()
         self.sensitive_values: set[str] = set()
         self.untraced_values: set[str] = set()
+        self.vault_references: set[str] = set()
         self.seen_strings: set[str] = set()
         self.seen_secrets: set[tuple[str, str, bool]] = set()
 
@@ -104,7 +108,13 @@ class SecretCollection:
         guesses = self.guesses.freeze()
         if guesses and (names := guesses.intersection(list_used_names(self.manifests))):
             guesses -= names - find_in_entries(names, self.sensitive_values)
-        return self.secrets.freeze() | guesses
+        secrets = self.secrets.freeze() | guesses
+
+        # `postgres://me:<path:kv/db#pw>@db` is split at the reference's own `:` and `#`.
+        if self.vault_references:
+            paths = [secret for secret in secrets if "/" in secret or "#" in secret]
+            secrets -= find_substrings(paths, "\0".join(self.vault_references))
+        return secrets
 
 
 class Collector(Walker):
@@ -180,6 +190,7 @@ class Collector(Walker):
         if len(text) < MIN_SECRET_LENGTH or text in self._collection.seen_strings:
             return text
         self._collection.seen_strings.add(text)
+        self._collection.vault_references.update(list_vault_references(text))
 
         if (document := parse_json_container(text)) is not None:
             self.walk(document)

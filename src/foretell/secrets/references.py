@@ -9,6 +9,17 @@ import re
 from typing import Final
 
 _PATH_WORD: Final = r"[a-z]+(?:[-_.][a-z]+)*\d?"
+# `| base64encode` or `| jsonPath {.user}{':'}{.key}`, but no jsonPath that contains literal words.
+_VAULT_MODIFIERS: Final = r"""(?>\ *+\|\ *+(?:
+    base64encode | base64decode | jsonParse | yamlParse | sha256sum | indent\ \d{1,3}+
+    | jsonPath\ (?>\{\.[\w.*\\\[\]-]*+\} | \{'[^\w'<>|]{1,3}+'\})++
+))*+\ *+"""
+# argocd-vault-plugin's `<path:kv/data/db#password#2>`, but not `<path:kv/data/db>`.
+_VAULT_PATH: Final = re.compile(
+    rf"(?x:<path:[\w./:@+=-]++(?>\#[\w./$-]++){{1,2}}+{_VAULT_MODIFIERS}>)"
+)
+# Its `<db-password>`, but not `<open sesame>`.
+_VAULT_KEY: Final = re.compile(rf"(?x:<[\w.-]++{_VAULT_MODIFIERS}>)")
 _REFERENCE_FORMATS: Final = {
     # `Enabled`, but not `enabled1`.
     "switch": r"(?i:true|false|null|none|yes|no|on|off|enabled|disabled|required|optional)",
@@ -24,6 +35,7 @@ _REFERENCE_FORMATS: Final = {
     "Key Vault URL": r"https://[\w-]+\.vault\.azure\.net/[^\s\"']+",
     # `op://ops/db` or `ref+vault://db#/key`, but not `op://me:pw@db`.
     "1Password or vals": r"(?:op|ref\+\w+)://[\w./#+-]+",
+    "argocd-vault-plugin": _VAULT_PATH.pattern,
     # `/prod/db/password` or `secret/data/web`, but not `/hunter2` or `scott/tiger`.
     "parameter store or Vault": rf"(?:secrets?|kv)?/{_PATH_WORD}(?:/{_PATH_WORD})+",
     # `/etc/token`, but not `/aB3/xY`.
@@ -49,3 +61,18 @@ _REFERENCE: Final = re.compile("|".join(_REFERENCE_FORMATS.values()))
 def is_ref_or_setting(text: str) -> bool:
     """Return whether the text is empty, a reference (`${TOKEN}`), a setting (`true`) or a mask."""
     return not text or _REFERENCE.fullmatch(text) is not None
+
+
+def is_vault_reference(text: str, *, has_default_path: bool = False) -> bool:
+    """Return whether the text is one placeholder of argocd-vault-plugin, and nothing else.
+
+    Args:
+        has_default_path: The object names a path in an annotation. Only then is `<key>` replaced.
+    """
+    text = text.removesuffix("\n")  # as at the end of a file
+    return bool(_VAULT_PATH.fullmatch(text) or (has_default_path and _VAULT_KEY.fullmatch(text)))
+
+
+def list_vault_references(text: str) -> list[str]:
+    """Return the placeholders of argocd-vault-plugin that have a path, anywhere in a text."""
+    return _VAULT_PATH.findall(text)

@@ -14,7 +14,7 @@ from foretell.secrets.credentials import find_credentials
 from foretell.secrets.documents import YAML_LIMITS
 from foretell.secrets.names import SecretNames
 from foretell.secrets.notations import find_secrets_in_script, may_have_named_secret
-from foretell.secrets.references import is_ref_or_setting
+from foretell.secrets.references import is_ref_or_setting, is_vault_reference
 from foretell.secrets.search import Span
 from foretell.secrets.secret_fields import SecretFieldFinder
 from foretell.secrets.walker import LAST_APPLIED_ANNOTATIONS, Walker, list_descendants
@@ -43,6 +43,8 @@ def _find_secrets_by_name(text: str, names: SecretNames) -> Iterator[Span]:
     """Yield the spans of values whose name, such as `password`, indicates a secret."""
     has_separator = "=" in text or ":" in text or " " in text or "\t" in text or "</" in text
     if len(text) < MIN_SECRET_LENGTH or not has_separator or not may_have_named_secret(text, names):
+        return
+    if is_vault_reference(text, has_default_path=True):  # `#password | base64encode` has no value
         return
 
     # The YAML parser drops comments, so search them separately.

@@ -1,11 +1,14 @@
 """Recognize Kubernetes Secrets, and mark which of their fields are sensitive."""
 
+import base64
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 from foretell.model.inputs.inventory import CLUSTER_LABEL
+from foretell.secrets.references import is_vault_reference
 from foretell.secrets.sensitivity import SensitiveFlags, SpecialFlag
-from foretell.text.nested import get_field
+from foretell.text.nested import get_field, get_map
 
 _READABLE_SECRET_FIELDS: Final = frozenset({"apiVersion", "kind", "type", "immutable"})
 _METADATA_FIELDS: Final = """
@@ -31,6 +34,26 @@ def make_manifest_flags(manifest: Mapping[str, Any]) -> SensitiveFlags:
     return _make_secret_flags(manifest) if is_secret_manifest(manifest) else None
 
 
+def find_vault_references(secret: Mapping[str, Any], field: str) -> dict[str, str]:
+    """Return the entries of `data` or `stringData` that only refer to a value in a vault.
+
+    argocd-vault-plugin also replaces a reference in base64, which is returned decoded.
+    """
+    annotations = get_map(secret, "metadata", "annotations")
+    is_ignored = str(annotations.get("avp.kubernetes.io/ignore", "false")).lower() != "false"
+    has_path = "avp.kubernetes.io/path" in annotations and not is_ignored
+
+    references = {}
+    for key, value in get_map(secret, field).items():
+        if isinstance(value, str):
+            text = value
+            with suppress(ValueError):
+                text = base64.b64decode(value, validate=True).decode()
+            if is_vault_reference(text, has_default_path=has_path):
+                references[key] = text
+    return references
+
+
 def _make_secret_flags(secret: Any) -> SensitiveFlags:
     """Return flags for a Secret's data and for its unknown fields, which may be misplaced data."""
     if isinstance(secret, list):
@@ -43,20 +66,21 @@ def _make_secret_flags(secret: Any) -> SensitiveFlags:
     )
     for key in ("data", "stringData"):
         if isinstance(secret.get(key), dict):
-            flags[key] = _make_data_flags(secret, secret[key])
+            flags[key] = _make_data_flags(secret, key)
     if isinstance(secret.get("metadata"), dict):
         flags["metadata"] = _make_metadata_flags(secret["metadata"])
     return flags
 
 
-def _make_data_flags(secret: Mapping[str, Any], entries: dict[str, Any]) -> SensitiveFlags:
+def _make_data_flags(secret: Mapping[str, Any], field: str) -> SensitiveFlags:
     """Mark each entry separately, so that the keys stay readable."""
+    entries = secret[field]
     flags: dict[str, SensitiveFlags] = dict.fromkeys(entries, True)
     if get_field(secret, "metadata", "labels", CLUSTER_LABEL) == "cluster":
         # Argo CD copies a cluster's name and project into Applications. With this weaker marker,
         # the copies stay readable.
         flags |= dict.fromkeys(entries.keys() & {"name", "project"}, SpecialFlag.INSIDE_SECRET)
-    return flags
+    return flags | dict.fromkeys(find_vault_references(secret, field), SpecialFlag.ORDINARY)
 
 
 def _make_metadata_flags(metadata: dict[str, Any]) -> SensitiveFlags:

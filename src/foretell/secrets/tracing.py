@@ -23,6 +23,7 @@ from foretell.secrets.identifiers import is_public_identifier
 from foretell.secrets.names import SecretNames
 from foretell.secrets.randomness import find_tokens, is_random
 from foretell.secrets.readable import is_name, may_be_object_name
+from foretell.secrets.references import is_vault_reference
 from foretell.secrets.search import find_substrings, list_encoded_forms
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.text.encoded_text import decode_text, find_base64_blocks
@@ -164,6 +165,8 @@ def list_possible_credentials(value: str) -> list[str]:
     text isn't a candidate as a whole, so that its harmless parts stay readable.
     """
     if len(value) < _MIN_CREDENTIAL_LENGTH or is_public_identifier(value):
+        return []
+    if is_vault_reference(value):
         return []
 
     parts = set(_DELIMITERS.split(value))

@@ -115,6 +115,7 @@ REFERENCES = {
         ["https://kv1.vault.azure.net/secrets/db"], ["https://kv1.test/secrets/db"]
     ),
     "1Password or vals": fullmatch(["op://ops/db", "ref+vault://db#/key"], ["op://me:pw@db"]),
+    "argocd-vault-plugin": fullmatch(["<path:kv/data/db#password#2>"], ["<path:kv/data/db>"]),
     "parameter store or Vault": fullmatch(
         ["/prod/db/password", "secret/data/web"], ["/hunter2", "scott/tiger"]
     ),
@@ -495,6 +496,8 @@ EXAMPLES = {
     "common_values._CONSONANT_CLUSTER": search(["xkqzvwpt"], ["postgresql"]),
     "common_values._WORD_ENDING": search(["infrastructure", "notifications"], ["correcthorse"]),
     **table("references._REFERENCE_FORMATS", REFERENCES),
+    "references._VAULT_PATH": REFERENCES["argocd-vault-plugin"],
+    "references._VAULT_KEY": fullmatch(["<db-password>"], ["<open sesame>"]),
     "references._REFERENCE": combine(REFERENCES, PASSWORDS),
     "scanner._SECRET_KIND": search(["kind: Secret", '{"kind": "Secret"}'], ["kind: SecretStore"]),
     "scanner._BLOCK_HEADER": match(["«|\n»  text", "«&anchor >-\n»  text"], ["a | b\n"]),

@@ -32,6 +32,7 @@ from foretell.kubernetes.objects.identity import (
 )
 from foretell.kubernetes.objects.immutable_fields import find_immutable_changes
 from foretell.kubernetes.objects.quantities import normalize_quantities
+from foretell.kubernetes.objects.secret_values import decode_vault_references
 from foretell.model.results.change import (
     DEPLOYER_KINDS,
     REENCRYPTED,
@@ -250,6 +251,7 @@ class Differ:
 
     def _prepare_display(self, masked: _MaskedPair) -> _Display:
         notes = []
+        masked = self._decode_references(masked)
 
         # A switch between CRLF and LF would make every line of an embedded file differ.
         manifests = masked
@@ -263,6 +265,10 @@ class Differ:
             notes.append(_DECODED_NOTE)
 
         return _Display(manifests, decoded, tuple(notes))
+
+    def _decode_references(self, masked: _MaskedPair) -> _MaskedPair:
+        old, new = map(decode_vault_references, (masked.old, masked.new))
+        return masked if old is masked.old and new is masked.new else self._dump_pair(old, new)
 
     def _diff_yaml(
         self, pair: Pair, masked: _MaskedPair, fields: tuple[FieldChange, ...]
@@ -280,7 +286,7 @@ class Differ:
 
     def _diff_against_predecessor(self, added: Pair, predecessor: Pair) -> TextDiff:
         pair = replace(added, old=predecessor.old, renamed_from=predecessor.identity)
-        masked = self._dump_pair(*self._mask(pair))
+        masked = self._decode_references(self._dump_pair(*self._mask(pair)))
         return self._diff_yaml(pair, masked, _find_changed_fields(masked, immutable_fields=()))
 
     def _mask(self, pair: Pair) -> tuple[KubeObject | None, KubeObject | None]:

@@ -13,8 +13,8 @@ import yaml
 from foretell.errors import InvalidRequest
 from foretell.kubernetes.objects.identity import KubeObject
 from foretell.secrets.masking import Secrets
-from foretell.secrets.secret_manifests import is_secret_manifest
-from foretell.text.nested import find_maps, find_strings, get_map, get_maps
+from foretell.secrets.secret_manifests import find_vault_references, is_secret_manifest
+from foretell.text.nested import MISSING, find_maps, find_strings, get_map, get_maps, replace_at
 from foretell.text.yaml import LoadedDocument, ParsedDocument, load_documents
 
 _SERVER_MASK = re.compile(r"\+{3,}")
@@ -134,6 +134,25 @@ def normalize_secret(secret: KubeObject) -> KubeObject:
     if merged:
         normalized["data"] = merged
     return normalized
+
+
+def decode_vault_references(manifest: KubeObject | None) -> KubeObject | None:
+    """Move a Secret's base64 references to `stringData`, where they mean the same and are legible.
+
+    >>> decode_vault_references({"kind": "Secret", "data": {"a": "PHBhdGg6a3YvZGIjcHc+"}})
+    {'kind': 'Secret', 'stringData': {'a': '<path:kv/db#pw>'}}
+    """
+    if manifest is None or not is_secret_manifest(manifest) or "stringData" in manifest:
+        return manifest
+    data = get_map(manifest, "data")
+    references = find_vault_references(manifest, "data")
+    decoded = {key: text for key, text in references.items() if text != data[key]}
+    if not decoded:
+        return manifest
+
+    others = {key: value for key, value in data.items() if key not in decoded}
+    rest: KubeObject = replace_at(manifest, {("data",): others or MISSING})
+    return rest | {"stringData": decoded}
 
 
 def list_hidden_keys(manifest: KubeObject) -> tuple[str, ...]:
