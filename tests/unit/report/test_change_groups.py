@@ -10,7 +10,11 @@ from foretell.model.results.change import Action, ResourceChange
 from foretell.model.results.change_summary import assess_change
 from foretell.model.status.rollup import aggregate_targets
 from foretell.model.status.state import TargetState
-from foretell.report.changes.change_groups import ChangeGroup, group_by_changes
+from foretell.report.changes.change_groups import (
+    ChangeGroup,
+    digest_reviewed_targets,
+    group_by_changes,
+)
 from foretell.report.changes.counts import describe_groups
 from foretell.report.markdown.table import format_table_row
 from foretell.report.sections.target_tables import GROUP_COLUMNS
@@ -138,21 +142,25 @@ def test_the_digest_of_a_group_differs_if_it_reaches_another_target() -> None:
     )
 
 
-@pytest.mark.parametrize(
-    ("reviewed", "is_preserved"),
-    [
-        (make_update("web", IMAGE), True),
-        (make_change(Action.DELETE, "ConfigMap/shop/a", "a: 1\n", ""), False),
-    ],
-)
-def test_a_review_stays_valid_for_a_new_target_unless_the_group_deletes(
-    reviewed: ResourceChange, is_preserved: bool
-) -> None:
-    (before,) = group_targets(make_cluster("a", reviewed))
-    (joined,) = group_targets(make_cluster("a", reviewed), make_cluster("b", reviewed))
-    (extended,) = group_targets(make_cluster("a", reviewed, make_update("api", MEMORY)))
-    assert (before.review_digest == joined.review_digest) is is_preserved
-    assert before.review_digest != extended.review_digest
+def digest_review(target: TargetState) -> str:
+    return digest_reviewed_targets(aggregate_targets([target]))[target.id]
+
+
+def test_a_review_covers_only_its_target_objects_and_namespaces() -> None:
+    image, memory = make_update("web", IMAGE), make_update("web", MEMORY)
+    targets = [
+        make_cluster("a", image),
+        make_cluster("b", image),
+        replace(make_cluster("a", image), environment_name="staging"),
+        replace(make_cluster("a", image), deployment="other"),
+        make_cluster("a", make_update("api", IMAGE)),
+        make_cluster("a", replace(image, namespace="payments")),
+        make_cluster("a", image, replace(image, namespace="payments")),
+        make_cluster("a", image, replace(memory, namespace="payments")),
+        make_cluster("a", memory, replace(image, namespace="payments")),
+    ]
+    assert len(set(map(digest_review, targets))) == len(targets)
+    assert digest_review(make_cluster("a", image)) == digest_review(targets[0])
 
 
 @pytest.mark.parametrize(
@@ -160,14 +168,12 @@ def test_a_review_stays_valid_for_a_new_target_unless_the_group_deletes(
     [("b", 0, True), ("b", 1, False), ("(sensitive value)", 0, False)],
 )
 def test_a_review_covers_hidden_content(value: str, suppressed: int, is_preserved: bool) -> None:
-    def digest_review(content: str) -> str:
+    def digest_content(content: str) -> str:
         result = make_result("manifest", make_update("web", ("key: a\n", f"key: {value}\n")))
         result = replace(result, content_hash=content, suppressed=suppressed)
-        return group_targets(make_target("production", "eu", make_invocation(result)))[
-            0
-        ].review_digest
+        return digest_review(make_target("production", "eu", make_invocation(result)))
 
-    assert (digest_review("k1:a") == digest_review("k1:b")) is is_preserved
+    assert (digest_content("k1:a") == digest_content("k1:b")) is is_preserved
 
 
 @pytest.mark.parametrize(

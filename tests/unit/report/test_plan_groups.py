@@ -98,7 +98,8 @@ def test_a_mark_survives_a_push_that_only_affects_other_groups() -> None:
         result = make_result("manifest", make_update("Deployment/shop/eu-web"))
         result = replace(result, id=ResultId(f"r{push}"), findings=(BREAKS,))
         target = make_target("production", "eu", make_invocation(result, verdicts=[verdict]))
-        return make_view(target, *others).targets[target.id].group_row.group.review_digest
+        view = make_view(target, *others)
+        return view.target_digests[view.targets[target.id].group_row.group.review_digest][0]
 
     assert get_digest(1) == get_digest(2, make_cluster("us", make_update("Deployment/shop/us-web")))
 

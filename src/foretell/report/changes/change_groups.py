@@ -15,10 +15,11 @@ import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
 from typing import NamedTuple
 
 from foretell.frozen import replace
+from foretell.model.digest import digest
 from foretell.model.plan import TargetId
 from foretell.model.results.change import Action, Impact, ResourceChange
 from foretell.model.results.impact import DENIAL_RANK, RANKS, rank_by_risk
@@ -28,7 +29,12 @@ from foretell.model.status.state import ResultState
 from foretell.model.status.summary import ChangeKey, ChangeKeys, TargetCategory
 from foretell.model.status.summary_text import describe_changes, explain_missing_result
 from foretell.report.changes.destinations import Destinations
-from foretell.report.changes.digests import digest_change, digest_group, digest_review
+from foretell.report.changes.digests import (
+    digest_change,
+    digest_group,
+    digest_review,
+    digest_reviewed_target,
+)
 from foretell.report.changes.group_key import GroupKey, make_group_key
 from foretell.report.changes.name_patterns import merge_patterns
 from foretell.report.changes.sentences import Fact, format_sentence, list_facts, name_objects
@@ -133,12 +139,12 @@ class SharedChange:
     @cached_property
     def has_incomplete_diff(self) -> bool:
         """Whether the diff is missing, or has masked, unknown or suppressed values."""
-        if self.change.is_suppressed:
-            return True
-        for diff in {variant.change.diff for variant in self.variants.values()}:
-            if not has_hunks(diff) or any(placeholder in diff for placeholder in _PLACEHOLDERS):
-                return True
-        return False
+        diffs = {variant.change.diff for variant in self.variants.values()}
+        return self.change.is_suppressed or any(map(_is_incomplete, diffs))
+
+
+def _is_incomplete(diff: str) -> bool:
+    return not has_hunks(diff) or any(placeholder in diff for placeholder in _PLACEHOLDERS)
 
 
 @dataclass(frozen=True)
@@ -163,7 +169,7 @@ class ChangeGroup:
 
     @cached_property
     def review_digest(self) -> str:
-        """A "Reviewed" mark stays valid in later plans while this is the same."""
+        """Identifies the group within its plan, when a "Reviewed" mark is set."""
         is_incomplete = any(shared.has_incomplete_diff for shared in self.changes)
         return digest_review(self.key, self.targets, has_incomplete_diff=is_incomplete)
 
@@ -241,6 +247,27 @@ class ChangeGroup:
 def list_shared_changes(groups: Sequence[ChangeGroup]) -> list[SharedChange]:
     """Return each distinct change of the change groups once."""
     return list(dict.fromkeys(change for group in groups for change in group.changes))
+
+
+def digest_reviewed_targets(targets: Iterable[TargetRollup]) -> dict[TargetId, str]:
+    """Return a digest of what a "Reviewed" mark covers on each target.
+
+    It has the target's real names, so it's the same whether or not its group is a pattern.
+    """
+    keys = ChangeKeys()
+    digest_key = cache(partial(digest, "key1"))
+    is_incomplete = cache(_is_incomplete)
+
+    digests = {}
+    for rollup in targets:
+        member = _make_member(rollup, list_variants, keys)
+        has_incomplete_diff = any(
+            change.is_suppressed or is_incomplete(change.diff) for _, change in member.copies
+        )
+        digests[rollup.target.id] = digest_reviewed_target(
+            digest_key(member.key), rollup, member.copies, has_incomplete_diff=has_incomplete_diff
+        )
+    return digests
 
 
 class _Member(NamedTuple):

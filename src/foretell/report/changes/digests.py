@@ -8,6 +8,7 @@ of the full content of each target.
 """
 
 from collections.abc import Iterable, Sequence
+from operator import itemgetter
 
 from foretell.model.digest import digest
 from foretell.model.results.change import ResourceChange
@@ -39,7 +40,7 @@ def digest_group(key: GroupKey, targets: Sequence[TargetRollup]) -> str:
 def digest_review(
     key: GroupKey, targets: Sequence[TargetRollup], *, has_incomplete_diff: bool
 ) -> str:
-    """Digest a group's key, for its mark. Normally, targets may join or leave the group."""
+    """Digest a group's key, to identify it on a page and to find the marks of earlier versions."""
     if any(map(is_destructive, targets[0].resources)):
         # The strictest case goes first: deleting or replacing on one more target needs a review.
         contents = set(map(_make_content_key, targets))
@@ -50,6 +51,29 @@ def digest_review(
         contents = set()
 
     return digest("review2", key, sorted(contents))
+
+
+def digest_reviewed_target(
+    key_digest: str,
+    rollup: TargetRollup,
+    changes: Iterable[tuple[ChangeKey, ResourceChange]],
+    *,
+    has_incomplete_diff: bool,
+) -> str:
+    """Digest everything that a mark covers on one target.
+
+    Args:
+        key_digest: A digest of the target's `GroupKey`, which many targets share.
+        changes: The target's own changes, because the key lacks their namespaces.
+    """
+    target = rollup.target
+    identity = target.deployment, target.ref, target.cluster, target.is_base_config
+    namespaces = [change.namespace for _, change in sorted(changes, key=itemgetter(0))]
+
+    hides_content = has_incomplete_diff or _has_unlisted_changes(rollup)
+    needs_hashes = hides_content or any(map(is_destructive, rollup.resources))
+    hashes = _list_hashes(rollup) if needs_hashes else []
+    return digest("target1", key_digest, identity, namespaces, hashes)
 
 
 def _has_unlisted_changes(rollup: TargetRollup) -> bool:

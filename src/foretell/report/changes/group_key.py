@@ -1,6 +1,6 @@
 """Define the identity of a change group.
 
-Targets share a group if their `GroupKey` is equal, and the digest of a "Reviewed" mark is derived
+Targets share a group if their `GroupKey` is equal, and the digests of a "Reviewed" mark are derived
 from the same key. So two groups never share a mark. A key must have nothing that differs between
 two plans with the same outcome, such as an id or the time of an override.
 """

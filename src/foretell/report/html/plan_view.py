@@ -29,6 +29,7 @@ from foretell.model.status.target_selector import build_selector
 from foretell.report.changes.change_groups import (
     MANY_TARGETS,
     SharedChange,
+    digest_reviewed_targets,
     group_by_changes,
     list_shared_changes,
 )
@@ -191,12 +192,27 @@ class PlanView(TargetsView):
         self.report = report
 
     @cached_property
+    def _reviewable_groups(self) -> list[GroupRow]:
+        groups = self.groups if self.report.status is PlanStatus.COMPLETED else []
+        return [row for row in groups if DisplayStatus.CHANGED in row.statuses]
+
+    @cached_property
     def reviewable_digests(self) -> frozenset[str]:
         """The digests of the change groups that can be marked as reviewed."""
-        groups = self.groups if self.report.status is PlanStatus.COMPLETED else []
-        return frozenset(
-            row.group.review_digest for row in groups if DisplayStatus.CHANGED in row.statuses
+        return frozenset(row.group.review_digest for row in self._reviewable_groups)
+
+    @cached_property
+    def target_digests(self) -> dict[str, list[str]]:
+        """For each of `reviewable_digests`, the digests of what its mark covers on each target."""
+        ids = {target.id for row in self._reviewable_groups for target in row.targets}
+        # Unlike the rows, the plan's own targets have the slug of their deployment.
+        digests = digest_reviewed_targets(
+            rollup for rollup in self.report.targets if rollup.target.id in ids
         )
+        return {
+            row.group.review_digest: [digests[target.id] for target in row.targets]
+            for row in self._reviewable_groups
+        }
 
     def build_selector(self, rows: Iterable[TargetRow]) -> str | None:
         """Return a CEL selector for exactly these targets, or None if it would be too long."""

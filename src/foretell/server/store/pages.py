@@ -1,7 +1,7 @@
 """Store the data of the web pages: sessions, review marks, and lists of plans and pull requests.
 
-Each person can mark a change group as reviewed. The mark is stored by the group's digest,
-independently of any plan.
+Each person can mark a change group as reviewed. `server/web/review_marks.py` derives the digests
+under which the mark is stored.
 
 The lists of plans include an expired plan for 30 more days, without its results. The statements are
 in `sql/page.sql`.
@@ -136,24 +136,27 @@ class Pages(Session):
         rows = await self.fetch_rows("person_sessions", {})
         return {row["digest"]: decode(UserIdentity, row["identity"]) for row in rows}
 
-    async def list_reviewed_groups(
-        self, deployment_id: DeploymentId, person: str
-    ) -> frozenset[str]:
-        """Return the digests of the change groups that a person has marked as reviewed."""
-        params = {"deployment_id": deployment_id, "person": person}
-        return frozenset(row["digest"] for row in await self.fetch_rows("reviewed_groups", params))
+    async def get_review_times(
+        self, deployment_id: DeploymentId, person: str, digests: Sequence[str]
+    ) -> Mapping[str, datetime]:
+        """Return when a person marked each digest as reviewed. Omits those that aren't marked."""
+        params = {"deployment_id": deployment_id, "person": person, "digests": list(digests)}
+        rows = await self.fetch_rows("review_times", params)
+        return {row["digest"]: row["reviewed_at"] for row in rows}
 
-    async def save_review(
-        self, deployment_id: DeploymentId, person: str, digest: str, *, is_reviewed: bool
+    async def insert_reviews(
+        self, deployment_id: DeploymentId, person: str, digests: Sequence[str]
     ) -> None:
-        """Set or remove a change group's "Reviewed" mark.
+        """Mark digests as reviewed, and delete the deployment's marks that are over 90 days old."""
+        params = {"deployment_id": deployment_id, "person": person, "digests": list(digests)}
+        await self.execute("insert_reviews", {**params, "retention": HISTORY_RETENTION})
 
-        Also deletes the deployment's marks that are older than 90 days.
-        """
-        params = {"deployment_id": deployment_id, "person": person, "digest": digest}
-        await self.execute("delete_review", {**params, "retention": HISTORY_RETENTION})
-        if is_reviewed:
-            await self.execute("insert_review", params)
+    async def delete_reviews(
+        self, deployment_id: DeploymentId, person: str, digests: Sequence[str]
+    ) -> None:
+        """Remove a person's marks from these digests."""
+        params = {"deployment_id": deployment_id, "person": person, "digests": list(digests)}
+        await self.execute("delete_reviews", params)
 
     async def list_plan_history(
         self, deployment_id: DeploymentId, before: str, limit: int, words: Sequence[str] = ()

@@ -45,6 +45,7 @@ from foretell.server.web.base import read_form, redirect, render_response
 from foretell.server.web.plan_state import PlanState, load_plan_state
 from foretell.server.web.plan_views import authorize_plan, load_view
 from foretell.server.web.render import render
+from foretell.server.web.review_marks import ReviewMarks
 
 
 class _LinesQuery(BaseModel):
@@ -107,10 +108,8 @@ async def save_review(request: Request) -> Response:
     if form.get("digest") not in view.reviewable_digests:
         raise NotFound("this plan has no such change group. Reload the page")
 
-    person = normalize_token_name(access.caller.name)
-    is_reviewed = form.get("reviewed") == "true"
-    async with get_services(request).store.begin() as tx:
-        await tx.save_review(plan.deployment_id, person, form["digest"], is_reviewed=is_reviewed)
+    marks = _get_marks(request, access, plan, view)
+    await marks.save(form["digest"], is_reviewed=form.get("reviewed") == "true")
     return Response(status_code=204)
 
 
@@ -174,9 +173,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
     """
     services = get_services(request)
     access, plan = await authorize_plan(request)
-    person = normalize_token_name(access.caller.name)
     async with services.store.begin() as tx:
-        reviewed = await tx.list_reviewed_groups(plan.deployment_id, person)
         succession = await find_succession(tx, plan)
 
     current = succession.current
@@ -185,6 +182,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
 
     query = Query.parse(request.query_params)
     view = await load_view(request, access, plan)
+    reviewed = await _get_marks(request, access, plan, view).list_reviewed()
 
     terraform_plans = PlanListing()
     state = PlanState()
@@ -212,7 +210,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
             query=query,
             link=query.link,
             colors=ColorBudget(),
-            reviewed=reviewed & view.reviewable_digests,
+            reviewed=reviewed,
             newer_plan=succession.newer_id,
             waits=describe_waits(view.report.waits),
             can_override=not succession.is_superseded,
@@ -293,6 +291,11 @@ async def _explain_empty_plan(services: Services, plan: Plan) -> str:
         )
     except InvalidRequest as error:
         return error.message
+
+
+def _get_marks(request: Request, access: Access, plan: Plan, view: PlanView) -> ReviewMarks:
+    person = normalize_token_name(access.caller.name)
+    return ReviewMarks(get_services(request).store, plan, view, person)
 
 
 def _find_target(view: PlanView, id: str) -> TargetRow:

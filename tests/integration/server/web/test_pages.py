@@ -109,12 +109,12 @@ async def test_review_marks_belong_to_a_person_and_survive_a_push_of_other_group
     await fleet.put_clusters({"stage-01": "no volume", "eu-west-02": "common"})
     pushed = await fleet.plan(github=NEXT_PUSH)
     text = await read_page(client, f"{pushed}?show=new")
-    assert "3 of 4 reviewed" in text
+    assert "2 of 4 reviewed" in text  # two groups have gained a target
     assert "Showing 2 of 10 targets" in text
     assert "new on 1 target" in await read_page(client, f"{pushed}?view=groups")
     assert "Open the newer plan" in await read_page(client, f"{path}?view=groups")
     await client.post(f"{pushed}/reviews", data={"digest": digests[1], "reviewed": "false"})
-    assert "2 of 4 reviewed" in await read_page(client, pushed)
+    assert "1 of 4 reviewed" in await read_page(client, pushed)
     assert (await client.post(f"{path}/reviews", data={"digest": "x"})).status_code == 404
 
 

@@ -29,21 +29,27 @@ RETURNING token_id, identity, expires_at
 -- name: person_sessions
 SELECT digest, identity FROM browser_session WHERE identity IS NOT NULL AND NOT is_code
 
--- name: reviewed_groups
-SELECT digest FROM reviewed_edit WHERE deployment_id = %(deployment_id)s AND person = %(person)s
+-- name: review_times
+SELECT digest, reviewed_at FROM reviewed_edit
+WHERE deployment_id = %(deployment_id)s AND person = %(person)s
+    AND digest = ANY(%(digests)s::text[])
 
--- name: insert_review
+-- name: insert_reviews
+WITH expired AS (
+    DELETE FROM reviewed_edit
+    WHERE deployment_id = %(deployment_id)s AND reviewed_at < now() - %(retention)s::interval
+        AND NOT (person = %(person)s AND digest = ANY(%(digests)s::text[]))
+)
 INSERT INTO reviewed_edit (deployment_id, person, digest)
-VALUES (%(deployment_id)s, %(person)s, %(digest)s)
-ON CONFLICT DO NOTHING
+SELECT DISTINCT %(deployment_id)s::uuid, %(person)s::text, digest
+FROM unnest(%(digests)s::text[]) AS digest
+ORDER BY digest
+ON CONFLICT (deployment_id, person, digest) DO UPDATE SET reviewed_at = now()
 
--- name: delete_review
+-- name: delete_reviews
 DELETE FROM reviewed_edit
-WHERE deployment_id = %(deployment_id)s
-    AND (
-        (person = %(person)s AND digest = %(digest)s)
-        OR reviewed_at < now() - %(retention)s::interval
-    )
+WHERE deployment_id = %(deployment_id)s AND person = %(person)s
+    AND digest = ANY(%(digests)s::text[])
 
 -- name: plan_history
 SELECT @plan_columns FROM @listed_plans
