@@ -104,6 +104,20 @@ def test_a_mark_survives_a_push_that_only_affects_other_groups() -> None:
     assert get_digest(1) == get_digest(2, make_cluster("us", make_update("Deployment/shop/us-web")))
 
 
+@pytest.mark.parametrize(
+    ("verdict", "expected"),
+    [
+        (DENIED, "Denied by limits in policy guard no limit"),
+        (OVERRIDDEN, "(overridden by kim: load test) no limit"),
+        (replace(PASSED, status=VerdictStatus.ERRORED, message="typo"), "be evaluated: typo"),
+    ],
+)
+def test_a_section_of_a_file_has_its_verdict(verdict: Verdict, expected: str) -> None:
+    report = Scenario([make_cluster("eu", verdicts=[verdict])]).report()
+    _, section = render_plan_file(CommitReport.from_plan(report)).split("<section")
+    assert expected in " ".join(re.sub("<[^>]*>", "", section).split())
+
+
 def test_a_partly_unknown_target_is_neither_grouped_nor_counted_with_complete_ones() -> None:
     known = make_result("manifest", make_update())
     unknown = replace(make_result("cr"), has_changes=None)

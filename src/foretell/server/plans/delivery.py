@@ -18,7 +18,8 @@ PENDING: Final = ReportDelivery(DeliveryStatus.PENDING)
 NO_CREDENTIALS: Final = ReportDelivery(
     DeliveryStatus.FAILED,
     "the server has no credentials for GitHub. Set FORETELL_GITHUB_TOKEN, or "
-    "FORETELL_GITHUB_APP_ID and its private key, on all servers and workers, and plan again",
+    "FORETELL_GITHUB_APP_ID and its private key, on all servers and workers, and request a new "
+    "plan",
 )
 NEWER_COMMIT: Final = ReportDelivery(
     DeliveryStatus.SKIPPED,
@@ -87,12 +88,14 @@ def describe_failure(error: ForetellError) -> ReportDelivery:
         case Forbidden():
             fix = (
                 "Let the server write pull requests and checks (with a token: commit statuses), "
-                "and plan again"
+                "and request a new plan"
             )
         case NotFound():
-            fix = "Check the request's `github` and the server's access to it, and plan again"
+            fix = (
+                "Check the request's `github` and the server's access to it, and request a new plan"
+            )
         case InvalidRequest() if "No commit found" in error.message:
-            fix = "Push the commit in `github.sha`, and plan again"
+            fix = "Push the commit in `github.sha`, and request a new plan"
         case _:
-            fix = "Fix that, and plan again"
+            fix = "Fix that, and request a new plan"
     return ReportDelivery(status, f"{error.message}. {fix}")

@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
 from foretell.frozen import replace
-from foretell.model.plan import Plan
+from foretell.model.plan import Plan, PlanId, TargetId
 from foretell.model.status.plan_report import PlanReport
 from foretell.model.status.rollup import TargetRollup, arrange_targets, group_applications
 from foretell.model.status.summary import summarize
@@ -83,6 +83,15 @@ class ScopedReports:
         """Return one plan's report, with only the targets that it decides."""
         keys = [key for key, decider in self._deciders.items() if decider is report]
         return self._assemble(report, keys)
+
+    def find_replaced(self, report: PlanReport) -> dict[TargetId, PlanId]:
+        """Map each of a plan's targets that a newer plan decides to that plan."""
+        return {
+            rollup.target.id: self._deciders[key].id
+            for key, rollups in self._groups[report.id].items()
+            if self._deciders[key] is not report
+            for rollup in rollups
+        }
 
     def list_deciding(self) -> list[PlanReport]:
         """Return the newest report and each one that decides targets, with only those targets."""

@@ -5,7 +5,7 @@ the policy requires have overridden it.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from foretell.errors import Conflict, Forbidden, InvalidRequest, NotFound, Problem
 from foretell.frozen import Frozen, replace
@@ -17,7 +17,7 @@ from foretell.model.verdict import Verdict, VerdictStatus
 from foretell.report.document.encoding import encode_for_storage
 from foretell.server.plans.inherited_overrides import save_override_scope
 from foretell.server.plans.repository_plan import load_commit_report
-from foretell.server.plans.succession import find_succession
+from foretell.server.plans.succession import Succession, find_replaced_targets, find_succession
 from foretell.server.store.overrides import OverrideRecord
 from foretell.server.store.postgres import Store, Tx
 from foretell.server.store.queue import Job, Step
@@ -84,13 +84,15 @@ async def override(
     async with store.begin() as tx:
         await _lock_pull_request_plans(tx, request.plan_id)
         plan, report = await _lock_completed_plan(tx, request.plan_id)
-        if refresh_id := await _find_equal_refresh(tx, plan):
+        succession = await find_succession(tx, plan, clock.now())
+        if refresh_id := _find_equal_refresh(plan, succession):
             if request.target:  # ids differ between plans
                 (rollup,) = _find_targets(report, request.target)
                 request = replace(request, target=rollup.target.ref)
             plan, report = await _lock_completed_plan(tx, refresh_id)
         denials = _find_denials(report, request)
         _check_permission(denials, person)
+        _check_replacement(plan, denials, await find_replaced_targets(tx, succession, report))
 
         target_ids = {denial.rollup.target.id for denial in denials}
         if repeated := await _find_repeated_override(tx, plan, person, denials):
@@ -145,9 +147,8 @@ async def _lock_completed_plan(tx: Tx, plan_id: PlanId) -> tuple[Plan, PlanRepor
     return plan, report
 
 
-async def _find_equal_refresh(tx: Tx, plan: Plan) -> PlanId | None:
+def _find_equal_refresh(plan: Plan, succession: Succession) -> PlanId | None:
     """Return the refresh that has replaced the plan, if any. Raises Conflict if it's superseded."""
-    succession = await find_succession(tx, plan)
     if succession.is_superseded:
         advice = "the pull request has changed since. Override a plan of its head commit"
         if succession.newer_id:
@@ -157,6 +158,18 @@ async def _find_equal_refresh(tx: Tx, plan: Plan) -> PlanId | None:
     # The comment still has the earlier id.
     current = succession.current
     return current.id if current and current.id != plan.id else None
+
+
+def _check_replacement(
+    plan: Plan, denials: Sequence[_TargetVerdict], replaced: Mapping[TargetId, PlanId]
+) -> None:
+    """Raise Conflict if later plans decide all of the denied targets."""
+    newer_ids = [replaced.get(denial.rollup.target.id) for denial in denials]
+    if all(newer_ids):
+        raise Conflict(
+            f"plan {plan.id} is outdated for {denials[0].rollup.target.ref}: review and override "
+            f"plan {newer_ids[0]}"
+        )
 
 
 async def _find_repeated_override(
@@ -208,8 +221,8 @@ def _explain_nothing_to_override(verdicts: Sequence[Verdict]) -> str:
     rule = verdicts[0].rule
     if any(verdict.status is VerdictStatus.ERRORED for verdict in verdicts):
         return (
-            f"rule {rule!r} failed to evaluate. Errors can't be overridden: fix the rule and plan "
-            "again"
+            f"rule {rule!r} failed to evaluate. Errors can't be overridden: fix the rule, and "
+            "request a new plan"
         )
     if any(verdict.is_preexisting for verdict in verdicts):
         return f"rule {rule!r} only denies changes that are already merged: it blocks nothing"

@@ -21,6 +21,7 @@ from foretell.report.sections.headline_model import DisplayStatus, Headline
 from foretell.server.api.approvals import get_approval_reader
 from foretell.server.api.items import ItemLookup
 from foretell.server.api.services import get_services, require_deployment, require_uuid
+from foretell.server.plans.succession import label_commit
 from foretell.server.store.pages import DeploymentPlan
 from foretell.server.store.postgres import Tx
 from foretell.server.web.access import authorize
@@ -220,7 +221,7 @@ async def load_plan_rows(
             return PlanRow(entry, Headline(text, DisplayStatus.UNSUPPORTED))
         summary = summaries.get(plan.id)
         headline = headlines.get(plan.id) or summarize_plan(plan.status, plan.reason, summary)
-        label = pull_request.label_commit(plan) if pull_request else None
+        label = label_commit(pull_request.pull, plan) if pull_request else None
         return PlanRow(entry, headline, summary, has_page=True, commit_label=label)
 
     return [make_row(entry) for entry in deployments]

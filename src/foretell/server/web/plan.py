@@ -37,7 +37,7 @@ from foretell.server.api.routes.overrides import require_person
 from foretell.server.api.services import Services, get_services
 from foretell.server.auth.dependencies import Access
 from foretell.server.plans.retry import make_retry_key
-from foretell.server.plans.succession import find_succession
+from foretell.server.plans.succession import find_replaced_targets, find_succession
 from foretell.server.plans.unread_files import find_unread_files
 from foretell.server.steps.override import OverrideRequest, override
 from foretell.server.steps.submit import Submission, cancel
@@ -174,7 +174,7 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
     services = get_services(request)
     access, plan = await authorize_plan(request)
     async with services.store.begin() as tx:
-        succession = await find_succession(tx, plan)
+        succession = await find_succession(tx, plan, services.clock.now())
 
     current = succession.current
     if is_page and current and current.id != plan.id:
@@ -196,9 +196,13 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
     inline_group = await asyncio.to_thread(find_inline_group, view) if is_page else None
     dialog = None
     listings = {}
+    replaced_by = None
     if query.group:
         dialog = await asyncio.to_thread(GroupView, view, _find_target(view, query.group), query)
         listings = {ref: await _load_listing(services, plan, ref) for ref in dialog.whole_refs}
+        async with services.store.begin() as tx:
+            replaced = await find_replaced_targets(tx, succession, view.report)
+        replaced_by = replaced.get(dialog.target.id)
 
     def render_page() -> str:
         return render(
@@ -211,9 +215,12 @@ async def _render_plan(request: Request, template: str, *, is_page: bool) -> Res
             link=query.link,
             colors=ColorBudget(),
             reviewed=reviewed,
+            succession=succession,
             newer_plan=succession.newer_id,
+            replaced_by=replaced_by,
             waits=describe_waits(view.report.waits),
-            can_override=not succession.is_superseded,
+            can_override=not (succession.is_superseded or replaced_by),
+            can_retry=not (succession.is_superseded or succession.newer_id),
             unread_files=find_unread_files(succession.head_plans) if current else (),
             workspace=access.workspace,
             state=state,
@@ -234,8 +241,9 @@ async def _render_refusal(
     request: Request, access: Access, plan: Plan, error: InvalidRequest | Conflict, *, back_url: str
 ) -> Response:
     """Show why an override wasn't recorded, with links to its form and to any newer plan."""
-    async with get_services(request).store.begin() as tx:
-        succession = await find_succession(tx, plan)
+    services = get_services(request)
+    async with services.store.begin() as tx:
+        succession = await find_succession(tx, plan, services.clock.now())
     newer_id = succession.newer_id if succession.is_superseded else None
 
     message = error.message

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 
 from foretell.frozen import Frozen, replace
+from foretell.model.override import Override, list_overriders
 from foretell.model.plan import Plan, PlanId, PlanStatus
 from foretell.model.status.commit_report import CommitReport
 from foretell.model.status.conclusion import Conclusion, choose_conclusion
@@ -69,6 +70,27 @@ async def load_results(tx: Tx, plans: Sequence[Plan]) -> Results:
         conclusion = conclusions.get(plan.id) or _derive_conclusion(plan, summary, headline)
         results[plan.id] = Result(headline, conclusion, plan)
     return results
+
+
+async def load_overriders(tx: Tx, groups: Sequence[Sequence[Plan]]) -> tuple[str, ...]:
+    """Return the people without whose overrides the plans would fail.
+
+    Within a group, the newest plan that has a target decides it. Only a group with an overridden
+    denial has its reports read.
+    """
+    summaries = await tx.get_summaries([plan.id for plans in groups for plan in plans])
+    overridden_ids = {id for id, summary in summaries.items() if summary.overridden}
+
+    overrides: list[Override] = []
+    for plans in groups:
+        if overridden_ids.isdisjoint(plan.id for plan in plans):
+            continue
+        reports = [report for plan in plans if (report := await tx.get_report(plan.id))]
+        targets = ScopedReports(reports).merge().targets if reports else ()
+        for verdict in (verdict for rollup in targets for verdict in rollup.verdicts):
+            if verdict.needs_override:
+                overrides += verdict.overrides
+    return list_overriders(overrides)
 
 
 def choose_worst(results: Iterable[Result]) -> Result:

@@ -4,10 +4,11 @@ from fastapi import Request
 
 from foretell.frozen import Frozen
 from foretell.model.delivery import DeliveryStatus
-from foretell.model.plan import CommitRef, Plan, PlanStatus
+from foretell.model.plan import Plan, PlanStatus
 from foretell.report.html.plan_view import PlanView
 from foretell.server.api.services import get_services
 from foretell.server.plans.delivery import get_delivery
+from foretell.server.plans.succession import label_commit, name_pull_request
 from foretell.server.web.pull_requests import PullRequestRow, get_pull_request_rows
 
 
@@ -17,14 +18,11 @@ class PlanState(Frozen):
     Attributes:
         pull_request: Only for an ended plan of the head commit, so that the result of another
             commit is never next to "The check passes".
-        commit_label, head: Set if the plan is for another commit than the head.
         verdict: "passes" or "fails", for a completed plan that belongs to no pull request's check.
         posting_error: Why the plan isn't on GitHub, unless `pull_request` has that message.
     """
 
     pull_request: PullRequestRow | None = None
-    commit_label: str | None = None
-    head: CommitRef | None = None
     verdict: str | None = None
     posting_error: str | None = None
 
@@ -37,21 +35,19 @@ async def load_plan_state(request: Request, plan: Plan, view: PlanView) -> PlanS
     row = await _find_pull_request(request, plan)
     if row is None:
         return PlanState(verdict=_describe_verdict(view), posting_error=error)
-    if label := row.label_commit(plan):
-        return PlanState(commit_label=label, head=row.pull.head_ref, posting_error=error)
-    if view.is_computing:  # live updates wouldn't keep the pull request's state current
+    # Live updates wouldn't keep the pull request's state current.
+    if label_commit(row.pull, plan) or view.is_computing:
         return PlanState(posting_error=error)
     return PlanState(row, posting_error=None if error == row.posting_problem else error)
 
 
 async def _find_pull_request(request: Request, plan: Plan) -> PullRequestRow | None:
     """Return the state of the pull request whose check the plan was made for, if any."""
-    ref = plan.request.github
-    if ref is None or ref.pr_number is None or plan.request.webhook.is_detached:
+    name = name_pull_request(plan)
+    if name is None:
         return None
 
     services = get_services(request)
-    name = f"{ref.owner}/{ref.repo}#{ref.pr_number}"
     rows = get_pull_request_rows(request)
     async with services.store.begin() as tx:
         return await rows.find(tx, plan.workspace_id, name, services.clock.now())

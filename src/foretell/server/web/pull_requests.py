@@ -17,7 +17,7 @@ from itertools import chain
 from fastapi import Request
 
 from foretell.forges.check_names import make_head_check_id
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.model.delivery import DeliveryStatus
 from foretell.model.inputs.revision import is_same_commit
 from foretell.model.plan import Plan, WorkspaceId
@@ -39,6 +39,7 @@ from foretell.server.web.plan_results import (
     choose_worst,
     combine_webhook_results,
     convert_notice,
+    load_overriders,
     load_results,
 )
 
@@ -100,12 +101,18 @@ class PullRequestRow(Frozen):
         result: The worst one among all deployments.
         posting_problem: Why GitHub doesn't show the result, or None.
         unread_files: The changed files that none of the webhook's plans reads.
+        deciding_plans: The plans behind the result. Those in one list can replace each other's
+            targets, and are newest first.
+        overriders: If the check passes only because of overrides, the people who gave them. Lists
+            of pull requests don't load this.
     """
 
     pull: ListedPullRequest
     result: Result
     posting_problem: str | None
     unread_files: Sequence[ChangedFile]
+    deciding_plans: Sequence[Sequence[Plan]]
+    overriders: Sequence[str] = ()
 
     @property
     def status(self) -> RowStatus:
@@ -122,17 +129,6 @@ class PullRequestRow(Frozen):
         if self.posting_problem and self.status is not RowStatus.NOT_POSTED:
             return [self.status, RowStatus.NOT_POSTED]
         return [self.status]
-
-    def label_commit(self, plan: Plan) -> str | None:
-        """Return a label for a plan of this pull request, unless it's for the head commit."""
-        if is_same_commit(self.pull.get_commit(plan), self.pull.head):
-            return None
-
-        # Until GitHub has replied, the request may be the first sign of a push.
-        delivery = get_delivery(plan)
-        is_rejected = delivery is not None and delivery.status is DeliveryStatus.SKIPPED
-        may_be_newer = plan.request.is_unconfirmed and not is_rejected
-        return "unconfirmed commit" if may_be_newer else "older commit"
 
 
 class PullRequestRows:
@@ -155,7 +151,13 @@ class PullRequestRows:
 
         pulls = await tx.list_pull_requests_with_plans(states, now)
         rows = await self.load(tx, pulls, now)
-        return rows[0] if rows else None
+        if not rows:
+            return None
+
+        row = rows[0]
+        if row.status is not RowStatus.PASSED:
+            return row
+        return replace(row, overriders=await load_overriders(tx, row.deciding_plans))
 
     async def load(
         self, tx: Tx, pulls: Sequence[ListedPullRequest], now: datetime
@@ -176,8 +178,11 @@ class PullRequestRows:
         for pull, head in zip(pulls, heads, strict=True):
             groups = _group_requested_plans(pull)
             candidates = [await self._requested.combine(tx, group, results) for group in groups]
+            deciding = list(groups)
             if pull.state and head:
-                check = decide_check(heads_by_check[_identify_check(pull.state)])
+                sharing = heads_by_check[_identify_check(pull.state)]
+                deciding += ([plan] for other, _ in sharing for plan in other.plans)
+                check = decide_check(sharing)
                 candidates.append(
                     convert_notice(check) if isinstance(check, CheckNotice) else check
                 )
@@ -188,7 +193,14 @@ class PullRequestRows:
             is_passing = worst.conclusion is not None and worst.conclusion.is_passing
             if is_passing and not _passes_on_github(pull, groups, published[pull.head_ref]):
                 problem = problem or _DIFFERENT_ON_GITHUB
-            rows.append(PullRequestRow(pull, worst, problem, find_unread_files(webhook_plans)))
+            row = PullRequestRow(
+                pull,
+                worst,
+                posting_problem=problem,
+                unread_files=find_unread_files(webhook_plans),
+                deciding_plans=deciding,
+            )
+            rows.append(row)
         return rows
 
 

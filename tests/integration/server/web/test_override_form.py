@@ -57,6 +57,50 @@ async def test_a_superseded_plan_points_to_the_new_one(fleet: Fleet) -> None:
     assert await read_log(fleet) == []
 
 
+async def read_denial(fleet: Fleet, path: str) -> str:
+    """Return the HTML of the denied target's dialog, without the page behind it."""
+    client = await fleet.sign_in()
+    group = await find_target(client, path, "eu-central-02")
+    return unescape((await client.get(f"{path}/dialog?group={group}")).text)
+
+
+async def post_overrides(fleet: Fleet, path: str) -> set[int]:
+    """Override on the page and through the API, and return the statuses."""
+    url = f"/v1/workspaces/shop/deployments/storefront/plan/{path.rpartition('/')[2]}/overrides"
+    from_page = await (await fleet.sign_in()).post(f"{path}/overrides", data=FORM)
+    from_api = await fleet.api.client("admin").post(url, json=FORM)
+    return {from_page.status_code, from_api.status_code}
+
+
+async def test_an_older_commit_is_not_overridden(fleet: Fleet) -> None:
+    path = await fleet.plan(github=PULL_REQUEST)
+    await fleet.plan(github=NEXT_PUSH, resource_selector='resource.name == "stage-02"')
+
+    dialog = await read_denial(fleet, path)
+    assert "This plan is for an older commit" in dialog
+    assert "You can't override this denial here" in dialog
+    assert "/overrides" not in dialog
+    assert await post_overrides(fleet, path) == {409}
+    assert await read_log(fleet) == []
+    assert "/retries" not in (await (await fleet.sign_in()).get(path)).text
+
+
+async def test_a_target_is_overridden_only_in_the_plan_that_decides_it(fleet: Fleet) -> None:
+    path = await fleet.plan(github=PULL_REQUEST)
+    await fleet.plan(github=PULL_REQUEST, resource_selector='resource.name == "stage-02"')
+    assert "/overrides" in await read_denial(fleet, path)
+
+    newer = await fleet.plan(
+        github=PULL_REQUEST, resource_selector='resource.name == "eu-central-02"'
+    )
+
+    dialog = await read_denial(fleet, path)
+    assert f'decides this target. <a href="{newer.rpartition("/")[2]}"' in dialog
+    assert "/overrides" not in dialog
+    assert await post_overrides(fleet, path) == {409}
+    assert await post_overrides(fleet, newer) == {201, 303}
+
+
 async def test_a_blank_reason_links_back_to_the_dialog(fleet: Fleet) -> None:
     client, path = await fleet.sign_in(), await fleet.plan()
     query = f"?layout=split&group={await find_target(client, path, 'eu-central-02')}"

@@ -79,6 +79,38 @@ async def test_an_override_passes_once_github_has_it(server: SteppedServer) -> N
     await server.drain()
     assert await read_states(server) == {"passes"}
     assert "1 passed" in await read_page(server.client, "/")
+    for page in (PULL_PAGE, *(await find_plan_pages(server)).values()):
+        text = await read_page(server.client, page)
+        assert "The check passes only through an override by root. Head commit" in text
+
+
+async def test_an_override_is_named_only_while_the_check_needs_it(server: SteppedServer) -> None:
+    pull = Pull()
+    server.update_pull(pull, BOTH)
+    await server.put_policy([("v1", ("web", "production"))])
+    plan_id = await server.request_plan(pull, "v1", ("staging", "production"))
+    await server.drain()
+    form = {"rule": "list", "reason": "intended"}
+    await server.call("POST", f"deployments/web/plan/{plan_id}/overrides", form)
+    await server.request_plan(pull, "v2", ("staging",))
+    await server.drain()
+    assert "passes only through an override" in await read_page(server.client, PULL_PAGE)
+
+    await server.request_plan(pull, "v2", ("production",))
+    await server.drain()
+    assert "The check passes. Head commit" in await read_page(server.client, PULL_PAGE)
+
+
+async def test_a_late_job_for_an_older_commit_is_not_overridden(server: SteppedServer) -> None:
+    server.update_pull(Pull(sha=NEXT_SHA), BOTH)
+    await server.put_policy([("v1", ("web", "production"))])
+    plan_id = await server.request_plan(Pull(), "v1", ("production",))
+    await server.drain()
+
+    form = {"rule": "list", "reason": "intended"}
+    response = await server.client.post(f"/w/team/web/plans/{plan_id}/overrides", data=form)
+    assert response.status_code == 409
+    assert "Override a plan of its head commit" in response.text
 
 
 async def test_a_pull_request_with_the_same_commit_fails_the_check(server: SteppedServer) -> None:
@@ -131,6 +163,7 @@ async def test_nothing_passes_without_credentials_for_github(fleet: Fleet) -> No
         text = await read_page(client, page)
         assert "The check isn't posted" in text
         assert text.count("the server has no credentials for GitHub") == 1
+        assert "plan again" not in text.lower()  # that's the name of a button, which isn't there
 
 
 @pytest.mark.parametrize("files", [BOTH, ("README.md",)], ids=["plans", "no plan"])
