@@ -20,7 +20,7 @@ import psycopg
 
 from bench import Line
 from foretell.cli.demo.repository import BASE_TAG, HEAD_TAG, make_repository
-from foretell.kubernetes.helm.client import GO_MEMORY_ENV
+from foretell.kubernetes.helm.client import make_go_memory_env
 from foretell.system.settings import read_settings
 from foretell.system.toolchain import HELM, Toolchain
 from tests.support.server.installation import (
@@ -129,7 +129,7 @@ def _measure_helm(repository: Path, regions: Sequence[str]) -> float:
         argv = [str(helm), "template", "web", _CHART, f"--values={_VALUES_FILE}"]
         argv.append(f"--set=service.region={region}")
         for checkout in checkouts.values():
-            env = {"HOME": str(checkout), **GO_MEMORY_ENV}  # as a worker runs it
+            env = {"HOME": str(checkout), **make_go_memory_env()}  # as a worker runs it
             subprocess.run(argv, cwd=checkout, env=env, capture_output=True, check=True)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime

@@ -1,6 +1,5 @@
 """Fixtures for all integration tests."""
 
-from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -18,9 +17,6 @@ def _extend_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
         "routes.plans.READ_TIMEOUT_SECONDS",
     ):
         monkeypatch.setattr(f"foretell.server.api.{name}", TIMEOUT)
-    monkeypatch.setattr(
-        "foretell.system.isolation.sandbox_pool._START_TIMEOUT", timedelta(seconds=TIMEOUT)
-    )
 
 
 @pytest.fixture

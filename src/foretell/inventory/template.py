@@ -27,6 +27,7 @@ from datetime import timedelta
 from typing import Any, Final, Self
 
 from foretell.errors import AgentRejected, AgentUnavailable, InvalidRequest
+from foretell.system.isolation.limit_factor import advise_higher_limit
 from foretell.system.isolation.process import Limits, ProcessError
 from foretell.system.isolation.sandbox import FunctionFailed, Sandbox
 from foretell.system.isolation.sandbox_pool import ChildDied
@@ -113,11 +114,10 @@ class Templates:
         location = (
             paths[0] if len(paths) == 1 else f"{paths[0]}, or another template in this config,"
         )
-        timeout = self._limits.timeout.total_seconds()
         return (
-            f"template {location} takes too much time or memory: the limits are {timeout:g} s, "
-            f"{self._limits.memory_bytes:,} bytes of memory and {self._limits.output_bytes:,} "
-            "bytes of results; look for a long loop"
+            f"template {location} takes too much time or memory: the limits are "
+            f"{self._limits.describe()}, and {self._limits.output_bytes:,} bytes of results; "
+            f"look for a long loop, or {advise_higher_limit()}"
         )
 
 

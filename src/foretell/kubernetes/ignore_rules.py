@@ -26,6 +26,7 @@ from foretell.kubernetes.objects.identity import KubeObject
 from foretell.model.inputs.inventory import CompareSettings, IgnoreEntry
 from foretell.prose import ObjectKey
 from foretell.secrets.names import get_name_patterns
+from foretell.system.isolation.limit_factor import advise_higher_limit
 from foretell.system.isolation.process import Limits, ProcessError
 from foretell.system.isolation.sandbox import FunctionFailed, Sandbox
 from foretell.text.nested import MISSING, replace_at
@@ -165,11 +166,10 @@ class IgnoreRules:
             self._record_failure(location, _make_object_title(value))
             return []
         except ProcessError as error:
-            timeout = _LIMITS.timeout.total_seconds()
             raise InvalidRequest(
                 f"{location}: this jq expression didn't finish on {_make_object_title(value)}. "
-                f"The limits are {timeout:g} s and {_LIMITS.memory_bytes:,} bytes of memory. "
-                "Check it for an endless loop"
+                f"The limits are {_LIMITS.describe()}. Check it for an endless loop, "
+                f"or {advise_higher_limit()}"
             ) from error
         return paths
 

@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from foretell.errors import ForetellError
 from foretell.frozen import Frozen
+from foretell.system.isolation.limit_factor import advise_higher_limit
 from foretell.system.isolation.process import Limits, MemoryExceeded, ProcessError, TimedOut, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.memory_cache import ToolCache
@@ -35,13 +36,7 @@ LIMITS: Final = Limits(
 _MAX_PROCESSES: Final = 2
 _MAX_REPORTED_ERRORS: Final = 5
 
-# Make Go collect garbage rarely, but before it reaches the memory limit, and use at most two cores.
-_ENVIRONMENT: Final = {
-    "GOGC": "400",
-    "GOMEMLIMIT": "768MiB",
-    "GOMAXPROCS": "2",
-    "HOME": "/nonexistent",
-}
+_GO_MEMORY_RATIO: Final = 0.75
 
 _CAPABILITIES_FILE: Final = "capabilities.json"
 
@@ -108,12 +103,13 @@ def _convert_to_json(value: object) -> object:
 
 def describe_failure(error: ForetellError) -> str:
     """Return the reason for a failed run of OPA, with the limit that it exceeded."""
-    advice = "simplify the rule, and avoid nested loops over all objects"
+    advice = f"simplify the rule, avoid nested loops over all objects, or {advise_higher_limit()}"
+    limits = LIMITS.apply_factor()
     match error:
         case TimedOut():
-            return f"timed out after {LIMITS.timeout.total_seconds():g} s: {advice}"
+            return f"timed out after {limits.timeout.total_seconds():g} s of CPU time: {advice}"
         case MemoryExceeded():
-            return f"needs more than {LIMITS.memory_bytes // 2**30} GiB of memory: {advice}"
+            return f"needs more than {limits.memory_bytes / 2**30:g} GiB of memory: {advice}"
         case _:
             return error.message
 
@@ -208,7 +204,7 @@ class OpaCli:
                         argv,
                         limits=self._limits,
                         cwd=Path(directory),
-                        env=_ENVIRONMENT,
+                        env=_make_environment(self._limits),
                         stdin=stdin.encode(),
                     )
 
@@ -228,7 +224,7 @@ class OpaCli:
         """Return OPA's capabilities as JSON. `allow_net` is empty, so OPA can't fetch schemas."""
         argv = [str(path), "capabilities", "--current", *dialect.syntax_options]
         with explain_tools("to find out what rules may call"):
-            completed = await run(argv, limits=self._limits, env=_ENVIRONMENT)
+            completed = await run(argv, limits=self._limits, env=_make_environment(self._limits))
 
         try:
             capabilities = json.loads(completed.stdout)
@@ -237,6 +233,12 @@ class OpaCli:
         if "rego_v1" not in capabilities.get("features", ()):
             raise ProcessError(f"{path} isn't OPA 1.0 or newer")
         return json.dumps({**capabilities, "allow_net": []})
+
+
+def _make_environment(limits: Limits) -> dict[str, str]:
+    """Make Go collect garbage rarely, but before the memory limit, and use at most two cores."""
+    soft_limit = round(limits.apply_factor().memory_bytes * _GO_MEMORY_RATIO)
+    return {"GOGC": "400", "GOMEMLIMIT": str(soft_limit), "GOMAXPROCS": "2", "HOME": "/nonexistent"}
 
 
 def _format_errors(response: Mapping[str, Any]) -> str:

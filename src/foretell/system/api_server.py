@@ -16,13 +16,16 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from time import monotonic
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import replace
-from foretell.system.isolation.process import CompletedProcess, Limits, run
+from foretell.system.isolation.cpu_time import OutOfTime, limit_cpu_time
+from foretell.system.isolation.limit_factor import advise_higher_limit, read_limit_factor
+from foretell.system.isolation.process import CompletedProcess, Limits, Supervisor, run
 from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED, can_restrict_ports
@@ -45,7 +48,7 @@ _LIMITS: Final = Limits(
     network=True,
     grace_period=timedelta(0),
 )
-_START_SECONDS: Final = 90
+_START_TIMEOUT: Final = timedelta(seconds=90)
 _RETRY_SECONDS: Final = 60
 """How long a failed start isn't repeated. Otherwise, each target of a plan would wait for it."""
 IDLE_SECONDS: Final = 60
@@ -129,6 +132,7 @@ class ApiServer:
     Attributes:
         version: The version of Kubernetes, such as `1.34.3`.
         api_versions: The versions of each built-in API group, such as `{"apps": ["apps/v1"]}`.
+        pids: The processes of kube-apiserver and etcd, to limit their time.
         numbers: A counter that all borrowers share, so that it never repeats a number.
         marker_name: A random name for Foretell's own objects, which no manifest can guess.
         is_reusable: A borrower that leaves objects behind must clear this, which stops the server.
@@ -137,6 +141,7 @@ class ApiServer:
     version: str
     api_versions: Mapping[str, Sequence[str]]
     http: HttpClient
+    pids: Sequence[int] = ()
     numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     marker_name: str = field(default_factory=lambda: f"foretell-{secrets.token_hex(8)}")
     is_reusable: bool = True
@@ -264,8 +269,11 @@ async def _serve(tool: Path, etcd: Path, options: Sequence[str]) -> AsyncIterato
         ]
 
         limits = replace(_LIMITS, allowed_port=port if can_restrict_ports() else None)
+        pids: list[int] = []
+        supervisor = Supervisor(on_start=pids.append)
+        start = partial(run, limits=limits, cwd=directory, supervisor=supervisor)
         processes = [
-            asyncio.create_task(run(command, limits=limits, cwd=directory, env={"GOGC": "150"}))
+            asyncio.create_task(start(command, env={"GOGC": "150"}))
             for command in (make_etcd_command(etcd), server_command)
         ]
         stack.push_async_callback(_cancel, processes)
@@ -273,20 +281,18 @@ async def _serve(tool: Path, etcd: Path, options: Sequence[str]) -> AsyncIterato
         # Wait until the server is ready, a process exits, or the time is up.
         connecting = asyncio.create_task(_connect(directory, port, token, stack))
         try:
-            await asyncio.wait(
-                [connecting, *processes],
-                timeout=_START_SECONDS,
-                return_when=asyncio.FIRST_COMPLETED,
-            )
+            async with limit_cpu_time(pids, _START_TIMEOUT * read_limit_factor()):
+                await asyncio.wait([connecting, *processes], return_when=asyncio.FIRST_COMPLETED)
+        except OutOfTime as error:
+            message = f"kube-apiserver wasn't ready after {error}: {advise_higher_limit()}"
+            raise Unavailable(message) from error
         finally:
             await _cancel([connecting])
 
         for name, process in zip((ETCD.name, KUBE_APISERVER.name), processes, strict=True):
             if process.done():
                 raise Unavailable(_describe_exit(name, process.result()))
-        if connecting.cancelled():
-            raise Unavailable(f"kube-apiserver wasn't ready after {_START_SECONDS} s")
-        yield connecting.result()
+        yield replace(connecting.result(), pids=pids)
 
 
 async def _connect(directory: Path, port: int, token: str, stack: AsyncExitStack) -> ApiServer:
@@ -300,7 +306,7 @@ async def _connect(directory: Path, port: int, token: str, stack: AsyncExitStack
         headers={"Authorization": f"Bearer {token}", "Accept-Encoding": "identity"},
         secrets=frozenset({token}),
         ca_file=str(directory / CERTIFICATE_FILE),
-        retry_policy=RetryPolicy(attempts=1),
+        retry_policy=RetryPolicy(attempts=1, read_timeout=_LIMITS.timeout),
         network=UNRESTRICTED,
     )
     http = await stack.enter_async_context(HttpClient(f"https://127.0.0.1:{port}", options))

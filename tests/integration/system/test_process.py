@@ -169,9 +169,7 @@ async def test_background_processes_are_killed_when_the_tool_ends() -> None:
         await wait_for_exit(int(process.stdout))
 
 
-@pytest.mark.skipif(
-    not process_tree.can_measure_memory(), reason="no /proc: memory is capped instead"
-)
+@pytest.mark.skipif(not process_tree.can_measure(), reason="no /proc: memory is capped instead")
 async def test_the_memory_limit_includes_descendants() -> None:
     script = """
 import os, time
@@ -184,7 +182,7 @@ while True: time.sleep(100)
 
 
 async def test_without_proc_the_address_space_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(process_tree, "can_measure_memory", lambda: False)
+    monkeypatch.setattr(process_tree, "can_measure", lambda: False)
     process = await run(python_argv("b'x' * (3 * 1024 ** 3)"), limits=LIMITS)
     assert process.returncode == 1
     assert b"MemoryError" in process.stderr

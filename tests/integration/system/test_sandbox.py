@@ -17,7 +17,7 @@ from foretell.kubernetes.diff import compare
 from foretell.kubernetes.findings.cluster import Address
 from foretell.system.isolation import process, sandbox_pool
 from foretell.system.isolation.process import Limits, MemoryExceeded
-from foretell.system.isolation.process_tree import can_measure_memory, measure_tree_memory
+from foretell.system.isolation.process_tree import can_measure, measure_tree_memory
 from foretell.system.isolation.sandbox import (
     FunctionFailed,
     FunctionSandbox,
@@ -233,7 +233,7 @@ async def test_a_child_that_starts_early_has_its_imports_and_takes_the_first_cal
         sandbox.start()
         started = measure_tree_memory(os.getpid()).keys() - before
 
-        assert await sandbox.run(os.getpid) in started or not can_measure_memory()
+        assert await sandbox.run(os.getpid) in started or not can_measure()
         assert await sandbox.run(eval, "'colorsys' in __import__('sys').modules")
 
 

@@ -16,6 +16,7 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.frozen import Frozen, NoRepr, replace
+from foretell.system.isolation.limit_factor import read_limit_factor
 from foretell.system.isolation.process import (
     CompletedProcess,
     Limits,
@@ -29,8 +30,6 @@ from foretell.system.toolchain import HELM
 
 MAX_OUTPUT_BYTES = 20 * 1024 * 1024
 MAX_MEMORY_BYTES = 1024**3
-GO_MEMORY_ENV = {"GOMEMLIMIT": str(MAX_MEMORY_BYTES * 9 // 10), "GOGC": "400"}
-"""Fewer garbage collections, because helm and kustomize are short-lived processes."""
 RENDER_TIMEOUT = timedelta(seconds=60)
 MAKE_RELATIVE = ""
 """In `format_helm_error`, makes the paths below a directory relative to it."""
@@ -140,6 +139,11 @@ class HelmClient(Frozen):
         return replace(self, timeout=max(self.timeout, _NETWORK_TIMEOUT), network=network)
 
 
+def make_go_memory_env() -> dict[str, str]:
+    """Make a short-lived Go program collect garbage rarely, but before its memory limit."""
+    return {"GOMEMLIMIT": str(round(MAX_MEMORY_BYTES * read_limit_factor() * 0.9)), "GOGC": "400"}
+
+
 def _make_environment(directory: Path) -> Mapping[str, str]:
     """Return variables that isolate helm from the user's plug-ins, credentials and repositories."""
     home = directory / "home"
@@ -151,7 +155,7 @@ def _make_environment(directory: Path) -> Mapping[str, str]:
         "HELM_PLUGINS": str(home / "plugins"),
         "KUBECONFIG": str(home / "no-kubeconfig"),
         "TMPDIR": str(directory),
-        **GO_MEMORY_ENV,
+        **make_go_memory_env(),
     }
 
 

@@ -77,7 +77,7 @@ class HelmConfig(BaseModel):
     """A secret reference to a kubeconfig. Foretell compares with the live release only if there is
     no base revision and no recorded version."""
     timeout: Duration = timedelta(seconds=60)
-    """The time limit for one run of helm. Default: `60s`."""
+    """The limit on the CPU time of one run of helm. Default: `60s`."""
 
     @property
     def repository(self) -> UrlOrPath | None:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import replace
-from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
+from foretell.kubernetes.helm.client import MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, make_go_memory_env
 from foretell.system.isolation.landlock import can_confine, confine
 from foretell.system.isolation.process import CompletedProcess, Limits, run
 from foretell.system.toolchain import ExternalTool
@@ -98,7 +98,7 @@ class BuildCommand:
             "PATH": str(self._bin_dir),
             "TMPDIR": str(self._temp_dir),
             "HELMFILE_CACHE_HOME": str(self._temp_dir),
-            **GO_MEMORY_ENV,
+            **make_go_memory_env(),
         }
         variables = {name: "true" for name in also_set if name == "HOME" or name not in env}
         assignments = [

@@ -13,7 +13,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected, NotRenderable, ToolUnusable
 from foretell.frozen import replace
 from foretell.kubernetes.file_search import read_input_text
-from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
+from foretell.kubernetes.helm.client import MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, make_go_memory_env
 from foretell.kubernetes.jsonnet import child, tanka
 from foretell.kubernetes.jsonnet.program import JsonnetProgram
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
@@ -81,7 +81,9 @@ async def _evaluate(request: bytes, file: str, timeout: timedelta) -> CompletedP
     # -I ignores PYTHON* variables, and keeps the working directory out of the import path.
     argv = [sys.executable, "-I", "-B", "-m", child.__name__]
     try:
-        return await run(argv, limits=limits, env=GO_MEMORY_ENV, stdin=request, name="jsonnet")
+        return await run(
+            argv, limits=limits, env=make_go_memory_env(), stdin=request, name="jsonnet"
+        )
     except ProcessError as error:
         raise type(error)(f"cannot evaluate {file}: {error.message}") from error
 

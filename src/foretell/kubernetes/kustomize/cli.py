@@ -19,7 +19,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AmbiguousYaml, ToolUnusable
 from foretell.frozen import replace
 from foretell.kubernetes.diff import collect_secrets
-from foretell.kubernetes.helm.client import GO_MEMORY_ENV, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES
+from foretell.kubernetes.helm.client import MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, make_go_memory_env
 from foretell.kubernetes.kustomize.build import ROOT_DIRECTORY, KustomizeBuild
 from foretell.kubernetes.kustomize.discarded_secrets import (
     list_discarded_secrets,
@@ -104,7 +104,7 @@ async def run_kustomize(
     attempts = [add_stub_schema(build), build] if await _can_use_stub(tools, build) else [build]
     with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as temp_dir:
         directory = Path(temp_dir).resolve()
-        env = {"HOME": temp_dir, "TMPDIR": temp_dir, **GO_MEMORY_ENV}
+        env = {"HOME": temp_dir, "TMPDIR": temp_dir, **make_go_memory_env()}
         for attempt in attempts:
             await asyncio.to_thread(_write_files, directory, attempt)
             completed = await run([*argv, ROOT_DIRECTORY], limits=limits, cwd=directory, env=env)

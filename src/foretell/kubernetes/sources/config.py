@@ -152,7 +152,7 @@ class DirectoryConfig(BaseModel):
     plugins: dict[str, _Tool | dict[_Tool, dict[str, Any]]] = {}
     """Maps each Argo CD plug-in to a tool that renders the same objects."""
     timeout: Duration = timedelta(seconds=60)
-    """The time limit for one run of a tool. Default: `60s`."""
+    """The limit on the CPU time of one run of a tool. Default: `60s`."""
 
 
 def make_config_reader(

@@ -24,7 +24,7 @@ Choose the mechanism by the code that has to run:
    `daemon.spawn`, which sets no limits.
 
 Start reading at `process.py`. It uses `child_process`, `pipes` and `process_tree` to start, read
-and kill tools. `scratch` removes processes and temporary files after a crash. `links` makes a
-directory safe to read after confined code has written to it. Each `*_child` module runs inside the
-new process.
+and kill tools, and `cpu_time` to limit their time. `scratch` removes processes and temporary files
+after a crash. `links` makes a directory safe to read after confined code has written to it. Each
+`*_child` module runs inside the new process.
 """

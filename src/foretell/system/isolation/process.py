@@ -4,9 +4,9 @@ The tool's input can come from a pull request, so it may hang, or use up memory 
 tool runs in its own session (setsid). If it exceeds a limit, or the call is canceled or fails, we
 can therefore kill it together with the processes that it started (see `process_tree.py`).
 
-This process enforces the limits on time, output and memory. Where /proc exists, it polls the memory
-usage instead of setting RLIMIT_AS, because that limit crashes Go programs at start. macOS has
-neither, so memory isn't limited there.
+This process enforces the limits on time (`cpu_time.py`), output and memory. Where /proc exists, it
+polls the memory usage instead of setting RLIMIT_AS, because that limit crashes Go programs at
+start. macOS has neither, so memory isn't limited there.
 
 The kernel enforces the other limits. Wrapper commands set them up, each only if it's needed:
 
@@ -30,13 +30,17 @@ from functools import cache
 from pathlib import Path
 from time import monotonic
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Any, Final, Self
+
+import msgspec
 
 from foretell.errors import ForetellError, MachineFailure
-from foretell.frozen import Frozen
+from foretell.frozen import Frozen, replace
 from foretell.system.isolation import process_tree
 from foretell.system.isolation.child_process import ChildProcess
 from foretell.system.isolation.confinement import Confinement
+from foretell.system.isolation.cpu_time import wait_until_out_of_time
+from foretell.system.isolation.limit_factor import advise_higher_limit, read_limit_factor
 from foretell.system.isolation.links import disable_links, restore_links
 from foretell.system.isolation.pipes import OutputPipes, open_input
 from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
@@ -67,17 +71,25 @@ class ProcessError(ForetellError):
     """A child was stopped, or never started. The message names the tool, not its arguments."""
 
 
+class LimitExceeded(ProcessError, MachineFailure):
+    """The child's input needs more time or memory than it may have, in each run."""
+
+
 class TimedOut(ProcessError, MachineFailure):
-    """The child ran longer than `Limits.timeout`."""
+    """The child has reached `Limits.timeout`."""
 
     reason = "timeout"
+
+
+class TimeExceeded(TimedOut, LimitExceeded):
+    """A child without network has timed out, so no slow host is to blame."""
 
 
 class Killed(ProcessError, MachineFailure):
     """The child ended for lack of memory or disk space, or by a signal that we didn't send."""
 
 
-class MemoryExceeded(ProcessError, MachineFailure):
+class MemoryExceeded(LimitExceeded):
     """The child and its children used more than `Limits.memory_bytes`."""
 
 
@@ -92,6 +104,10 @@ class ExecutableNotFound(ProcessError, MachineFailure):
 @dataclass(frozen=True, slots=True)
 class Limits:
     """Resource limits for one child process.
+
+    A child without `network` only computes. Its `timeout` counts CPU time, or time without
+    progress, and `FORETELL_LIMIT_FACTOR` multiplies its limits on time and memory. A child with
+    `network` can wait for a host, so its `timeout` counts the wall clock.
 
     Attributes:
         memory_bytes: The limit for the child and its descendants together.
@@ -122,6 +138,20 @@ class Limits:
     umask: int | None = None
     may_be_killed: bool = False
 
+    def apply_factor(self) -> Self:
+        """Return the limits that are enforced on this machine."""
+        if self.network:
+            return self
+        factor = read_limit_factor()
+        memory_bytes = round(self.memory_bytes * factor)
+        return replace(self, timeout=self.timeout * factor, memory_bytes=memory_bytes)
+
+    def describe(self) -> str:
+        """Describe the enforced limits of a child without network, for a message."""
+        limits = self.apply_factor()
+        seconds = limits.timeout.total_seconds()
+        return f"{seconds:g} s of CPU time and {limits.memory_bytes:,} bytes of memory"
+
 
 @dataclass(frozen=True, slots=True)
 class CompletedProcess:
@@ -136,13 +166,15 @@ class CompletedProcess:
 class Supervisor(Frozen):
     """Lets the caller of `run` read a child's output while it runs, and stop it early.
 
-    `on_line` is called with each complete line of stdout. Setting `stopping` sends the child
-    `Limits.stop_signal`, and `run` then returns without an error. The child's own children don't
-    get that signal, because Terraform needs its providers to finish what they started.
+    `on_start` is called with the child's pid, and `on_line` with each complete line of stdout.
+    Setting `stopping` sends the child `Limits.stop_signal`, and `run` then returns without an
+    error. The child's own children don't get that signal, because Terraform needs its providers to
+    finish what they started.
     """
 
-    stopping: asyncio.Event
-    on_line: Callable[[bytes], None]
+    stopping: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
+    on_line: Callable[[bytes], None] | None = None
+    on_start: Callable[[int], None] | None = None
 
 
 async def run(  # noqa: PLR0913 - all but two have defaults
@@ -164,11 +196,12 @@ async def run(  # noqa: PLR0913 - all but two have defaults
     Raises ExecutableNotFound, TimedOut, Killed, MemoryExceeded and OutputTooLarge. A nonzero exit
     code doesn't raise: check `returncode`. When it exits, the rest of its session is killed.
     """
+    limits = limits.apply_factor()
     environment = _make_environment(env)
     executable = _find_executable(argv[0], environment)
     command = _wrap_with_limits([executable, *argv[1:]], limits)
     tool_name = name.partition(" ")[0] or argv[0]  # "helm template" -> "helm"
-    child = _Child(tool_name, limits, supervisor)
+    child = _Child(tool_name, limits, supervisor or Supervisor())
 
     # Links that leave a confined tool's directory may exist only while that tool runs.
     work_dir = limits.confinement.work if limits.confinement else None
@@ -246,7 +279,7 @@ def _wrap_with_limits(argv: list[str], limits: Limits) -> list[str]:
 def _wrap_with_resource_limits(argv: list[str], limits: Limits) -> list[str]:
     """Wrap `argv` in `limits_child.py`, if any of that script's limits apply."""
     assignments = []
-    if not process_tree.can_measure_memory() and sys.platform != "darwin":
+    if not process_tree.can_measure() and sys.platform != "darwin":
         assignments.append(f"AS={max(limits.memory_bytes, _MIN_ADDRESS_SPACE_BYTES)}")
     if limits.file_bytes is not None:
         assignments.append(f"FSIZE={limits.file_bytes}")
@@ -272,7 +305,7 @@ def _find_unshare_prefix() -> tuple[str, ...]:
     prefix = (str(executable), "-Urn", "--")
     try:
         completed = subprocess.run(
-            [*prefix, "true"], cwd="/", capture_output=True, timeout=5, check=False
+            [*prefix, "true"], cwd="/", capture_output=True, timeout=60, check=False
         )
     except OSError, subprocess.TimeoutExpired:
         return ()
@@ -303,11 +336,11 @@ class _Child:
         name: The tool's name for error messages. They omit the arguments, which may be secret.
     """
 
-    def __init__(self, executable: str, limits: Limits, supervisor: Supervisor | None) -> None:
+    def __init__(self, executable: str, limits: Limits, supervisor: Supervisor) -> None:
         self.name = os.path.basename(executable)
         self.limits = limits
         self.supervisor = supervisor
-        self.pipes = OutputPipes(limits.output_bytes, supervisor.on_line if supervisor else None)
+        self.pipes = OutputPipes(limits.output_bytes, supervisor.on_line)
 
     async def run(
         self, argv: Sequence[str], stdin: bytes | None, cwd: Path, env: Mapping[str, str]
@@ -316,6 +349,8 @@ class _Child:
         with closing(self.pipes):
             process = await self._start(argv, stdin, cwd, env)
             try:
+                if self.supervisor.on_start:
+                    self.supervisor.on_start(process.pid)
                 returncode = await self._wait_within_limits(process)
                 stdout = bytes(self.pipes.stdout.data)
                 stderr = bytes(self.pipes.stderr.data)
@@ -357,12 +392,12 @@ class _Child:
         """Return the exit code, or raise OutputTooLarge, MemoryExceeded or TimedOut."""
         exit_task = asyncio.ensure_future(self._wait_for_exit(process))
         memory_task = asyncio.ensure_future(self._watch_memory(process.pid))
+        time_task = asyncio.ensure_future(self._watch_time(process.pid))
         stop_task = asyncio.ensure_future(self._stop_on_request(process))
-        timeout = self.limits.timeout.total_seconds()
+        tasks: set[asyncio.Future[Any]] = {exit_task, memory_task, time_task}
 
         try:
-            events: set[asyncio.Future[Any]] = {exit_task, memory_task, self.pipes.overflow}
-            await asyncio.wait(events, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({*tasks, self.pipes.overflow}, return_when=asyncio.FIRST_COMPLETED)
 
             # Check the limits first: a tool that has exceeded one may also have exited by now.
             if self.pipes.overflow.done():
@@ -373,20 +408,27 @@ class _Child:
             if memory_task.done():
                 memory_task.result()  # raises MemoryExceeded
             if not exit_task.done():
-                raise TimedOut(
-                    f"{self.name} did not finish within {timeout:g} s and was stopped: "
-                    "raise its timeout, or find out what it's waiting for"
-                )
+                raise time_task.result()
             return exit_task.result()
         finally:
-            exit_task.cancel()
-            memory_task.cancel()
-            stop_task.cancel()
+            for task in (*tasks, stop_task):
+                task.cancel()
+
+    async def _watch_time(self, leader_pid: int) -> TimedOut:
+        """Return the error once the child has reached its time limit."""
+        if not self.limits.network:
+            excess = await wait_until_out_of_time([leader_pid], self.limits.timeout)
+            return make_time_error(self.name, excess)
+
+        seconds = self.limits.timeout.total_seconds()
+        await asyncio.sleep(seconds)
+        return TimedOut(
+            f"{self.name} did not finish within {seconds:g} s and was stopped: "
+            "raise its timeout, or find out what it's waiting for"
+        )
 
     async def _stop_on_request(self, process: ChildProcess) -> None:
         """Once a stop is requested, signal the process, and kill it after the grace period."""
-        if self.supervisor is None:
-            return
         await self.supervisor.stopping.wait()
         with suppress(ProcessLookupError):
             os.kill(process.pid, self.limits.stop_signal)
@@ -410,9 +452,10 @@ class _Child:
                 memory_by_pid = process_tree.measure_tree_memory(leader_pid)
             if sum(memory_by_pid.values()) > self.limits.memory_bytes:
                 process_tree.kill_session(leader_pid)
+                advice = "" if self.limits.network else f", or {advise_higher_limit()}"
                 raise MemoryExceeded(
                     f"{self.name} used more than {self.limits.memory_bytes:,} bytes of memory and "
-                    "was killed: reduce its input"
+                    f"was killed: reduce its input{advice}"
                 )
 
     async def _ensure_ended(self, process: ChildProcess) -> None:
@@ -434,6 +477,14 @@ class _Child:
         finally:
             process_tree.kill_session(process.pid)
         await exit_task
+
+
+def make_time_error(name: str, excess: str) -> TimeExceeded:
+    """Return the error for a child without network. `excess` is like `60 s of CPU time`."""
+    return TimeExceeded(
+        f"{name} did not finish within {excess} and was stopped: "
+        f"simplify its input, or {advise_higher_limit()}"
+    )
 
 
 def _reports_lack_of_resources(stderr: bytes) -> bool:

@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 STAGING_SUFFIX: Final = ".draft"
 _PROC: Final = Path("/proc")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
+_TICKS_PER_SECOND: Final = os.sysconf("SC_CLK_TCK")
 _CLEANUP_PASSES: Final = 10
 """Clean up repeatedly: a process that is still starting doesn't have its environment yet."""
 _CLEANUP_INTERVAL_SECONDS: Final = 0.1
@@ -31,7 +32,9 @@ _CLEANUP_INTERVAL_SECONDS: Final = 0.1
 _STAT_STATE: Final = 0
 _STAT_PARENT: Final = 1
 _STAT_SESSION: Final = 3
+_STAT_CPU_TICKS: Final = slice(11, 15)  # its user and system time, and those of ended children
 _STAT_RESIDENT_PAGES: Final = 21
+_RUNNABLE_STATE: Final = b"R"
 _ENDED_STATES: Final = (b"Z", b"X")  # zombie, dead
 
 
@@ -39,10 +42,18 @@ class _Process(NamedTuple):
     parent: int
     session: int
     memory_bytes: int
-    has_ended: bool
+    cpu_ticks: int
+    state: bytes
 
 
-def can_measure_memory() -> bool:
+class Activity(NamedTuple):
+    """The CPU time of some processes, and whether one of them runs or waits for a processor."""
+
+    cpu_seconds: float
+    is_runnable: bool
+
+
+def can_measure() -> bool:
     """Return whether the system has /proc. macOS doesn't."""
     return _PROC.joinpath("self/stat").exists()
 
@@ -52,6 +63,35 @@ def measure_session_memory(leader_pid: int) -> dict[int, int]:
 
     Shared pages count for each process that maps them. Returns {} if the system has no /proc.
     """
+    return {pid: process.memory_bytes for pid, process in _read_session(leader_pid).items()}
+
+
+def measure_tree_memory(leader_pid: int) -> dict[int, int]:
+    """Return the memory in bytes of `leader_pid` and each of its descendants.
+
+    This is faster than `measure_session_memory`, but misses orphaned processes.
+    """
+    return {pid: process.memory_bytes for pid, process in _read_tree(leader_pid).items()}
+
+
+def measure_activity(leader_pid: int) -> Activity:
+    """Measure `leader_pid` and its descendants. The CPU time includes those that have ended."""
+    processes = _read_tree(leader_pid)
+    ticks = sum(process.cpu_ticks for process in processes.values())
+    return Activity(ticks / _TICKS_PER_SECOND, any(map(_has_runnable_thread, processes)))
+
+
+def _has_runnable_thread(pid: int) -> bool:
+    """A process has the state of its first thread, which sleeps while a Go program works."""
+    try:
+        threads = os.listdir(_PROC / str(pid) / "task")
+    except OSError:
+        return False
+    stats = (_read_process(f"{pid}/task/{thread}") for thread in threads)
+    return any(stat and stat.state == _RUNNABLE_STATE for stat in stats)
+
+
+def _read_session(leader_pid: int) -> dict[int, _Process]:
     # This usually runs after a tool has exited. Detect an empty session without reading any file.
     if not any(_is_in_session(pid, leader_pid) for pid in _list_pids()):
         return {}
@@ -64,16 +104,12 @@ def measure_session_memory(leader_pid: int) -> dict[int, int]:
     while newly_found:
         newly_found = {pid for pid, process in processes.items() if process.parent in pids} - pids
         pids |= newly_found
-    return {pid: processes[pid].memory_bytes for pid in pids}
+    return {pid: processes[pid] for pid in pids}
 
 
-def measure_tree_memory(leader_pid: int) -> dict[int, int]:
-    """Return the memory in bytes of `leader_pid` and each of its descendants.
-
-    This is faster than `measure_session_memory`, but misses orphaned processes. It falls back to
-    that function if the kernel doesn't list the children of a process (CONFIG_PROC_CHILDREN).
-    """
-    memory_by_pid: dict[int, int] = {}
+def _read_tree(leader_pid: int) -> dict[int, _Process]:
+    """Read a process and its descendants, or its session if the kernel lists no children."""
+    processes: dict[int, _Process] = {}
     pending = [leader_pid]
     while pending:
         pid = pending.pop()
@@ -81,12 +117,12 @@ def measure_tree_memory(leader_pid: int) -> dict[int, int]:
         children = _read_children(pid)
         if process is None:  # it has just ended
             continue
-        if children is None:
-            return measure_session_memory(leader_pid)
+        if children is None:  # no CONFIG_PROC_CHILDREN
+            return _read_session(leader_pid)
 
-        memory_by_pid[pid] = process.memory_bytes
+        processes[pid] = process
         pending += children
-    return memory_by_pid
+    return processes
 
 
 def measure_own_memory(pid: int) -> int:
@@ -123,7 +159,7 @@ def kill_session(leader_pid: int) -> None:
 def is_session_running(leader_pid: int) -> bool:
     """Return whether a process of the session hasn't ended yet."""
     processes = (_read_process(pid) for pid in _list_pids() if _is_in_session(pid, leader_pid))
-    return any(process and not process.has_ended for process in processes)
+    return any(process and process.state not in _ENDED_STATES for process in processes)
 
 
 def kill_by_env_var(variable: str, value: str) -> None:
@@ -168,7 +204,7 @@ def _read_processes() -> dict[int, _Process]:
     return {pid: process for pid, process in processes if process is not None}
 
 
-def _read_process(pid: int) -> _Process | None:
+def _read_process(pid: int | str) -> _Process | None:
     """Read /proc/PID/stat. Return None if the process is gone, or the system has no /proc."""
     try:
         with open(f"/proc/{pid}/stat", "rb", 0) as file:
@@ -182,7 +218,8 @@ def _read_process(pid: int) -> _Process | None:
         parent=int(fields[_STAT_PARENT]),
         session=int(fields[_STAT_SESSION]),
         memory_bytes=int(fields[_STAT_RESIDENT_PAGES]) * _PAGE_BYTES,
-        has_ended=fields[_STAT_STATE] in _ENDED_STATES,
+        cpu_ticks=sum(map(int, fields[_STAT_CPU_TICKS])),
+        state=fields[_STAT_STATE],
     )
 
 

@@ -33,13 +33,8 @@ from msgspec import Struct
 
 from foretell.bugs import SandboxBug
 from foretell.errors import ForetellError, InvalidRequest, Unavailable
-from foretell.system.isolation.process import (
-    Limits,
-    MemoryExceeded,
-    OutputTooLarge,
-    ProcessError,
-    TimedOut,
-)
+from foretell.system.isolation.limit_factor import advise_higher_limit
+from foretell.system.isolation.process import Limits, OutputTooLarge, ProcessError
 from foretell.system.isolation.sandbox_child import (
     RESPONSE_TOO_LARGE,
     handle_pickled_call,
@@ -141,12 +136,7 @@ class FunctionSandbox(SandboxPool):
         step = function.__name__.strip("_").replace("_", " ")  # _load_chart -> load chart
         task_name = f"the step {step!r}"
         call = pickle.dumps(partial(function, *args, **kwargs))
-        try:
-            response = await self._send_request(call, task_name)
-        except (TimedOut, MemoryExceeded) as error:
-            raise type(error)(
-                f"{error.message}: its input is too large. Split the target or the change"
-            ) from error
+        response = await self._send_request(call, task_name)
         result: T = _read_pickled_response(response, task_name, self._limits)
         return result
 
@@ -186,10 +176,9 @@ def reject_expensive_input(subject: str) -> Iterator[None]:
     except ChildDied as error:
         raise Unavailable(error.message) from error
     except ProcessError as error:
-        seconds = FUNCTION_LIMITS.timeout.total_seconds()
         raise InvalidRequest(
-            f"{subject} takes too much time or memory. The limits are {seconds:g} s and "
-            f"{FUNCTION_LIMITS.memory_bytes:,} bytes: make it smaller or simpler"
+            f"{subject} takes too much time or memory. The limits are "
+            f"{FUNCTION_LIMITS.describe()}: make it smaller or simpler, or {advise_higher_limit()}"
         ) from error
 
 

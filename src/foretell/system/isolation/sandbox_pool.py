@@ -2,8 +2,8 @@
 
 A child (`sandbox_child.py`) has no inherited environment variables, no network (if the system
 supports that, see `process.describe_network_isolation`) and writes no files unless
-`Limits.file_bytes` allows it. It limits its own memory and CPU time; this module limits the
-duration.
+`Limits.file_bytes` allows it. It limits its own memory. This module limits its time, and the
+child's own limit on CPU time ends a loop if this process is gone.
 
 The invariant: a child whose call was interrupted is never reused, or the next call would get its
 late response.
@@ -20,15 +20,18 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 from typing import Final, Self
 
+from foretell.frozen import replace
 from foretell.system.isolation import process_tree
 from foretell.system.isolation.child_process import ChildProcess
+from foretell.system.isolation.cpu_time import OutOfTime, limit_cpu_time
+from foretell.system.isolation.limit_factor import advise_higher_limit
 from foretell.system.isolation.process import (
     Killed,
     Limits,
     MemoryExceeded,
     ProcessError,
-    TimedOut,
     isolate_network,
+    make_time_error,
 )
 from foretell.system.isolation.sandbox_child import LENGTH_BYTES, ChildLimits
 from foretell.system.isolation.scratch import OWNER_ENV_VAR, get_scratch_directory
@@ -58,7 +61,7 @@ class SandboxPool:
 
     def __init__(self, entry_point: str, limits: Limits, *, max_processes: int = 1) -> None:
         self._entry_point = entry_point
-        self._limits = limits
+        self._limits = replace(limits, network=False).apply_factor()
         self._slots = asyncio.Semaphore(1)  # a running call holds one; `_add_slot` adds more
         self._addable_slots = max_processes - 1
         self._idle: list[_Child] = []
@@ -194,13 +197,11 @@ class _Child:
         self._write_pipe, _ = await loop.connect_write_pipe(asyncio.Protocol, self.process.stdin)
 
     async def _receive(self, task_name: str, timeout: timedelta) -> bytes:
-        seconds = timeout.total_seconds()
         try:
-            async with asyncio.timeout(seconds):
+            async with limit_cpu_time([self.process.pid], timeout):
                 return await self._read_message(task_name)
-        except TimeoutError as error:
-            message = f"{task_name} did not finish within {seconds:g} s and was killed"
-            raise TimedOut(message) from error
+        except OutOfTime as error:
+            raise make_time_error(task_name, str(error)) from error
 
     async def _read_message(self, task_name: str) -> bytes:
         try:
@@ -230,7 +231,7 @@ def _start_process(entry_point: str, limits: Limits) -> ChildProcess:
 
 def _make_exit_error(returncode: int, task_name: str, limits: Limits) -> ProcessError:
     if returncode == -signal.SIGXCPU:
-        return TimedOut(f"{task_name} used up its CPU time and was killed")
+        return make_time_error(task_name, f"{limits.timeout.total_seconds():g} s of CPU time")
     if returncode in (-signal.SIGABRT, -signal.SIGSEGV):
         # This is how native code exits when it runs out of memory.
         return make_memory_error(task_name, limits)
@@ -240,5 +241,6 @@ def _make_exit_error(returncode: int, task_name: str, limits: Limits) -> Process
 def make_memory_error(task_name: str, limits: Limits) -> MemoryExceeded:
     """Return the error for a call that has run out of memory."""
     return MemoryExceeded(
-        f"{task_name} needed more than {limits.memory_bytes:,} bytes of memory and was stopped"
+        f"{task_name} needed more than {limits.memory_bytes:,} bytes of memory and was stopped: "
+        f"reduce its input, or {advise_higher_limit()}"
     )

@@ -11,6 +11,7 @@ from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 
 from foretell.errors import InvalidRequest, Problem
+from foretell.system.isolation import limit_factor
 from foretell.system.settings.agents import make_settings_model
 from foretell.system.settings.schema import Settings
 from foretell.text.invalid_values import describe_invalid_value
@@ -19,8 +20,8 @@ from foretell.text.yaml import YamlLimits, load_documents
 _log = logging.getLogger(__name__)
 
 PREFIX: Final = "FORETELL_"
-_CLI_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment")
-"""`FORETELL_` variables that commands read themselves."""
+_CLI_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment", "limit_factor")
+"""`FORETELL_` variables that other modules read themselves."""
 _MIN_SIMILARITY: Final = 65
 """How similar (0 to 100) an unknown name must be to a setting for a "did you mean" hint.
 
@@ -47,7 +48,11 @@ def read_settings(environ: Mapping[str, str] = os.environ) -> Settings:
             problems.append(_make_problem(detail, file="" if is_from_env else file))
         raise InvalidRequest("the settings are invalid", problems) from error
 
-    if problems := list(_find_ambiguous_lists(environ, settings)):
+    problems = list(_find_ambiguous_lists(environ, settings))
+    if limit_factor.parse_limit_factor(environ) is None:
+        expected = f"expected a number from 1 to {limit_factor.MAX_FACTOR}"
+        problems.append(Problem("", limit_factor.VARIABLE, expected))
+    if problems:
         raise InvalidRequest("the settings are invalid", problems)
     return settings
 

@@ -10,7 +10,7 @@ session also waits for these to catch up, with the marker objects of `markers.py
 
 import asyncio
 from collections.abc import Collection, Sequence
-from time import monotonic
+from datetime import timedelta
 
 from foretell.errors import ForetellError, Unavailable
 from foretell.frozen import replace
@@ -49,13 +49,17 @@ from foretell.kubernetes.objects.identity import (
 )
 from foretell.model.digest import digest
 from foretell.system.api_server import ApiServer, ApiServers, CannotStart
+from foretell.system.isolation.cpu_time import OutOfTime, limit_cpu_time
+from foretell.system.isolation.limit_factor import advise_higher_limit, read_limit_factor
 from foretell.system.net.http import Response
 from foretell.text.exact_json import dumps
 
-_TIMEOUT_SECONDS = 240
-_MARKER_SECONDS = (2, 6, 18)
-"""The wait for each attempt. A marker StorageClass can lose to a manifest's default class from the
-same second, so each attempt writes a newer marker."""
+_TIMEOUT = timedelta(minutes=4)
+_MARKER_POLLS = (80, 240, 720)
+"""How often each attempt asks for its marker. Unlike seconds, polls get longer on a busy machine.
+
+A marker StorageClass can lose to a manifest's default class from the same second, so each attempt
+writes a newer marker."""
 
 
 async def perform_dry_run(servers: ApiServers, dry_run: DryRun) -> DryRunResult:
@@ -78,8 +82,11 @@ async def _perform_steps(
     async def run_once() -> DryRunResult:
         async with servers.borrow(kube_version) as server:
             try:
-                async with asyncio.timeout(_TIMEOUT_SECONDS):
+                async with limit_cpu_time(server.pids, _TIMEOUT * read_limit_factor()):
                     return await _Session(server, steps).run()
+            except OutOfTime as error:
+                advice = advise_higher_limit()
+                raise Unavailable(f"it didn't finish within {error}: {advice}") from error
             except TimeoutError as error:
                 raise Unavailable("it didn't finish in time") from error
             except ForetellError as error:
@@ -259,13 +266,13 @@ class _Session:
         # directly from the storage, so the first marker may prove nothing about the cache.
         repeated_kinds = [kind for kind in kinds if kind in LIMIT_KINDS]
         for kind in (*kinds, *repeated_kinds):
-            for seconds in _MARKER_SECONDS:
-                if await self._wait_for_marker(kind, seconds):
+            for polls in _MARKER_POLLS:
+                if await self._wait_for_marker(kind, polls):
                     break
             else:
                 raise TimeoutError
 
-    async def _wait_for_marker(self, kind: GroupKind, seconds: float) -> bool:
+    async def _wait_for_marker(self, kind: GroupKind, polls: int) -> bool:
         """Write a new marker, and return whether admission sees it in time."""
         client = DryRunClient(self._server)  # a separate client, so `_remove_all` keeps markers
         marker = make_marker(kind, self._server.marker_name, next(self._server.numbers))
@@ -274,11 +281,11 @@ class _Session:
                 return True  # an old server has no admission policies
             await client.apply(value)
 
-        deadline = monotonic() + seconds
-        while True:
+        is_seen = False
+        for _ in range(polls):
             response = await client.apply(marker.probe, dry_run=True)
             is_seen = marker.text in _read_body(response) + response.headers.get("warning", "")
-            if is_seen or monotonic() > deadline:
+            if is_seen:
                 break
             await asyncio.sleep(POLL_SECONDS)
 
