@@ -13,6 +13,7 @@ from foretell.kubernetes.source_agents.pairs import ObjectSource, Render, Source
 from foretell.kubernetes.source_agents.render import render_source
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.rendering import RenderContext
+from foretell.system.isolation.process import LimitExceeded
 from foretell.system.tool_log import explain_tools
 
 
@@ -51,8 +52,7 @@ class _OriginFinder:
         source = render.source
         if not render.has_origins:
             if source not in self._files_by_source:
-                tracked = await render_source(self._context, source)
-                self._files_by_source[source] = {other.key: other.file for other in tracked.objects}
+                self._files_by_source[source] = await self._track_origins(source)
             if file := self._files_by_source[source].get(manifest.key):
                 return file
 
@@ -61,3 +61,10 @@ class _OriginFinder:
             return ""
         parent_render = self._renders_by_deployers[deployer.deployers]
         return deployer.file or await self._find_file(deployer, parent_render)
+
+    async def _track_origins(self, source: ObjectSource) -> Mapping[tuple[str, ...], str]:
+        try:
+            tracked = await render_source(self._context, source)
+        except LimitExceeded:  # tracking is slower, and the report can do without a file's name
+            return {}
+        return {manifest.key: manifest.file for manifest in tracked.objects}

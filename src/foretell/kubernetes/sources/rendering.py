@@ -30,6 +30,7 @@ from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoCluster, Directory, GitPath, Release, SourceSpec
 from foretell.model.digest import digest
 from foretell.model.inputs.inventory import COMPARE_ALL, CompareSettings
+from foretell.system.isolation.process import LimitExceeded
 from foretell.system.isolation.scratch import get_scratch_directory
 
 _MAX_SOURCES = 4000
@@ -88,10 +89,19 @@ class RenderContext(SourceFetcher):
             )
 
         output = await self.shared_state.renders.get_or_create(
-            self.plan_id, self._make_cache_key(source), lambda: self._fetch_and_dispatch(source)
+            self.plan_id, self._make_cache_key(source), lambda: self._try_render(source)
         )
+        if isinstance(output, LimitExceeded):
+            raise output
         self._fetched.update(output.remotes)  # a nested source's remotes are also its parent's
         return output
+
+    async def _try_render(self, source: SourceSpec) -> RenderResult | LimitExceeded:
+        """Return an exceeded limit as a result, which is cached: each try takes the whole limit."""
+        try:
+            return await self._fetch_and_dispatch(source)
+        except LimitExceeded as error:
+            return error
 
     def _make_cache_key(self, source: SourceSpec) -> str:
         """Return the key of a render. Add any new field that changes a renderer's output.

@@ -38,10 +38,12 @@ from foretell.kubernetes.source_agents.walk.tree import (
 from foretell.kubernetes.source_agents.walk.unrendered_policies import has_enforcing_source
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import DeployerChain
-from foretell.kubernetes.sources.problems import ProblemScope
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.model.inputs.context import DispatchContext
 from foretell.model.sides import Sides
+from foretell.reasons import Reason
+from foretell.system.isolation.process import LimitExceeded
 from foretell.system.reads import Changes
 from foretell.system.tool_log import explain_tools, report_activity
 
@@ -82,7 +84,8 @@ async def walk_sources(
 
     Raises:
         AgentRejected: A side is too large.
-        AgentUnavailable, MachineFailure: A render failed for a reason other than its source.
+        AgentUnavailable, MachineFailure: A render failed for a reason other than its source, or
+            an affected source exceeds a limit.
     """
     return await _finish(await _walk(roots, contexts, finder, dispatch, facts=facts))
 
@@ -239,8 +242,7 @@ def _group_by_render(state: WalkState) -> list[list[Node]]:
     finished = {_make_render_key(node): node for node in state.nodes if node.render}
     groups: dict[_RenderKey | Node, list[Node]] = {}
     for node in state.pending:
-        may_differ = state.reasons[node.fingerprint] in (RenderReason.AFFECTED, RenderReason.LOADED)
-        if may_differ or state.renders_all:
+        if state.reasons[node.fingerprint].reads_change or state.renders_all:
             groups[node] = [node]
             continue
 
@@ -261,7 +263,17 @@ async def _render_node(state: WalkState, tree: Tree, node: Node) -> Render:
     name = _name_for_log(tree, node)
     purpose = f"{_RESTART_REASON}: {name}: {reason}" if state.restarts else f"{name}: {reason}"
     with explain_tools(purpose), report_activity(name):
-        return await render_source(context, node.source)
+        try:
+            return await render_source(context, node.source)
+        except LimitExceeded as error:
+            if not _has_unchanged_inputs(state, node):
+                raise
+            problem = RenderProblem(f"with or without this change, {error.message}", Reason.LIMIT)
+            return Render(node.source, problems=(problem,))
+
+
+def _has_unchanged_inputs(state: WalkState, node: Node) -> bool:
+    return not (state.reasons[node.fingerprint].reads_change or node in state.unpaired)
 
 
 async def _with_render(tree: Tree, node: Node, render: Render) -> Node:
