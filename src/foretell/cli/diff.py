@@ -295,5 +295,6 @@ def _format_row(row: LinePair) -> Text:
 
 def _format_cell(cell: PaddedLine, style: str) -> Text:
     text = Text(cell.text, style=style)
-    text.stylize("reverse", cell.changed.start, cell.changed.stop)
+    for span in cell.changed:
+        text.stylize("reverse", span.start, span.stop)
     return text

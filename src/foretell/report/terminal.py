@@ -218,8 +218,9 @@ def _print_diff(console: Console, group: DiffGroup, untruncated_format: str) -> 
 def _format_line(line: DiffLine) -> Text:
     text = Text(escape_invisible(line.text), style=_STYLE_BY_DIFF_SIGN.get(line.text[:1], ""))
     # `line.changed` has offsets into the unescaped text, so they're wrong if anything was escaped.
-    if line.changed and text.plain == line.text:
-        text.stylize("reverse", line.changed.start, line.changed.stop)
+    if text.plain == line.text:
+        for span in line.changed:
+            text.stylize("reverse", span.start, span.stop)
     return text
 
 

@@ -2,6 +2,8 @@
 
 import json
 import re
+from collections.abc import Sequence
+from itertools import pairwise
 
 INVISIBLE = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\ud800-\udfff\u061c\u180e\u200b\u200e\u200f\u2028-\u202e"
@@ -20,4 +22,22 @@ def escape_invisible(text: str) -> str:
 
     If `text` is JSON, it keeps its meaning: these characters occur only inside its strings.
     """
-    return INVISIBLE.sub(lambda match: json.dumps(match[0])[1:-1], text)
+    return INVISIBLE.sub(_escape_match, text)
+
+
+def escape_invisible_parts(text: str, offsets: Sequence[int]) -> list[str]:
+    r"""Split `text` at the offsets, and escape each character that is invisible in the whole text.
+
+    >>> escape_invisible_parts("a\u200db", [1, 2])
+    ['a', '\\u200d', 'b']
+    """
+    bounds = pairwise([0, *offsets, len(text)])
+    escapes = {match.start(): _escape_match(match) for match in INVISIBLE.finditer(text)}
+    if not escapes:
+        return [text[start:stop] for start, stop in bounds]
+    characters = [escapes.get(index, character) for index, character in enumerate(text)]
+    return ["".join(characters[start:stop]) for start, stop in bounds]
+
+
+def _escape_match(match: re.Match[str]) -> str:
+    return json.dumps(match[0])[1:-1]

@@ -40,6 +40,15 @@ def shorten(text: str, limit: int) -> str:
     return text if len(text) <= limit else f"{text[:limit]}…"
 
 
+def describe_cut(count: int, noun: str = "character") -> str:
+    """Return the note that replaces the omitted part of a text.
+
+    >>> describe_cut(1200)
+    '… (1,200 more characters)'
+    """
+    return f"… ({format_count(count, f'more {noun}')})"
+
+
 def abbreviate_hashes(text: str) -> str:
     """Cut each commit or digest in `text` to seven characters, as Git does.
 

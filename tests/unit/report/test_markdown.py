@@ -268,7 +268,7 @@ def test_a_very_long_line_does_not_displace_other_diffs() -> None:
     text = format_comment(replace(report, targets=rows))
     assert "ConfigMap/blob" in text
     assert "+xxx" in text
-    assert "xxx …\n" in text
+    assert "more characters) … xxx" in text
     assert "-a\n+b\n" in text
 
 

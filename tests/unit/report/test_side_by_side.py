@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from foretell.report.diffs.side_by_side import (
     Layout,
     LinePair,
+    PaddedLine,
     format_side_by_side,
     measure_display_width,
 )
@@ -46,9 +47,17 @@ def test_lines_are_paired_by_key_not_by_position() -> None:
 
 def test_only_the_difference_between_paired_lines_is_emphasized() -> None:
     (row,) = format_rows("image: web:1.0\n", "image: web:2.0\n")
-    left = row.left.text[row.left.changed.start : row.left.changed.stop]
-    right = row.right.text[row.right.changed.start : row.right.changed.stop]
-    assert (left, right) == ("1", "2")
+    assert list_emphasized(row.left) == ["1"]
+    assert list_emphasized(row.right) == ["2"]
+
+
+def test_each_change_of_a_wrapped_line_is_emphasized() -> None:
+    rows = format_rows(f"a {'and ' * 12}b\n", f"x {'and ' * 12}y\n")
+    assert [list_emphasized(row.right) for row in rows] == [["x"], ["y"]]
+
+
+def list_emphasized(cell: PaddedLine) -> list[str]:
+    return [cell.text[span.start : span.stop] for span in cell.changed]
 
 
 def test_lines_far_from_a_change_are_left_out_and_counted() -> None:

@@ -1,35 +1,48 @@
 """Prepare a diff for display: limit its size, and highlight the characters that changed.
 
 `limit_line_count` drops whole lines. `limit_line_width` cuts a long line, such as a dashboard's
-JSON, to the part that changed. `format_diff_lines` applies both limits and adds the highlights.
+JSON, to the parts that changed. `format_diff_lines` applies both limits and adds the highlights.
 """
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Callable, Iterator, Sequence
 from itertools import zip_longest
 
 from foretell.frozen import Frozen
 from foretell.report.diffs.signs import move_signs_to_first_column
 from foretell.text.diff.blocks import compare_lines
 from foretell.text.diff.hunks import Hunk, remove_header
-from foretell.text.diff.matching import measure_common_ends
+from foretell.text.diff.shortening import (
+    MAX_LINE_LENGTH,
+    MarkedText,
+    join_marked,
+    mark_changes,
+    shorten_changed_lines,
+    shorten_new_line,
+    shorten_unchanged_line,
+)
 
-MAX_LINE_LENGTH = 400
-"""The maximum number of characters shown per line. The stored diff is complete."""
-_PREFIX_CHARS = 50
-"""How much of its beginning a shortened line keeps."""
-_CONTEXT_CHARS = 40
-"""How much a shortened line keeps on each side of the change."""
+_STRING_CONTENT = r'(?:[^"\\]++|\\.)*+'
+_UPDATED_STRING = re.compile(
+    rf"""(?P<start>!\ ++(?:(?:[\w-]++|"{_STRING_CONTENT}")\ =\ )?")
+        (?P<old>{_STRING_CONTENT})(?P<arrow>"\ ->\ ")(?P<new>{_STRING_CONTENT})(?P<end>".*+)""",
+    re.VERBOSE,
+)
+"""Terraform prints both values on one line: `! ami = "a" -> "b" # forces replacement`."""
+
+_Compare = Callable[[str, str], tuple[MarkedText, MarkedText]]
 
 
 class DiffLine(Frozen):
     """One line of a diff, including its leading sign, such as `+` or `-`.
 
-    If a `+` line replaces a `-` line, `changed` has the offsets in `text` at which they differ.
-    It's empty if the other line only has extra characters, and None if there is no other line.
+    Attributes:
+        changed: The offsets in `text` at which it differs from its other version, if it has one. A
+            range is empty where only the other version has characters.
     """
 
     text: str
-    changed: range | None = None
+    changed: tuple[range, ...] = ()
 
     @property
     def header(self) -> Hunk | None:
@@ -42,20 +55,30 @@ def format_diff_lines(diff: str, limit: int | None = None) -> tuple[list[DiffLin
     lines = _split_lines_after_header(diff)
     visible_lines = lines if limit is None else limit_line_count(lines, limit)
     omitted_count = len(lines) - len(visible_lines)
-    return [_cut_around_change(line) for line in _highlight_changes(visible_lines)], omitted_count
+    return list(_shorten_lines(visible_lines)), omitted_count
 
 
 def format_full_diff_lines(diff: str) -> list[DiffLine]:
     """Like `format_diff_lines`, but neither omit nor shorten any line."""
-    return list(_highlight_changes(_split_lines_after_header(diff)))
+    return list(_highlight_changes(_split_lines_after_header(diff), mark_changes))
 
 
 def limit_line_width(diff: str) -> str:
-    """Shorten long lines to their changed part, and keep the header and all other lines."""
+    """Shorten long lines to their changed parts, and keep the header and all other lines."""
     lines = diff.split("\n")
     if len(max(lines, key=len)) <= MAX_LINE_LENGTH:
         return diff
-    return "\n".join(_cut_around_change(line).text for line in _highlight_changes(lines))
+    shortened = _shorten_lines(move_signs_to_first_column(diff).split("\n"))
+    return "\n".join(map(_restore_sign, (line.text for line in shortened), lines, strict=True))
+
+
+def _restore_sign(text: str, original: str) -> str:
+    """Move a sign back to its column in Terraform's output."""
+    if text[:1] == original[:1]:
+        return text
+    unindented = original.lstrip(" ")
+    indentation = len(original) - len(unindented)
+    return original[: indentation + 1] + text[1:].removeprefix(" " * indentation)
 
 
 def limit_line_count(lines: list[str], limit: int) -> list[str]:
@@ -101,16 +124,28 @@ def _split_lines_after_header(diff: str) -> list[str]:
     return remove_header(move_signs_to_first_column(diff)).removesuffix("\n").split("\n")
 
 
-def _highlight_changes(lines: Sequence[str]) -> Iterator[DiffLine]:
+def _shorten_lines(lines: Sequence[str]) -> Iterator[DiffLine]:
+    for line in _highlight_changes(lines, shorten_changed_lines):
+        if line.changed or len(line.text) <= MAX_LINE_LENGTH:
+            yield line
+        elif line.text.startswith(" "):
+            yield DiffLine(shorten_unchanged_line(line.text))
+        else:
+            yield DiffLine(shorten_new_line(line.text))
+
+
+def _highlight_changes(lines: Sequence[str], compare: _Compare) -> Iterator[DiffLine]:
     position = 0
     while position < len(lines):
         removed = _take_lines_with_sign(lines, position, "-")
-        added = _take_lines_with_sign(lines, position + len(removed), "+")
-        block = (
-            _highlight_block(removed, added) if removed or added else [DiffLine(lines[position])]
-        )
-        yield from block
-        position += len(block)
+        # `\ No newline at end of file` can come between a line and its replacement.
+        notes = _take_lines_with_sign(lines, position + len(removed), "\\")
+        added = _take_lines_with_sign(lines, position + len(removed) + len(notes), "+")
+        old_lines, new_lines = _highlight_block(removed, added, compare)
+
+        block = [*old_lines, *map(DiffLine, notes), *new_lines]
+        yield from block or [_highlight_update(lines[position], compare)]
+        position += len(block) or 1
 
 
 def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequence[str]:
@@ -120,8 +155,10 @@ def _take_lines_with_sign(lines: Sequence[str], start: int, sign: str) -> Sequen
     return lines[start:end]
 
 
-def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> list[DiffLine]:
-    """Return the removed lines, then the added ones, each with its changed characters marked."""
+def _highlight_block(
+    removed: Sequence[str], added: Sequence[str], compare: _Compare
+) -> tuple[list[DiffLine], list[DiffLine]]:
+    """Return the removed and the added lines, with the changes of those that replace each other."""
     old_lines = [DiffLine(text) for text in removed]
     new_lines = [DiffLine(text) for text in added]
     if removed and added:
@@ -130,37 +167,20 @@ def _highlight_block(removed: Sequence[str], added: Sequence[str]) -> list[DiffL
         for old_index, new_index in pair_changed_lines(old_texts, new_texts):
             if old_index is None or new_index is None:
                 continue
-            # A space replaces the sign, so that the offsets match `DiffLine.text`.
-            old_range, new_range = find_changed_ranges(
-                f" {old_texts[old_index]}", f" {new_texts[new_index]}"
-            )
-            old_lines[old_index] = DiffLine(removed[old_index], old_range)
-            new_lines[new_index] = DiffLine(added[new_index], new_range)
-    return old_lines + new_lines
+            old, new = compare(old_texts[old_index], new_texts[new_index])
+            old_lines[old_index] = DiffLine(*join_marked([MarkedText("-"), old]))
+            new_lines[new_index] = DiffLine(*join_marked([MarkedText("+"), new]))
+    return old_lines, new_lines
 
 
-def _cut_around_change(line: DiffLine) -> DiffLine:
-    """Shorten a long line to its beginning and the text around the change.
-
-    original     +{"title": "API", ........ "interval": 30, "unit": "s" ........}
-    shortened    +{"title": "API", … "interval": 30, "unit": "s" …
-    """
-    text = line.text
-    changed = line.changed
-    if len(text) <= MAX_LINE_LENGTH:
-        return line
-    if changed is None:
-        return DiffLine(f"{text[:MAX_LINE_LENGTH]} …")
-
-    leading = text[: changed.start]
-    if len(leading) > _PREFIX_CHARS + _CONTEXT_CHARS:
-        leading = f"{leading[:_PREFIX_CHARS]} … {leading[-_CONTEXT_CHARS:]}"
-
-    rest = text[changed.start :]
-    kept = rest[: min(len(changed) + _CONTEXT_CHARS, MAX_LINE_LENGTH - len(leading))]
-    ellipsis = " …" if len(kept) < len(rest) else ""
-    highlight = range(len(leading), len(leading) + min(len(changed), len(kept)))
-    return DiffLine(leading + kept + ellipsis, highlight)
+def _highlight_update(line: str, compare: _Compare) -> DiffLine:
+    """Return a line with the changes between its two values, if it's `_UPDATED_STRING`."""
+    match = _UPDATED_STRING.fullmatch(line)
+    if match is None:
+        return DiffLine(line)
+    old, new = compare(match["old"], match["new"])
+    start, arrow, end = map(MarkedText, match.group("start", "arrow", "end"))
+    return DiffLine(*join_marked([start, old, arrow, new, end]))
 
 
 def pair_changed_lines(
@@ -178,9 +198,3 @@ def pair_changed_lines(
     new_keys = [line.partition(":")[0] for line in added]
     for block in compare_lines(old_keys, new_keys):
         yield from zip_longest(block.current, block.proposed)
-
-
-def find_changed_ranges(left: str, right: str) -> tuple[range, range]:
-    """Return the ranges in which two lines differ, excluding their common prefix and suffix."""
-    prefix, suffix = measure_common_ends(left, right)
-    return range(prefix, len(left) - suffix), range(prefix, len(right) - suffix)

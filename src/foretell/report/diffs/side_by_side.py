@@ -9,13 +9,15 @@ same key. Long lines are wrapped, not cut.
 """
 
 import unicodedata
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum
 from itertools import zip_longest
 
 from foretell.frozen import Frozen, replace
-from foretell.report.diffs.lines import find_changed_ranges, pair_changed_lines
+from foretell.report.diffs.lines import pair_changed_lines
 from foretell.text.diff.blocks import Block, compare_lines
+from foretell.text.diff.shortening import MarkedText, mark_changes
 from foretell.text.diff.unified import split_lines
 from foretell.text.wording import pluralize
 
@@ -27,10 +29,10 @@ _GUTTER_WIDTH = len(" | ")
 
 
 class PaddedLine(Frozen):
-    """One side of a row, padded to its width; `changed` is the part to emphasize."""
+    """One side of a row, padded to its width; `changed` has the parts to emphasize."""
 
     text: str
-    changed: range = range(0)
+    changed: tuple[range, ...] = ()
 
 
 class GutterMark(StrEnum):
@@ -153,20 +155,19 @@ class _RowBuilder:
     def make_rows(self, pair: _Pair, *, equal: bool) -> Iterator[LinePair]:
         """Yield the row for a left and a right line, or several rows if either line wraps."""
         left, right = pair
-        left_text = self._prepare_text(left)
-        right_text = self._prepare_text(right)
+        old = MarkedText(self._prepare_text(left))
+        new = MarkedText(self._prepare_text(right))
 
-        left_range = right_range = range(0)
         if equal:
             mark = GutterMark.EQUAL
         elif left and right:
             mark = GutterMark.CHANGED
-            left_range, right_range = find_changed_ranges(left_text, right_text)
+            old, new = mark_changes(old.text, new.text)
         else:
             mark = GutterMark.REMOVED if left else GutterMark.ADDED
 
-        left_cells = self._make_cells(left, left_text, left_range)
-        right_cells = self._make_cells(right, right_text, right_range)
+        left_cells = self._make_cells(left, old)
+        right_cells = self._make_cells(right, new)
         empty = PaddedLine(self._pad("", ""))
         for left_cell, right_cell in zip_longest(left_cells, right_cells, fillvalue=empty):
             yield LinePair(left_cell, mark, right_cell)
@@ -175,21 +176,28 @@ class _RowBuilder:
         text = "" if line is None else line.text.replace("\n", " ").expandtabs(_TAB_WIDTH)
         return self._escape(text)
 
-    def _make_cells(self, line: _Line | None, text: str, changed: range) -> Iterator[PaddedLine]:
-        """Wrap a line into cells. `changed` is the range of characters to highlight."""
+    def _make_cells(self, line: _Line | None, marked: MarkedText) -> Iterator[PaddedLine]:
+        """Wrap a line into cells."""
         line_number = "" if line is None else str(line.number)
         offset = 0
-        for piece in _wrap_text(text, self._width):
-            # Clip the highlight to this piece, and shift it past the line number.
-            begin = self._prefix_width + min(max(changed.start - offset, 0), len(piece))
-            end = self._prefix_width + min(max(changed.stop - offset, 0), len(piece))
-            yield PaddedLine(self._pad(line_number, piece), range(begin, end))
+        for piece in _wrap_text(marked.text, self._width):
+            shift = self._prefix_width - offset
+            spans = _clip_spans(marked.changed, offset, offset + len(piece))
+            changed = tuple(range(span.start + shift, span.stop + shift) for span in spans)
+            yield PaddedLine(self._pad(line_number, piece), changed)
             line_number = ""  # only the first piece is numbered
             offset += len(piece)
 
     def _pad(self, number: str, text: str) -> str:
         prefix = f"{number:>{self._digits}} " if self._digits else ""
         return prefix + text + " " * (self._width - measure_display_width(text))
+
+
+def _clip_spans(spans: Sequence[range], start: int, stop: int) -> Iterator[range]:
+    """Yield the parts of the sorted `spans` that are between two offsets."""
+    first = bisect_right(spans, start, key=lambda span: span.stop)
+    last = bisect_left(spans, stop, key=lambda span: span.start)
+    return (range(max(span.start, start), min(span.stop, stop)) for span in spans[first:last])
 
 
 def _wrap_text(text: str, width: int) -> Iterator[str]:

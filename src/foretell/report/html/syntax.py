@@ -10,6 +10,7 @@ backtrack, so both the length of a line and the total for a page are limited.
 
 import html
 import re
+from collections.abc import Sequence
 from functools import cache
 from itertools import groupby
 from typing import TYPE_CHECKING
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING
 from markupsafe import Markup
 
 from foretell.model.results.result import PLAN_KIND
-from foretell.text.invisible import escape_invisible
+from foretell.text.invisible import escape_invisible_parts
 
 if TYPE_CHECKING:
     from pygments.lexer import Lexer
@@ -56,20 +57,20 @@ class ColorBudget:
         return _load_lexer(is_terraform=result_kind == PLAN_KIND)
 
 
-def render_code(line: str, lexer: Lexer | None, marked: range | None = None) -> Markup:
-    """Return a line as HTML, with the characters at the offsets `marked` in a `<mark>`."""
-    parts = [line]
-    if marked:
-        parts = [line[: marked.start], line[marked.start : marked.stop], line[marked.stop :]]
-    # Whether a character is invisible can depend on its neighbors, so escape before lexing.
-    parts = list(map(escape_invisible, parts))
+def render_code(line: str, lexer: Lexer | None, marked: Sequence[range] = ()) -> Markup:
+    """Return a line as HTML, with each range of the offsets `marked` in a `<mark>`."""
+    # The parts at odd indexes are marked.
+    boundaries = [offset for span in marked if span for offset in (span.start, span.stop)]
+    parts = escape_invisible_parts(line, boundaries)
     classes = _classify_characters("".join(parts), lexer) if lexer else []
 
     rendered = []
-    for part in parts:
-        rendered.append(_render_spans(part, classes[: len(part)]))
-        classes = classes[len(part) :]
-    return Markup("{}<mark>{}</mark>{}".format(*rendered) if marked else rendered[0])
+    start = 0
+    for index, part in enumerate(parts):
+        spans = _render_spans(part, classes[start : start + len(part)])
+        rendered.append(f"<mark>{spans}</mark>" if index % 2 else spans)
+        start += len(part)
+    return Markup("".join(rendered))
 
 
 def _classify_characters(line: str, lexer: Lexer) -> list[str | None]:

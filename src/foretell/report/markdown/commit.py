@@ -26,7 +26,7 @@ from foretell.model.status.summary import TargetCategory, classify_target
 from foretell.model.verdict import VerdictStatus
 from foretell.report.changes.target_status import is_stack
 from foretell.report.diffs.diff_groups import DiffGroup
-from foretell.report.diffs.lines import MAX_LINE_LENGTH, format_diff_lines
+from foretell.report.diffs.lines import format_diff_lines
 from foretell.report.layout import MAX_ITEMS, ReportLayout
 from foretell.report.markdown.budget import (
     join_lines_within_limit,
@@ -51,6 +51,7 @@ from foretell.report.markdown.table import format_rows
 from foretell.report.markdown.truncation import FittedDiffs, fit_diffs
 from foretell.report.sections.change_table import CHANGE_AND_DESTINATION_COLUMNS
 from foretell.text.diff.hunks import remove_header
+from foretell.text.diff.shortening import MAX_LINE_LENGTH
 from foretell.text.wording import abbreviate_hashes, join_names
 
 _MAX_UNGROUPED_DIFFS = 5

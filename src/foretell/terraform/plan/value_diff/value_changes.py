@@ -18,7 +18,6 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, Final
 
-from foretell.report.diffs.lines import find_changed_ranges
 from foretell.secrets.masking import MASKED_VALUE_PATTERN
 from foretell.terraform.plan.value_diff.elements import Element, Siblings, format_field
 from foretell.terraform.plan.value_diff.hcl import (
@@ -37,6 +36,7 @@ from foretell.terraform.plan.value_diff.hcl import (
 )
 from foretell.text.diff.align import NAME_FIELDS, align, find_moved_elements
 from foretell.text.diff.blocks import compare_lines, group_blocks
+from foretell.text.diff.matching import measure_common_ends
 from foretell.text.encoded_text import describe_encoding
 from foretell.text.exact_json import is_same_value, parse_json_container
 from foretell.text.line_endings import describe_line_endings
@@ -167,9 +167,9 @@ def _elide_common_ends(before: str, after: str) -> tuple[str, str]:
     if min_length < _LONG_TEXT_LENGTH:
         return before, after
 
-    changed, _ = find_changed_ranges(before, after)
-    leading = max(changed.start - _CONTEXT_CHARS, 0)
-    trailing = max(len(before) - changed.stop - _CONTEXT_CHARS, 0)
+    prefix_length, suffix_length = measure_common_ends(before, after)
+    leading = max(prefix_length - _CONTEXT_CHARS, 0)
+    trailing = max(suffix_length - _CONTEXT_CHARS, 0)
     return _trim_text(before, leading, trailing), _trim_text(after, leading, trailing)
 
 
