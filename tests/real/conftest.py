@@ -43,7 +43,7 @@ from tests.support.tools.image import Image, build_image
 
 _TOOL_PROPERTY = "real tool"
 _SLOW_FIXTURE_BY_FILE = {
-    **dict.fromkeys(("test_import", "test_server", "test_sync"), "argo_cd"),
+    **dict.fromkeys(("test_import", "test_parameters", "test_server", "test_sync"), "argo_cd"),
     **dict.fromkeys(("test_chart", "test_ci_templates", "test_image"), "image"),
     **dict.fromkeys(("test_plans", "test_exports", "test_jobs", "test_replicas"), "cluster"),
     "test_rfc_argo_cd": "argo_cd",

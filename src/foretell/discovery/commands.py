@@ -2,18 +2,16 @@
 
 import json
 import posixpath
-import re
 import shlex
 from collections.abc import Iterator, Mapping
 
 from foretell.discovery.overrides import read_agent_config
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.inventory.load.schema import DiscoveryModel
+from foretell.kubernetes.helm.integers import find_integers, format_key
 from foretell.secrets.masking import Secrets
-from foretell.text.nested import find_scalars
+from foretell.text.nested import FieldPath, find_scalars, get_at
 from foretell.text.wording import join_names
-
-_SPECIAL_CHARACTER = re.compile(r"[.,=\[\\]")
 
 
 def format_render_command(target: DiscoveredTarget, settings: DiscoveryModel) -> str:
@@ -53,8 +51,14 @@ def _list_helm_arguments(target: DiscoveredTarget) -> list[str]:
     words += ["-n", target.namespace]
     for file in target.files:
         words += ["-f", file]
-    for key, value in _list_leaves(Secrets().mask_value(dict(target.values))):
-        words += ["--set-json", f"{key}={json.dumps(value)}"]
+    values = Secrets().mask_value(dict(target.values))
+    integers = find_integers(values)  # `--set-json` would turn them into floats
+    passed_with_set = set(integers)
+    for path, value in _list_leaves(values):
+        if path not in passed_with_set:
+            words += ["--set-json", f"{format_key(path)}={json.dumps(value)}"]
+    for path in integers:
+        words += ["--set", f"{format_key(path)}={get_at(values, path)}"]
     for key, file in sorted(target.set_files.items()):
         words += ["--set-file", f"{key}={file}"]
     return words
@@ -73,8 +77,7 @@ def _list_helmfile_arguments(target: DiscoveredTarget) -> list[str]:
     for file in target.files:
         words += ["--state-values-file", posixpath.relpath(file, directory)]
     for path, value in find_scalars(secrets.mask_value(dict(target.values))):
-        steps = (f"[{step}]" if isinstance(step, int) else f".{_escape(step)}" for step in path)
-        key = "".join(steps).removeprefix(".")
+        key = format_key(path)
         if isinstance(value, str):
             words += ["--state-values-set-string", f"{key}={value}"]
         else:
@@ -82,19 +85,16 @@ def _list_helmfile_arguments(target: DiscoveredTarget) -> list[str]:
     return words
 
 
-def _list_leaves(values: Mapping[str, object], prefix: str = "") -> Iterator[tuple[str, object]]:
-    r"""Yield each leaf with its key. Setting a whole map would replace that of a file.
+def _list_leaves(
+    values: Mapping[str, object], parent: FieldPath = ()
+) -> Iterator[tuple[FieldPath, object]]:
+    """Yield each scalar or list with its path. Setting a whole map would replace that of a file.
 
-    >>> print(*dict(_list_leaves({"ingress": {"enabled": True, "a.b/c": ["d"]}})))
-    ingress.enabled ingress.a\.b/c
+    >>> dict(_list_leaves({"ingress": {"enabled": True, "hosts": ["a"]}}))
+    {('ingress', 'enabled'): True, ('ingress', 'hosts'): ['a']}
     """
     for name, value in values.items():
-        key = prefix + _escape(name)
         if isinstance(value, Mapping):
-            yield from _list_leaves(value, f"{key}.")
+            yield from _list_leaves(value, (*parent, name))
         else:
-            yield key, value
-
-
-def _escape(name: str) -> str:
-    return _SPECIAL_CHARACTER.sub(r"\\\g<0>", name)
+            yield (*parent, name), value

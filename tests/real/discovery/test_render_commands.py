@@ -20,7 +20,8 @@ FILES = {
     "charts/web/templates/values.yaml": (
         "apiVersion: v1\nkind: ConfigMap\n"
         "metadata: {name: {{ .Release.Name }}, namespace: {{ .Release.Namespace }}}\n"
-        "data: {values: {{ toJson .Values | quote }}}"
+        "data: {values: {{ toJson .Values | quote }}, types: {{ range .Values.nested }}"
+        '{{ kindOf . }}-{{ if kindIs "slice" . }}{{ kindOf (last .) }}{{ end }}{{ end }}.}'
     ),
     "envs/all sites.yaml": "{a: shared, b: shared, nested: {kept: shared, size: 1}}",
     "charts/web/values-prod.yaml": "b: prod",
@@ -31,7 +32,7 @@ LAYERS = {
     "namespace": "shop-{{ environment.name }}",
     "valuesFiles": ["/envs/all sites.yaml", "values-{{ environment.name }}.yaml"],
 }
-VALUES = {"c": "it's, $HOME", "d": None, "nested": {"size": 2, "a.b/c": ["1", True]}}
+VALUES = {"c": "it's, $HOME", "d": None, "nested": {"size": 2, "a.b/c": ["1", True, 3]}}
 
 
 def discover_command(shop: Shop, paths: dict[str, Any]) -> str:

@@ -11,6 +11,7 @@ from foretell.kubernetes.sources.set_values import escape_value, set_values
     [
         ("a.b=1,c=TRUE,d=null,e=", {"a": {"b": 1}, "c": True, "d": None, "e": ""}),
         ("a=007,b=1.5,c=-3,d=x=y", {"a": "007", "b": "1.5", "c": -3, "d": "x=y"}),
+        (f"a={2**63 - 1},b={2**63},c=-007", {"a": 2**63 - 1, "b": str(2**63), "c": -7}),
         (r"a\.b=x\,y", {"a.b": "x,y"}),
         ("a={x,2},b=3", {"a": ["x", 2], "b": 3}),
         ("a[1].b=x,a[2][0]=y", {"a": [None, {"b": "x"}, ["y"]]}),

@@ -14,6 +14,7 @@ from foretell.kubernetes.flux.references import disables_digest_tracking
 from foretell.kubernetes.flux.resolver import ReferenceResolver, read_oci_repository
 from foretell.kubernetes.flux.translate import make_deploy_spec, reject_unknown_paths
 from foretell.kubernetes.flux.values import read_values
+from foretell.kubernetes.helm.integers import select_integers
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, RemoteChart
@@ -59,6 +60,7 @@ def read_helm_release(deployer: RenderedObject, objects: Sequence[RenderedObject
         name=read_release_name(deployer, spec.value),
         namespace=spec.get_str("targetNamespace") or deployer.namespace,
         values=(values.values,),
+        integers=select_integers(values.values, values.integers),
         default_values=chart.values_files,
         ignores_missing_files=chart.spec.get_bool("ignoreMissingValuesFiles"),
         includes_crds=crd_policies != {CrdPolicy.SKIP},

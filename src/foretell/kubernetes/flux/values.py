@@ -26,6 +26,7 @@ from foretell.kubernetes.sources.specs import Assignment, Placeholder, find_plac
 from foretell.model.digest import digest
 from foretell.prose import Text, compose
 from foretell.reasons import Reason
+from foretell.text.nested import MISSING, FieldPath, get_at
 
 
 @dataclass(slots=True)
@@ -33,11 +34,14 @@ class ReleaseValues:
     """The values of a HelmRelease.
 
     Attributes:
+        integers: The paths at which an integer from a `targetPath` wins. Flux parses it with helm's
+            code for `--set`, and hands the result to helm without serializing it.
         lacks_references: An object in `valuesFrom` isn't in git.
         problems: One for each Secret whose values are left out because they can't be read.
     """
 
     values: dict[str, Any] = field(default_factory=dict, repr=False)
+    integers: set[FieldPath] = field(default_factory=set)
     placeholders: list[Placeholder] = field(default_factory=list)
     lacks_references: bool = False
     problems: list[RenderProblem] = field(default_factory=list)
@@ -100,7 +104,7 @@ def read_values(spec: Fields, resolver: ReferenceResolver) -> ReleaseValues:
                 )
             case _EntryType.SINGLE_VALUE:
                 assignment, placeholders = _make_assignment(entry)
-                result.values = _assign_through_inline(result.values, inline, assignment)
+                _assign_through_inline(result, inline, assignment)
                 result.placeholders += placeholders
             case _EntryType.UNREADABLE_FILE:
                 problem = _describe_unreadable(data, entry.key)
@@ -111,6 +115,10 @@ def read_values(spec: Fields, resolver: ReferenceResolver) -> ReleaseValues:
             case _EntryType.VALUES_FILE:
                 values, placeholders = _read_values_file(data, entry.key)
                 result.values = merge_values(result.values, values)
+                # If `inline` has the path, the integer was written into it, and wins in the end.
+                result.integers = {
+                    path for path in result.integers if _has(inline, path) or not _has(values, path)
+                }
                 result.placeholders += placeholders
         check_value_count(result.values, "spec.valuesFrom")
     result.values = merge_values(result.values, inline)
@@ -170,21 +178,30 @@ def _make_assignment(entry: _Entry) -> tuple[Assignment, list[Placeholder]]:
 
 
 def _assign_through_inline(
-    values: dict[str, Any], inline: dict[str, Any], assignment: Assignment
-) -> dict[str, Any]:
-    """Merge `inline` into `values`, and set a value. As in Flux, this can edit `inline` itself.
+    result: ReleaseValues, inline: dict[str, Any], assignment: Assignment
+) -> None:
+    """Merge `inline` into `result`, and set a value. As in Flux, this can edit `inline` itself.
 
     Only such an edit overrides an inline value, because `inline` is merged again at the end. It
     happens if the merge shares a map with `inline`, that is, if no earlier entry has added `db`:
 
     >>> inline = {"db": {"port": "inline"}}
-    >>> _ = _assign_through_inline({}, inline, Assignment("db.port=assigned", "targetPath"))
+    >>> _assign_through_inline(ReleaseValues(), inline, Assignment("db.port=assigned", "entry"))
     >>> inline
     {'db': {'port': 'assigned'}}
     """
-    merged = merge_values(values, inline)
-    set_values(merged, assignment.text, assignment.source, force_string=assignment.force_string)
-    return merged
+    result.values = merge_values(result.values, inline)
+    integers = set_values(
+        result.values, assignment.text, assignment.source, force_string=assignment.force_string
+    )
+    for path in integers:
+        has_edited_inline = get_at(inline, path[:-1]) is get_at(result.values, path[:-1])
+        if has_edited_inline or not _has(inline, path):
+            result.integers.add(path)
+
+
+def _has(values: dict[str, Any], path: FieldPath) -> bool:
+    return get_at(values, path) is not MISSING
 
 
 def _hide_single_value(entry: _Entry) -> Placeholder | None:

@@ -7,6 +7,7 @@ from typing import Any
 from foretell.frozen import Frozen
 from foretell.kubernetes.deployers.chart_versions import ChartVersion, ClusterRead, UnreadValue
 from foretell.kubernetes.helm.fingerprint import fingerprint_values
+from foretell.kubernetes.helm.integers import format_key
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.templates.cluster_queries import find_value_queries
 from foretell.kubernetes.helm.templates.features import TemplateFeature
@@ -67,7 +68,7 @@ def describe_chart(inputs: HelmInputs) -> ChartVersion:
         repeated_keys=repeated_keys,
         cluster_queries=info.fingerprint.cluster_queries,
         value_queries=find_value_queries(inputs.values),
-        values=fingerprint_values([inputs.values]),
+        values=fingerprint_values([inputs.values, dict.fromkeys(map(format_key, inputs.integers))]),
         defaults=info.defaults_fingerprint,
         defaults_digest=info.defaults_digest,
         tells_install_from_upgrade=inputs.tells_install_from_upgrade(),

@@ -35,6 +35,7 @@ from foretell.kubernetes.helm.client import (
 )
 from foretell.kubernetes.helm.failures import TemplateFailure, read_failure
 from foretell.kubernetes.helm.files.helmignore import HELMIGNORE, list_chart_files
+from foretell.kubernetes.helm.integers import format_set_options, mask_integers
 from foretell.kubernetes.helm.key_order import pack_with_sorted_keys
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.templates.apis import APIS_NOTE
@@ -279,6 +280,7 @@ def _may_need_cluster(inputs: HelmInputs) -> bool:
 def _list_template_arguments(inputs: HelmInputs, chart: Path, options: Sequence[str]) -> list[str]:
     arguments = [inputs.release_name, str(chart), f"--namespace={inputs.namespace}", *options]
     arguments.append("--values=-")  # standard input keeps secrets off the disk
+    arguments += format_set_options(inputs.values, inputs.integers)
     if inputs.is_upgrade:
         arguments.append("--is-upgrade")
     # Validation would make helm open the URLs and files that an untrusted schema refers to.
@@ -313,7 +315,7 @@ async def make_chart_error(
     """Return an error of `HelmRunner.template` with its secrets masked, and its likely cause."""
     message = await tools.isolation.run(
         mask_quoted_secrets,
-        error.message,
+        mask_integers(error.message, inputs.secret_integers),
         inputs.values_to_mask,
         get_name_patterns(compare),
         object_names=[inputs.release_name, inputs.namespace, *re.split("[/ ]", inputs.chart.name)],

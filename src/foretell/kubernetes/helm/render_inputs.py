@@ -24,7 +24,7 @@ from foretell.model.digest import digest
 from foretell.model.inputs.config_merge import merge_config
 from foretell.reasons import Reason
 from foretell.system.tree import safe_join
-from foretell.text.nested import find_strings
+from foretell.text.nested import FieldPath, find_strings
 
 _RELEASE_STATE_IN_VALUE = re.compile(r"(?:IsUpgrade|IsInstall|\.Revision)\b")
 """Matches a value for `tpl` such as `job-{{ .Release.Revision }}`, but not the word "Revision"."""
@@ -37,6 +37,9 @@ class HelmInputs(Frozen):
         api_versions: The cluster's APIs, as the user has configured them.
         known_apis: The APIs that Foretell has found itself. The cluster may have more.
         values: The merged values files and inline values, without the chart's defaults.
+        integers: The paths in `values` to pass with `--set`. Other users of the machine can read
+            the command line, so none may have a secret.
+        secret_integers: The numbers that `integers` omits for that reason. Errors mask them.
         finds_random_values: Whether to render again if the output may vary between renders.
         repeated_keys: (values file, path) for each duplicate key.
         chart_version: Replaces the version in Chart.yaml.
@@ -48,6 +51,8 @@ class HelmInputs(Frozen):
     kube_version: str | None
     api_versions: tuple[str, ...]
     values: NoRepr[dict[str, Any]]
+    integers: tuple[FieldPath, ...] = ()
+    secret_integers: NoRepr[tuple[int, ...]] = ()
     timeout: timedelta = RENDER_TIMEOUT
     skips_schema_validation: bool = False
     is_upgrade: bool = False
@@ -71,7 +76,7 @@ class HelmInputs(Frozen):
         return [self.computed_values, *info.all_dependency_defaults, *info.extra_documents]
 
     def digest(self, binary: HelmBinary) -> str:
-        """Return the render's cache key. It covers all fields but `timeout` and `repeated_keys`."""
+        """Return the render's cache key. It covers all fields that affect the output."""
         return digest(
             "helm-render",
             binary.version,
@@ -82,6 +87,7 @@ class HelmInputs(Frozen):
             self.api_versions,
             self.known_apis,
             self.values,
+            self.integers,
             self.is_upgrade,
             self.skips_schema_validation,
             self.finds_random_values,

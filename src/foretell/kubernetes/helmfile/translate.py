@@ -21,6 +21,7 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.releases import HELM, DeployerRules
 from foretell.kubernetes.file_search import read_input
 from foretell.kubernetes.helm.config import split_oci_tag
+from foretell.kubernetes.helm.integers import select_integers
 from foretell.kubernetes.helm.templates.value_reads import ValuePath
 from foretell.kubernetes.helm.value_uses import ChartTemplates
 from foretell.kubernetes.helm.values import merge_values
@@ -68,7 +69,7 @@ from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.reads import Reads
 from foretell.system.tree import safe_join
-from foretell.text.nested import find_scalars, find_strings
+from foretell.text.nested import FieldPath, find_scalars, find_strings
 from foretell.text.yaml import load_documents
 
 _NAME_TEMPLATE = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
@@ -252,8 +253,9 @@ class _Translator(Frozen):
         else:
             try:
                 # If the merge fails, `values` remains the list of layers.
-                settings["values"] = _merge_release_values(with_defaults, self._read_file)
-                spec = self._make_spec(with_defaults, release.deployer.namespace, settings)
+                settings["values"], integers = _merge_release_values(with_defaults, self._read_file)
+                namespace = release.deployer.namespace
+                spec = self._make_spec(with_defaults, namespace, settings, integers)
             except (AgentRejected, InvalidRequest) as error:
                 spec = self._describe_failure(error, with_defaults, settings, unreadable=None)
 
@@ -288,8 +290,14 @@ class _Translator(Frozen):
                 return kube_context
         return ""
 
-    def _make_spec(self, fields: Fields, namespace: str, settings: Mapping[str, Any]) -> DeploySpec:
-        source = self._read_source(fields, namespace, settings["values"])
+    def _make_spec(
+        self,
+        fields: Fields,
+        namespace: str,
+        settings: Mapping[str, Any],
+        integers: tuple[FieldPath, ...],
+    ) -> DeploySpec:
+        source = self._read_source(fields, namespace, settings["values"], integers)
         # In these cases, the real deployment may succeed although our render fails.
         may_fail = (
             PLACEHOLDER_PREFIX in encode(settings)
@@ -338,7 +346,11 @@ class _Translator(Frozen):
         return tuple(sorted(self._to_path(word) for word in words if not word.startswith("/")))
 
     def _read_source(
-        self, fields: Fields, namespace: str, values: Mapping[str, Any]
+        self,
+        fields: Fields,
+        namespace: str,
+        values: Mapping[str, Any],
+        integers: tuple[FieldPath, ...],
     ) -> Release | Directory:
         if undeclared := RELEASE_FIELDS.check(fields):
             raise NotRenderable(f"{undeclared[0]} isn't supported")
@@ -358,6 +370,7 @@ class _Translator(Frozen):
             fields.get_str("name"),
             namespace,
             (values,),
+            integers=integers,
             includes_crds=not (fields.get_bool("skipCRDs") or "--skip-crds" in options),
             skips_hooks="--no-hooks" in options,
             capabilities=fields.pick("kubeVersion", "apiVersions"),
@@ -391,7 +404,9 @@ class _Translator(Frozen):
         )
 
 
-def _merge_release_values(release: Fields, read_file: Callable[[str], bytes]) -> dict[str, Any]:
+def _merge_release_values(
+    release: Fields, read_file: Callable[[str], bytes]
+) -> tuple[dict[str, Any], tuple[FieldPath, ...]]:
     """Merge `values`, `secrets`, `set` and `setString`. Later ones win.
 
     Mirrors `generateValuesFiles` and `setFlags` in pkg/state (helmfile 1.5.2), except that a `set`
@@ -400,6 +415,9 @@ def _merge_release_values(release: Fields, read_file: Callable[[str], bytes]) ->
     Args:
         release: The release, with the content of each values file in place of its name.
         read_file: Reads the `file` of a `set` entry.
+
+    Returns:
+        The values, and the paths of the integers from `set`.
     """
     values: dict[str, Any] = {}
     for layer in release.get_maps("values"):
@@ -410,15 +428,16 @@ def _merge_release_values(release: Fields, read_file: Callable[[str], bytes]) ->
         secrets = {key: value for key, value in layer.value.items() if key != "sops"}
         values = merge_values(values, _replace_scalars(secrets))
 
+    integers: set[FieldPath] = set()
     for key in ("set", "setString"):
         for entry in release.get_maps(key):
-            _set_value(values, entry, read_file, force_string=key == "setString")
-    return values
+            integers.update(_set_value(values, entry, read_file, force_string=key == "setString"))
+    return values, select_integers(values, integers)
 
 
 def _set_value(
     values: dict[str, Any], entry: Fields, read_file: Callable[[str], bytes], *, force_string: bool
-) -> None:
+) -> list[FieldPath]:
     if value := entry.get_str("value"):
         text = _escape(value)
     elif file := entry.get_str("file"):
@@ -427,10 +446,10 @@ def _set_value(
     elif items := entry.get_strs("values"):
         text = "{" + ",".join(map(_escape, items)) + "}"
     else:
-        return
+        return []
 
     assignment = f"{_escape(entry.get_str('name'))}={text}"
-    set_values(values, assignment, entry.prefix.rstrip("."), force_string=force_string)
+    return set_values(values, assignment, entry.prefix.rstrip("."), force_string=force_string)
 
 
 def _escape(text: str) -> str:

@@ -2,7 +2,7 @@
 
 import copy
 import posixpath
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -13,6 +13,7 @@ from foretell.kubernetes.helm.chart import Chart
 from foretell.kubernetes.helm.config import HelmConfig
 from foretell.kubernetes.helm.files.archives import read_chart_files
 from foretell.kubernetes.helm.files.helmignore import HELMIGNORE
+from foretell.kubernetes.helm.integers import check_option_size, format_set_options, select_integers
 from foretell.kubernetes.helm.render_inputs import (
     HelmInputs,
     ValuesFile,
@@ -26,8 +27,11 @@ from foretell.kubernetes.sources.files.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.set_values import decode_set_file, set_text, set_values
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX, EncryptedValues, GitPath, Release
+from foretell.secrets.masking import Secrets
+from foretell.secrets.names import SecretNames
 from foretell.system.reads import Reads
 from foretell.system.tree import safe_join
+from foretell.text.nested import FieldPath, get_at, replace_at
 from foretell.text.paths import list_parents
 from foretell.text.yaml import dump
 
@@ -40,7 +44,12 @@ class ArtifactChart(NamedTuple):
 
 
 def read_inputs(
-    release: Release, config: HelmConfig, chart: Chart, checkouts: Mapping[GitPath, Path]
+    release: Release,
+    config: HelmConfig,
+    chart: Chart,
+    checkouts: Mapping[GitPath, Path],
+    *,
+    names: SecretNames,
 ) -> HelmInputs:
     """Read the release's values, and return everything that `helm template` needs.
 
@@ -68,13 +77,40 @@ def read_inputs(
     # `set_values` edits in place, and the merged values can share maps with the release.
     has_edits = release.assignments or release.set_files
     values = copy.deepcopy(inputs.values) if has_edits else inputs.values
+    integers = set(release.integers)
     for assignment in release.assignments:
-        set_values(values, assignment.text, assignment.source, force_string=assignment.force_string)
+        paths = set_values(
+            values, assignment.text, assignment.source, force_string=assignment.force_string
+        )
+        integers.update(paths)
     for key, file in sorted(release.set_files.items()):
         set_file = read_input_file(replace(chart, root=checkouts[file]), file.path)
         set_text(values, key, decode_set_file(set_file, file.path))
     check_value_count(values, f"release {release.name}")
-    return replace(inputs, values=values, skips_schema_validation=release.skips_schema_validation)
+
+    inputs = replace(inputs, values=values, skips_schema_validation=release.skips_schema_validation)
+    return _add_integers(inputs, integers, names) if integers else inputs
+
+
+def _add_integers(inputs: HelmInputs, paths: Set[FieldPath], names: SecretNames) -> HelmInputs:
+    """Mark the paths that still have an integer, unless it's a secret or a copy of one."""
+    secrets = Secrets(names)
+    secrets.collect(inputs.values_to_mask)
+    masked = secrets.mask_value(inputs.values)
+
+    numbers = {path: get_at(inputs.values, path) for path in select_integers(inputs.values, paths)}
+    hidden = {number for path, number in numbers.items() if get_at(masked, path) != number}
+    public = tuple(path for path, number in numbers.items() if number not in hidden)
+    check_option_size(format_set_options(inputs.values, public))
+
+    # A secret reaches the chart as a float. If that rounds it, an edit could vanish, so use text.
+    texts = {
+        path: str(number)
+        for path, number in numbers.items()
+        if number in hidden and float(number) != number
+    }
+    values = replace_at(inputs.values, texts)
+    return replace(inputs, values=values, integers=public, secret_integers=tuple(hidden))
 
 
 def _replace_encrypted_values(values: Any) -> Any:

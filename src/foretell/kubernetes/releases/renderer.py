@@ -55,6 +55,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.prose import compose
 from foretell.reasons import Reason
+from foretell.secrets.names import get_name_patterns
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.tree import safe_join
 from foretell.text.nested import get_field
@@ -243,7 +244,10 @@ async def _load_chart_and_values(context: RenderContext, release: Release) -> He
     config = _make_helm_config(context, release)
     chart, pulled = await _fetch_and_build_chart(context, release)
     checkouts = {file: await context.check_out(file) for file in release.input_files}
-    inputs = await context.tools.isolation.run(read_inputs, release, config, chart, checkouts)
+    names = get_name_patterns(context.compare)
+    inputs = await context.tools.isolation.run(
+        read_inputs, release, config, chart, checkouts, names=names
+    )
 
     apis: tuple[str, ...] = ()
     if context.cluster_apis is not None:  # None for `helmCharts`, except under Argo CD

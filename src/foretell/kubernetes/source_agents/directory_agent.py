@@ -10,6 +10,7 @@ from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.deployers.releases import APPLY, HELM, ReleaseObjects
+from foretell.kubernetes.helm.integers import find_integers
 from foretell.kubernetes.inputs import InputFinder
 from foretell.kubernetes.kustomize.kustomization import parse_image
 from foretell.kubernetes.renderers import find_file_renderer
@@ -143,6 +144,7 @@ class DirectoryAgent(SourceAgent[DirectoryConfig]):
                 name=helm.release_name,
                 namespace=config.namespace,
                 values=(*map(GitPath, helm.values_files), helm.values),
+                integers=find_integers(helm.values),
                 set_files={key: GitPath(path) for key, path in helm.set_files.items()},
                 deployer_rules=HELM,
                 is_installed_by_ci=True,

@@ -19,6 +19,7 @@ from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.deployers.releases import HELM, ReleaseObjects
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.config import CONFIG, ChartReference, HelmConfig, make_chart_reference
+from foretell.kubernetes.helm.integers import find_integers
 from foretell.kubernetes.helm.live_release import LiveRelease, read_live_release
 from foretell.kubernetes.helm.live_secrets import (
     has_same_secrets,
@@ -172,6 +173,7 @@ class HelmAgent(SourceAgent[HelmConfig]):
             _choose_release_name(side),
             config.namespace,
             (*map(GitPath, config.values_files), config.values),
+            integers=find_integers(config.values),
             set_files={key: GitPath(path) for key, path in config.set_files.items()},
             # Test hooks are rendered in two cases: a live release lists them, so they would look
             # deleted, and a rule that can block the merge must see what `helm test` would create.

@@ -8,12 +8,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
+from foretell.kubernetes.helm.integers import INT64, MAX_KEY_DEPTH
 from foretell.kubernetes.sources.specs import PLACEHOLDER_PREFIX
-from foretell.text.nested import find_scalars
+from foretell.text.nested import FieldPath, find_scalars
 
 _MAX_SKIPPED_ITEMS = 100
 """Helm allows more, but then a short text could fill the memory with nulls."""
-_MAX_DEPTH = 30  # `MaxNestedNameLevel` in Helm
 
 # The tokens of `ports[0].name=web,hosts={a,b}`. A backslash escapes the next character.
 _KEY = re.compile(r"(?>\\.|[^\\=\[,.])*+", re.DOTALL)
@@ -21,29 +21,36 @@ _INDEX = re.compile(r"\[([0-9]{1,9})\]")
 _SCALAR = re.compile(r"(?>\\.?|[^\\,])*+", re.DOTALL)
 _LIST_ITEM = re.compile(r"((?>\\.|[^\\,}])*+)([,}])", re.DOTALL)
 _ESCAPE = re.compile(r"\\(.?)", re.DOTALL)
-_INTEGER = re.compile(r"0|[-+][0-9]{1,18}|[1-9][0-9]{0,17}")
+_INTEGER = re.compile(r"0|[-+][0-9]{1,100}|[1-9][0-9]{0,18}")
 _KEYWORDS = {"true": True, "false": False, "null": None}
 
 
 def set_values(
     values: dict[str, Any], assignments: str, source: str, *, force_string: bool = False
-) -> None:
+) -> list[FieldPath]:
     """Edit `values` in place, as `helm --set` does, or `--set-string` with `force_string`.
+
+    Returns the paths that it has set to an integer: see `helm/integers.py`.
 
     Raises AgentRejected. Its message names `source`, and never quotes the possibly secret text.
 
     >>> values = {}
     >>> set_values(values, "ports[0].port=80,hosts={a,b}", "parameters")
+    [('ports', 0, 'port')]
     >>> values
     {'ports': [{'port': 80}], 'hosts': ['a', 'b']}
     """
+    integers: list[FieldPath] = []
     try:
         for path, text in _parse_assignments(assignments):
             convert = str if force_string else _convert
             value = convert(text) if isinstance(text, str) else list(map(convert, text))
             _set_value(values, path, value)
+            scalars = find_scalars(value, tuple(path))
+            integers += (key for key, scalar in scalars if type(scalar) is int)
     except ValueError as error:
         raise AgentRejected(f"{source} isn't valid for `helm --set`: {error}") from None
+    return integers
 
 
 def set_text(values: dict[str, Any], key: str, text: str) -> dict[str, Any]:
@@ -95,7 +102,7 @@ def _parse_assignments(text: str) -> Iterator[tuple[list[str | int], str | list[
 def _parse_path(text: str, position: int) -> tuple[list[str | int], int]:
     """Return the keys and indexes of a path, and the position after its `=`."""
     path: list[str | int] = []
-    while len(path) <= _MAX_DEPTH:
+    while len(path) <= MAX_KEY_DEPTH:
         key = _KEY.match(text, position)
         assert key, "it matches empty text"
         path.append(_unescape(key[0]))
@@ -109,7 +116,7 @@ def _parse_path(text: str, position: int) -> tuple[list[str | int], int]:
         if not text.startswith(".", position):
             raise ValueError(r"a key has no value. Write a comma in a value as \,")
         position += 1
-    raise ValueError(f"a path has more than {_MAX_DEPTH} levels. Use a values file")
+    raise ValueError(f"a path has more than {MAX_KEY_DEPTH} levels. Use a values file")
 
 
 def _parse_value(text: str, position: int) -> tuple[str | list[str], int]:
@@ -137,8 +144,10 @@ def _unescape(text: str) -> str:
 
 
 def _convert(text: str) -> str | int | bool | None:
-    """Mirrors `typedVal`: `007` and `1.5` stay text. Unlike in Helm, so do 19-digit integers."""
-    return int(text) if _INTEGER.fullmatch(text) else _KEYWORDS.get(text.lower(), text)
+    """Mirrors `typedVal`: `007`, `1.5` and an integer of more than 64 bits stay text."""
+    if _INTEGER.fullmatch(text) and int(text) in INT64:
+        return int(text)
+    return _KEYWORDS.get(text.lower(), text)
 
 
 def _set_value(parent: Any, path: list[str | int], value: Any) -> None:

@@ -21,6 +21,7 @@ from foretell.kubernetes.deployers.releases import APPLY, DeployerRules
 from foretell.kubernetes.helm.config import ChartReference, OciChoice
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.prose import ObjectKey, Text
+from foretell.text.nested import FieldPath
 
 PLACEHOLDER_PREFIX = "placeholder-"
 """The start of a made-up value, which replaces one that isn't available to a plan."""
@@ -112,6 +113,8 @@ class Release(Frozen):
 
     Attributes:
         values: Values files and inline values. Later ones override earlier ones.
+        integers: The paths at which the merged `values` have an integer that the deployer passes
+            as `--set` does. The chart gets their other numbers as floats.
         assignments: `--set` arguments, which are applied after `values` are merged.
         set_files: The file for each key of `--set-file`, which is applied last.
         default_values: Files that replace the chart's own `values.yaml`. The paths are in the
@@ -137,6 +140,7 @@ class Release(Frozen):
     name: str
     namespace: str
     values: NoRepr[tuple[GitPath | EncryptedValues | Mapping[str, Any], ...]] = ()
+    integers: tuple[FieldPath, ...] = ()
     assignments: tuple[Assignment, ...] = ()
     set_files: Mapping[str, GitPath] = msgspec.field(default_factory=dict)
     default_values: tuple[str, ...] = ()

@@ -14,6 +14,7 @@ from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.specs import DeploySpec, Release
 from foretell.prose import ObjectKey
+from foretell.text.nested import get_at
 from tests.support.canary import assert_absent
 from tests.support.kubernetes.gitops import CANARY, URL, manifest
 
@@ -62,6 +63,42 @@ def test_merges_the_values_of_a_config_map(
     data = manifest("ConfigMap", "data", data={"values.yaml": text})
     spec = read_release(data, values=inline, valuesFrom=refer(**fields))
     assert get_release(spec).values == (inline | expected,)
+
+
+@pytest.mark.parametrize(
+    ("keys", "inline", "port", "is_integer"),
+    [
+        (["number"], {}, 2, True),
+        (["quoted"], {}, "2", False),
+        (["number", "quoted"], {}, "2", False),
+        (["file", "number"], {}, 2, True),
+        (["number", "file"], {}, 2, False),
+        (["number"], {"db": {"port": 1}}, 2, True),
+        (["number", "file"], {"db": {"port": 1}}, 2, True),
+        (["file", "number"], {"db": {"port": 1}}, 1, False),
+    ],
+)
+def test_only_a_target_path_that_wins_gives_an_integer(
+    keys: list[str], inline: dict[str, Any], port: object, is_integer: bool
+) -> None:
+    data = {"number": "2", "quoted": "'2'", "file": "db: {port: 2, size: 3}"}
+    references = [
+        refer(valuesKey=key, targetPath="" if key == "file" else "db.port")[0] for key in keys
+    ]
+
+    spec = read_release(
+        manifest("ConfigMap", "data", data=data), values=inline, valuesFrom=references
+    )
+
+    release = get_release(spec)
+    assert get_at(release.values, (0, "db", "port")) == port
+    assert release.integers == ((("db", "port"),) if is_integer else ())
+
+
+def test_an_integer_from_a_secret_is_not_passed_with_set() -> None:
+    secret = manifest("Secret", "data", stringData={"values.yaml": "73918264501"})
+    spec = read_release(secret, valuesFrom=refer("Secret", targetPath="account"))
+    assert get_release(spec).integers == ()
 
 
 @pytest.mark.parametrize(
