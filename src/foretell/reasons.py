@@ -415,6 +415,24 @@ class Reason(StrEnum):
     `overlays/prod/.env isn't in git, so the plan uses a placeholder`
 
     Check that your real deployment provides that input."""
+    BORROWED_PLACEHOLDER = "borrowed-placeholder", _ASSUMED
+    """Your change makes a chart need a value, and [adds its key to
+    `placeholders`](../guides/discovery.md#when-a-change-needs-a-new-value). Foretell also plans
+    the target branch's entry, and gives it that placeholder too.
+
+    `the target branch's entry borrows this change's placeholder for queue.name`
+
+    Check that each command which deploys the chart provides that value."""
+    SUPPLIED_VALUE = (
+        "supplied-value",
+        _ASSUMED | Consequence.UNPROVEN_FINDINGS | Consequence.OUTSIDE_DIFF,
+    )
+    """The base revision only renders with a placeholder for a value, and your change sets that
+    value. The diff compares it with the placeholder.
+
+    `this change supplies a value that the render lacked: tunnel.enabled`
+
+    If your deployment got the value in another way, check that the new one is the same."""
     # If the source is really another repository, an empty diff is still right.
     ASSUMED_SOURCE = "assumed-source", _GUESSED
     """Foretell assumed that a Flux or Argo CD object deploys this branch of this repository. The

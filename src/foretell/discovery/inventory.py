@@ -164,7 +164,11 @@ def _collect_guesses(
     overrides = read_agent_config(target, settings)
     overrides = get_map(overrides, "helm") or overrides
     has_declared_values = target.is_listed or "valuesFiles" in overrides
-    return Guesses(aliases, has_guessed_values=target.is_chart and not has_declared_values)
+    return Guesses(
+        aliases,
+        has_guessed_values=target.is_chart and not has_declared_values,
+        borrowed_placeholders=target.borrowed_placeholders,
+    )
 
 
 def _make_selector(field: str, value: str) -> str:

@@ -15,15 +15,20 @@ as added, and a removed one shows them as deleted if the change also removes its
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import product
 
 from foretell.discovery.apps import AppList
 from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.discovery.terraform.prepared_sources import SourceProblems
+from foretell.errors import ForetellError
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.sources.files.both_revisions import BASE, HEAD, RepositoryFiles
+from foretell.kubernetes.sources.set_values import list_placeholders
+from foretell.text.nested import get_field
 from foretell.text.paths import join
+from foretell.text.yaml import load_documents
 
 _Slot = tuple[str, str, str, str]
 """A target's path, key in `releases`, environment and cluster."""
@@ -189,7 +194,8 @@ def follow_renames(
     """Yield the `original` list's targets, at the paths to which the `edited` one follows them.
 
     Otherwise, a change that renames a path or a values file would seem to delete it. Names and
-    options stay those of the original entry, so that the edited one can't mask a change.
+    options stay those of the original entry, so that the edited one can't mask a change. A chart
+    may only borrow a new placeholder.
 
     Args:
         has_rules: Whether policy rules may apply, from which a new values file could hide an edit.
@@ -207,12 +213,33 @@ def follow_renames(
         new = new_by_identifier.get(old.identifier) or new_by_old_source.get(_identify_source(old))
         if not (old.is_listed and new and new.is_listed):
             yield old
-        elif old.revision == HEAD:
+            continue
+
+        old = replace(old, borrowed_placeholders=_list_new_placeholders(old, new, files))
+        if old.revision == HEAD:
             yield follow(old, new)
         else:
             yield old
             if old.identifier not in in_head and old.path != new.path and old.tool is new.tool:
                 yield follow(_move(old, new), new)
+
+
+def _list_new_placeholders(
+    old: DiscoveredTarget, new: DiscoveredTarget, files: RepositoryFiles
+) -> tuple[str, ...]:
+    """Return the keys that a chart's entry adds to `placeholders`, and that its files don't set.
+
+    A placeholder overrides the `new` entry's files, so no policy rule would see such a value.
+    """
+    paths = list_placeholders(new.values) - list_placeholders(old.values)
+    if not (paths and old.is_chart):
+        return ()
+
+    for file in new.files:
+        with suppress(ForetellError):  # the entry's own render reports an invalid file
+            for document in load_documents(files.revisions[HEAD].read(file) or b"", source=file):
+                paths = {path for path in paths if get_field(document.value, *path) in (None, "")}
+    return tuple(sorted(set(map(".".join, paths)).difference(new.set_files)))
 
 
 def _move(old: DiscoveredTarget, new: DiscoveredTarget) -> DiscoveredTarget:

@@ -51,6 +51,7 @@ class DiscoveredTarget:
         is_newcomer: Only the head puts the stack's directory into its environment, so it must not
             get that environment's credentials.
         values: Inline Helm values, or a helmfile's state values.
+        borrowed_placeholders: See `Guesses`.
         variables: A helmfile's environment variables, or None if its entry doesn't state them.
         prune: Whether its deployment deletes removed objects, if its entry states that.
         chart_version: The version of a remote chart.
@@ -84,6 +85,7 @@ class DiscoveredTarget:
     is_newcomer: bool = False
     namespace: str = "default"
     values: Mapping[str, Any] = field(default_factory=dict, hash=False, repr=False)
+    borrowed_placeholders: tuple[str, ...] = ()
     variables: Mapping[str, str] | None = field(default=None, hash=False, repr=False)
     prune: bool | None = None
     chart_version: str = ""

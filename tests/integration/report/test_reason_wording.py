@@ -390,6 +390,16 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
             release(valuesFrom=[{"kind": "Secret", "name": "values"}]), CHART
         )
     },
+    Reason.SUPPLIED_VALUE: {
+        "application": Commit(
+            CHART
+            | {
+                ROOT: application(path="charts/web"),
+                "charts/web/templates/check.yaml": "{{ $_ := required `a host` .Values.host }}",
+            },
+            {"charts/web/values.yaml": "host: db"},
+        )
+    },
     Reason.ASSUMED_SOURCE: {
         "same-paths": Commit(
             {ROOT: application(repoURL=OTHER_URL)}, SCALED, {"guesses": Guesses((OTHER_URL,))}
@@ -474,6 +484,7 @@ WITHOUT_SCENARIO = {
     Reason.MISSING_VALUES: "it needs auto-detection: see test_unseen_edits.py",
     Reason.ONLY_DEFAULTS: "it needs auto-detection: see test_real_teams.py",
     Reason.OVERRIDDEN_VALUE: "it needs a workflow: see test_ci_values.py",
+    Reason.BORROWED_PLACEHOLDER: "it needs an edited list: see test_needed_values.py",
     Reason.ASSUMED_INVENTORY: "it needs a server: see test_recorded_versions.py",
     Reason.UNUSABLE_RECORD: "it needs a server: see test_recorded_versions.py",
     Reason.HIDDEN_SECRET: "it needs Argo CD: see test_required_results.py",

@@ -126,7 +126,7 @@ async def test_a_checksum_is_shown_only_if_all_targets_have_it(shop: Shop, names
 
 
 async def test_the_placeholder_behind_a_failed_render_is_named(shop: Shop) -> None:
-    files = CHART | write_inventory({"chart": ["prod"]})
+    files = CHART | {"chart/values-prod.yaml": ""}  # a listed chart gets no such placeholder
     run = await plan(shop, files, {TEMPLATE: config_map("web", color="{{ .Values.theme.color }}")})
     assert run.risk == "blocked"
     assert "lack theme.color, so the plan uses a placeholder" in run.comment

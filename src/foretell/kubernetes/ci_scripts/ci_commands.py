@@ -12,12 +12,15 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.ci_scripts.command_parser import (
     UNKNOWN_TEXT,
     HelmCommand,
+    add_lines,
     find_values_in_variables,
     list_path_patterns,
     parse_helm_commands,
     remove_test_jobs,
 )
+from foretell.kubernetes.ci_scripts.deploy_commands import select_deploy_commands
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
+from foretell.kubernetes.sources.problems import DeployCommand
 from foretell.kubernetes.sources.specs import Release
 from foretell.text.nested import get_field
 from foretell.text.paths import find_reachable, join
@@ -46,6 +49,7 @@ class CiSettings(Frozen):
         passes_namespace: It names a namespace other than `default`.
         has_unknown_release: Its release name has a variable.
         never_prunes: All commands for the chart only apply the output of `helm template`.
+        commands: The commands that may deploy the release.
     """
 
     keys: tuple[tuple[str, ...], ...] = ()
@@ -53,11 +57,17 @@ class CiSettings(Frozen):
     passes_namespace: bool = False
     has_unknown_release: bool = False
     never_prunes: bool = False
+    commands: tuple[DeployCommand, ...] = ()
+
+    def always_sets(self, key: tuple[str, ...]) -> bool:
+        """Return whether a command may deploy the release, and all such commands set a key."""
+        return bool(self.commands) and all(command.sets(key) for command in self.commands)
 
 
 class ChartCommands(Frozen):
     """The CI commands that may install a chart, and the base names of the repository's files."""
 
+    name: str
     commands: list[HelmCommand]
     file_names: frozenset[str]
 
@@ -84,7 +94,7 @@ class CiCommands(Frozen):
                 return chart == join(directory)
             return command.may_install(directory) or command.may_install(chart_name)
 
-        return ChartCommands(list(filter(is_for_chart, self.commands)), self.file_names)
+        return ChartCommands(chart_name, list(filter(is_for_chart, self.commands)), self.file_names)
 
 
 def read_ci_commands(root: Path) -> CiCommands:
@@ -104,6 +114,7 @@ def find_ci_settings(chart: ChartCommands, release: Release) -> CiSettings:
         passes_namespace=any(command.namespace not in ("", "default") for command in deploying),
         has_unknown_release=any(UNKNOWN_TEXT in command.release for command in deploying),
         never_prunes=bool(deploying) and all(command.never_prunes for command in chart.commands),
+        commands=select_deploy_commands(chart.commands, release, chart.name, chart.file_names),
     )
 
 
@@ -199,7 +210,8 @@ def read_commands(
     files: RepositoryFiles, path: str, *, substitute: bool = True
 ) -> Iterator[HelmCommand]:
     """Yield the commands of one file. Without `substitute`, every variable stays unknown."""
-    for command in parse_helm_commands(path, files.read(path), substitute=substitute):
+    text = files.read(path)
+    for command in add_lines(list(parse_helm_commands(path, text, substitute=substitute)), text):
         command = _resolve_directory(command, files)
         command = replace(command, file=path, is_in_task_file=bool(_TASK_FILE.fullmatch(path)))
         patterns = command.options.get("--values", ())

@@ -12,7 +12,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
-from itertools import chain, dropwhile
+from itertools import chain, dropwhile, islice
 
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.ci_scripts.shell_variables import convert_make_variables, expand_variables
@@ -21,6 +21,9 @@ from foretell.text.paths import join
 
 _COMMENT_LINE = re.compile(r"(?m)^[ \t]*+#.*+")
 _MAX_PATH_LENGTH = 200
+_MAX_LOCATED_COMMANDS = 200
+"""For each file. Matching commands with lines takes quadratic time."""
+_REUSE_VALUES = {"--reuse-values", "--reuse-values=true", "--reset-then-reuse-values"}
 _DRY_RUN = {"--dry-run", "--dry-run=client", "--dry-run=server", "--dry-run=true"}
 _HELM = re.compile(r"(?:\A|[./=,\\])helm3?(?::[\w.*-]++)?\Z")
 """Matches the tool, its path or its image, also at the start of a variable of Make."""
@@ -81,8 +84,10 @@ class HelmCommand(Frozen):
         is_in_task_file: It's in a Makefile or the like, so it may only be for local use.
         has_unknown_options: A variable may hold further options.
         never_prunes: It's `helm template`, whose output kubectl applies without `--prune`.
+        reuses_values: It keeps the values of the release's previous revision.
         directory: Its probable working directory, after the `cd` commands before it.
         file: The workflow, script or Makefile that has it.
+        line: The line on which it starts, or None if that's unknown, as for an action.
     """
 
     release: str
@@ -92,8 +97,10 @@ class HelmCommand(Frozen):
     is_in_task_file: bool = False
     has_unknown_options: bool = False
     never_prunes: bool = False
+    reuses_values: bool = False
     directory: str = ""
     file: str = ""
+    line: int | None = None
 
     @property
     def namespace(self) -> str:
@@ -156,6 +163,48 @@ def parse_helm_commands(path: str, text: str, *, substitute: bool = True) -> Ite
                 )
                 if command:
                     yield replace(command, may_be_test=may_be_test, directory=directory)
+
+
+def add_lines(commands: Sequence[HelmCommand], text: str) -> list[HelmCommand]:
+    r"""Return a file's commands with their lines, which expanding YAML and variables has lost.
+
+    Each line of the file is parsed on its own, and matched with the commands.
+
+    >>> text = "cd deploy\nhelm upgrade web . -f a.yaml\nhelm upgrade web . -f b.yaml"
+    >>> [one.line for one in add_lines(list(parse_helm_commands("deploy.sh", text)), text)]
+    [2, 3]
+    """
+    candidates = list(islice(_parse_each_line(text), _MAX_LOCATED_COMMANDS)) if commands else []
+    located = []
+    for command in commands:
+        matches = [other for other in candidates if _may_expand_to(other, command)]
+        exact = (other for other in matches if other.options == command.options)
+        best = next(chain(exact, matches), None)
+        located.append(replace(command, line=best.line if best else None))
+    return located
+
+
+def _parse_each_line(text: str) -> Iterator[HelmCommand]:
+    number = 1
+    for line in _split_lines(text.replace("\r\n", "\n")):
+        script = _LINE_PREFIX.sub("", line)
+        for command in parse_helm_commands("line.sh", script, substitute=False):
+            yield replace(command, line=number)
+        number += line.count("\n") + 1
+
+
+def _may_expand_to(written: HelmCommand, command: HelmCommand) -> bool:
+    """Return whether `written` is `command`, before any variables are substituted."""
+
+    def list_words(one: HelmCommand) -> list[str]:
+        return [one.release, one.chart, one.namespace, *one.options.get("--values", ())]
+
+    patterns, words = list_words(written), list_words(command)
+    old_keys, new_keys = set(written.list_set_keys()), set(command.list_set_keys())
+    if written.has_unknown_options:
+        return old_keys <= new_keys and all(map(fnmatchcase, words[:2], patterns[:2], strict=True))
+    is_same_size = old_keys == new_keys and len(patterns) == len(words)
+    return is_same_size and all(map(fnmatchcase, words, patterns, strict=True))
 
 
 def _list_jobs(path: str, text: str, *, substitute: bool) -> Iterator[list[str]]:
@@ -230,6 +279,7 @@ def _parse_command(
         dict(options),
         has_unknown_options=bool(others),
         never_prunes=verb == "template" and not may_prune,
+        reuses_values=not _REUSE_VALUES.isdisjoint(words),
     )
 
 

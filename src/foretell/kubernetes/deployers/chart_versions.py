@@ -71,6 +71,7 @@ class ChartVersion:
         overridden_values: For each key that CI sets, a digest of its value in git. Never show it.
         missing_keys: Those of the keys for which the inventory has no placeholder either.
         missing_switches: Those of the keys that may decide what else is rendered.
+        always_set_keys: The keys that all commands which may deploy the release set, if it has any.
         directory: The chart's path, if it's in the planned revision.
         values_files: Likewise, the paths of the release's values files.
         outputs: For the path of each template in `directory`, a digest of its objects.
@@ -108,6 +109,7 @@ class ChartVersion:
     overridden_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     missing_keys: tuple[str, ...] = field(default=(), compare=False)
     missing_switches: tuple[str, ...] = field(default=(), compare=False)
+    always_set_keys: tuple[tuple[str, ...], ...] = field(default=(), compare=False)
     directory: str | None = field(default=None, compare=False)
     values_files: tuple[str, ...] = field(default=(), repr=False, compare=False)
     outputs: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)

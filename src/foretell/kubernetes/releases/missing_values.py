@@ -23,7 +23,8 @@ from foretell.kubernetes.helm.value_uses import ChartTemplates, list_subcharts
 from foretell.kubernetes.sources.problems import MissingValue, ValueOrigin
 from foretell.text.nested import get_field
 
-_VALUE = re.compile(r"\.Values((?>\.\w++)++)")
+_VALUE = re.compile(r"\.Values((?>\)?\.\w++)++)")
+"""Captures the path in `.Values.db.host`, and in `(.Values.db).host`."""
 _REQUIRING_ACTION = re.compile(
     r"""
     \{\{ [^{}]{0,300}          # `{{ .Values.host | `, bounded to keep the search fast
@@ -49,8 +50,9 @@ def find_missing_values(
     unset = [path for path in ci_keys if get_field(values, *path) in (None, "")]
     required = _find_required_value(files, failure, values) if failure.is_refusal else None
     if required:
-        origin = ValueOrigin.CI if required in unset else ValueOrigin.DECLARED
-        return [MissingValue(required, origin)]
+        from_ci = [path for path in unset if path[: len(required)] == required]  # it may be a map
+        values_from_ci = [MissingValue(path, ValueOrigin.CI) for path in from_ci]
+        return values_from_ci or [MissingValue(required, ValueOrigin.DECLARED)]
 
     suspects = _select_suspects(files, failure, unset)
     if not suspects and failure.is_refusal:  # the chart may refuse a default, such as `changeme`
@@ -133,7 +135,7 @@ def _is_in_a_values_file(files: Mapping[str, bytes], path: ValuePath) -> bool:
 
 
 def _list_references(text: str, template: str) -> list[ValuePath]:
-    paths = (tuple(reference.split(".")[1:]) for reference in _VALUE.findall(text))
+    paths = (tuple(re.findall(r"\w+", reference)) for reference in _VALUE.findall(text))
     return [_add_subcharts(path, template) for path in paths]
 
 

@@ -7,8 +7,8 @@ the value that the failing template lacks, adds a placeholder, and tries again:
     {{ .Values.key | b64enc }}             CI has `--set key=$KEY`: an assumption
     {{ required "a host" .Values.host }}   nothing sets it: an error, if the change adds the line
 
-Each placeholder is reported as a render problem. `source_agents/diagnostics/` compares those of the
-base and the head.
+Each placeholder is reported as a render problem. `source_agents/needed_values.py` compares those of
+the base and the head, and can refuse one.
 """
 
 from collections.abc import Iterable, Sequence
@@ -23,6 +23,7 @@ from foretell.kubernetes.helm.templates.value_reads import ValuePath
 from foretell.kubernetes.helm.values import merge_values, nest_value
 from foretell.kubernetes.releases.missing_values import find_missing_values, find_suspects
 from foretell.kubernetes.sources.problems import (
+    DeployCommand,
     MissingValue,
     PlaceholderFailed,
     RenderProblem,
@@ -38,6 +39,7 @@ from foretell.kubernetes.sources.set_values import (
 from foretell.kubernetes.sources.specs import GitPath, Release
 from foretell.prose import compose
 from foretell.reasons import Reason
+from foretell.text.nested import get_field
 from foretell.text.wording import join_names
 
 _MAX_PLACEHOLDERS = 100
@@ -64,6 +66,7 @@ class PlaceholderSearch:
 
     Args:
         ci_keys: The values that CI passes with `--set`, and that the inventory doesn't set.
+        commands: The CI commands that may deploy the release.
     """
 
     def __init__(
@@ -71,12 +74,16 @@ class PlaceholderSearch:
         context: RenderContext,
         release: Release,
         inputs: HelmInputs,
+        *,
         ci_keys: Sequence[ValuePath],
+        commands: tuple[DeployCommand, ...],
     ) -> None:
         self._context = context
         self._release = release
         self._inputs = inputs
         self._ci_keys = ci_keys
+        self._commands = commands
+        self._borrowed = [path for path in release.borrowed_placeholders if _is_unset(inputs, path)]
         self._placeholders: dict[ValuePath, RenderProblem] = {}
         self._possibly_needless: list[ValuePath] = []
 
@@ -118,9 +125,12 @@ class PlaceholderSearch:
         return replace(self._inputs, values=values)
 
     def _add(self, value: MissingValue, error: str) -> None:
-        is_from_ci = value.origin is ValueOrigin.CI
+        is_expected = value.origin is ValueOrigin.CI
+        value = replace(value, is_borrowed=value.path in self._borrowed, commands=self._commands)
+        if value.is_borrowed and value.path not in self._ci_keys:
+            value = replace(value, origin=ValueOrigin.DECLARED)
         self._placeholders[value.path] = make_placeholder_problem(
-            error, value, is_expected=is_from_ci
+            error, value, is_expected=is_expected
         )
 
     async def _find_missing_values(self, error: ChartError) -> list[MissingValue]:
@@ -131,13 +141,15 @@ class PlaceholderSearch:
         if is_missing_for_controller or len(self._placeholders) >= _MAX_PLACEHOLDERS:
             return []
 
+        # Of several keys that create the same missing map, `_remove_needless` keeps the last.
+        candidates = [*(key for key in self._ci_keys if key not in self._borrowed), *self._borrowed]
         inputs = self._make_inputs(self._placeholders)
         values = await self._context.tools.isolation.run(
             find_missing_values,
             inputs.chart,
             error.failure,
             inputs.computed_values,
-            [path for path in self._ci_keys if path not in self._placeholders],
+            [path for path in candidates if path not in self._placeholders],
         )
         remaining = _MAX_PLACEHOLDERS - len(self._placeholders)  # each one can cost a run of helm
         return [value for value in values if value.path not in self._placeholders][:remaining]
@@ -172,12 +184,73 @@ class PlaceholderSearch:
             except ChartError:
                 continue  # the chart needs this one
             del self._placeholders[path]
+        self._possibly_needless.clear()
         return ChartRender(
             self._make_inputs(self._placeholders),
             output,
-            tuple(self._placeholders.values()),
+            await self._list_problems(last_error=None),
             self._ci_keys,
         )
+
+    async def _list_problems(self, *, last_error: str | None) -> tuple[RenderProblem, ...]:
+        """Return the problem of each placeholder, with the commands that would fail without it.
+
+        Args:
+            last_error: The error of the render with all placeholders, if it has failed.
+        """
+        stated = list_stated_placeholders(self._release)
+        kept = list(self._placeholders)
+        problems = []
+        for path, problem in self._placeholders.items():
+            value = problem.cause
+            assert isinstance(value, MissingValue)
+            others = [other for other in kept if other != path]
+
+            # The search has proven that the chart needs each of the other placeholders.
+            is_needed = path not in stated
+            if path in self._context.assumed_values or path in self._possibly_needless:
+                error = await self._find_error(others)
+                is_needed = error != last_error
+                problem = replace(problem, message=error or problem.message)
+            if not is_needed and path in self._possibly_needless:
+                kept = others
+
+            lacking = [
+                command
+                for command in self._commands
+                if is_needed and await self._lacks(command, path, others, last_error)
+            ]
+            value = replace(value, is_needed=is_needed, lacking_commands=tuple(lacking))
+            problems.append(replace(problem, cause=value))
+        return tuple(problems)
+
+    async def _lacks(
+        self,
+        command: DeployCommand,
+        path: ValuePath,
+        others: Sequence[ValuePath],
+        last_error: str | None,
+    ) -> bool:
+        """Return whether a command fails for lack of a value, given the `others`' placeholders."""
+        if command.sets(path):
+            return False
+
+        # A chart may accept either of two keys. And `.Values.queue.name` only needs the map
+        # `queue`, which `--set queue.url=…` creates even if the command's other keys can't be text.
+        unset = [key for key in command.keys if key not in others and _is_unset(self._inputs, key)]
+        siblings = [key for key in unset if path[:-1] and key[: len(path) - 1] == path[:-1]]
+        for substitutes in filter(None, (siblings[:1], unset)):
+            if await self._find_error([*others, *substitutes]) == last_error:
+                return False
+        return True
+
+    async def _find_error(self, paths: Iterable[ValuePath]) -> str | None:
+        """Render the chart with these placeholders, and return helm's error, if any."""
+        try:
+            await self._context.run_helm(self._make_inputs(paths))
+        except ChartError as error:
+            return error.message
+        return None
 
     async def _explain_or_raise(self, error: ChartError, paths: Sequence[ValuePath]) -> ChartRender:
         """Raise the error, unless the placeholder for one of these values may have caused it."""
@@ -205,9 +278,17 @@ class PlaceholderSearch:
         return ChartRender(
             self._make_inputs(self._placeholders),
             None,
-            (*self._placeholders.values(), failure),
+            (*await self._list_problems(last_error=error.message), failure),
             self._ci_keys,
         )
+
+
+def _is_unset(inputs: HelmInputs, path: ValuePath) -> bool:
+    """Return whether a value is missing or empty, also in the defaults of a dependency."""
+    in_dependency = get_field(inputs.chart.info.direct_dependency_defaults, *path)
+    return all(
+        value in (None, "") for value in (get_field(inputs.computed_values, *path), in_dependency)
+    )
 
 
 def _make_placeholder(path: ValuePath) -> dict[str, Any]:

@@ -11,7 +11,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 
-from foretell.errors import AmbiguousYaml, NotRenderable
+from foretell.errors import AgentRejected, AmbiguousYaml, NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.ci_scripts.ci_commands import (
     CiSettings,
@@ -45,7 +45,7 @@ from foretell.kubernetes.releases.placeholders import (
 )
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
-from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
+from foretell.kubernetes.sources.problems import MissingValue, ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext
@@ -92,6 +92,8 @@ class ReleaseRenderer(Renderer[Release]):
 
     async def render(self, context: RenderContext, source: Release) -> RenderResult:
         run_isolated = context.tools.isolation.run
+        if source.refusal:
+            raise AgentRejected(source.refusal)
         if len(source.post_renderers) > _MAX_POST_RENDERERS:
             raise NotRenderable(
                 f"the release has more than {_MAX_POST_RENDERERS} post-renderers", Reason.LIMIT
@@ -129,9 +131,13 @@ class ReleaseRenderer(Renderer[Release]):
 async def _run_release(context: RenderContext, release: Release) -> ChartRender:
     """Run helm, with placeholders for the values that the chart needs. Raises AgentRejected."""
     inputs = await _load_chart_and_values(context, release)
-    ci_keys = _list_ci_keys(release, await _find_ci_settings(context, release, inputs.chart))
+    settings = await _find_ci_settings(context, release, inputs.chart)
+    ci_keys = _list_ci_keys(release, settings)
+    search = PlaceholderSearch(
+        context, release, inputs, ci_keys=ci_keys, commands=settings.commands
+    )
     try:
-        return await PlaceholderSearch(context, release, inputs, ci_keys).run()
+        return await search.run()
     except ChartError as error:
         if error.failure.has_binary_output:
             await context.tools.isolation.run(_reject_encrypted_files, inputs.chart)
@@ -155,7 +161,11 @@ async def _describe(
     ci_settings = await _find_ci_settings(context, release, inputs.chart)
     placeholders = list_stated_placeholders(release)
     keys = [key for key in render.ci_keys if key in ci_settings.own_keys or key in placeholders]
-    switches = await _find_switches(context, inputs.chart, [*keys, *release.stated_placeholders])
+    causes = (problem.cause for problem in render.problems)
+    borrowed = [one.path for one in causes if isinstance(one, MissingValue) and one.is_borrowed]
+    switches = await _find_switches(
+        context, inputs.chart, [*keys, *borrowed, *release.stated_placeholders]
+    )
 
     location = release.chart
     directory = None
@@ -172,6 +182,7 @@ async def _describe(
         overridden_values=_hash_values(inputs, keys),
         missing_keys=tuple(sorted(map(".".join, set(keys) - placeholders))),
         missing_switches=tuple(sorted(map(".".join, switches))),
+        always_set_keys=tuple(filter(ci_settings.always_sets, render.ci_keys)),
         directory=directory,
         values_files=tuple(map(join, (*release.default_values, *values_files))),
         outputs={} if directory is None else _digest_templates(result),
@@ -262,7 +273,7 @@ async def _load_chart_and_values(context: RenderContext, release: Release) -> He
 
 async def _find_ci_settings(context: RenderContext, release: Release, chart: Chart) -> CiSettings:
     origin = release.chart
-    if not (release.is_installed_by_ci and context.base and isinstance(origin, GitPath)):
+    if not (release.is_installed_by_ci and context.base):
         return CiSettings()
 
     commands = await context.tools.run_cache.get_or_create(
@@ -270,7 +281,10 @@ async def _find_ci_settings(context: RenderContext, release: Release, chart: Cha
         digest("ci-commands", str(context.root)),
         partial(context.tools.isolation.run, read_ci_commands, context.root),
     )
-    return find_ci_settings(commands.select(origin.path, chart.info.name), release)
+    name = chart.info.name
+    if isinstance(origin, GitPath):
+        return find_ci_settings(commands.select(origin.path, name), release)
+    return CiSettings(commands=find_ci_settings(commands.select(name, name), release).commands)
 
 
 def _find_assumed_names(inputs: HelmInputs, settings: CiSettings) -> dict[str, str]:

@@ -52,6 +52,11 @@ from foretell.kubernetes.source_agents.incomparable import (
 )
 from foretell.kubernetes.source_agents.installs import list_installs, render_installs
 from foretell.kubernetes.source_agents.name_references import align_references
+from foretell.kubernetes.source_agents.needed_values import (
+    explain_refusals,
+    with_borrowed_placeholders,
+    with_refusal,
+)
 from foretell.kubernetes.source_agents.origins import add_origins
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render, SourcePair, SourcePairs
 from foretell.kubernetes.source_agents.peers import ClusterWalker, OpenPath, needs_peers
@@ -170,7 +175,10 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
             return UNAFFECTED
         sources = await self.list_sources(sides, opened, finder)
         contexts = opened.map(lambda side: side.context)
-        (pairs, context, _), peer_diagnostics = await self._walk(sides, sources, contexts, finder)
+        walk, peer_diagnostics = await self._walk_with_allowed_placeholders(
+            sides, sources, contexts, finder
+        )
+        pairs, context, _ = walk
         if dispatch.mode is ComparisonMode.VERSIONS:
             _raise_error_of_root(pairs.root, sides)
         is_live = False
@@ -235,6 +243,27 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
         is_elsewhere = any(self.reads_other_repository(side.config) for side in sides)
         compares_revisions = sides.dispatch.mode is ComparisonMode.REVISIONS
         return compares_revisions and is_elsewhere and sides.have_same_config
+
+    async def _walk_with_allowed_placeholders(
+        self,
+        sides: ConfiguredSides[C],
+        sources: Sides[Sequence[ObjectSource]],
+        contexts: Sides[RenderContext],
+        finder: InputFinder | None,
+    ) -> tuple[Walk, list[Diagnostic]]:
+        """Like `_walk`, but a listed chart fails if its head has a placeholder that is refused.
+
+        That shows only after both revisions are rendered. The second walk reuses their renders.
+        """
+        dispatch = sides.dispatch
+        if keys := dispatch.side.guesses.borrowed_placeholders:
+            sources = sources.map(lambda side: with_borrowed_placeholders(side, keys))
+
+        walk, diagnostics = await self._walk(sides, sources, contexts, finder)
+        if dispatch.is_listed and sources.head and (error := explain_refusals(walk.pairs.root)):
+            sources = replace(sources, head=with_refusal(sources.head, error))
+            return await self._walk(sides, sources, contexts, finder)
+        return walk, diagnostics
 
     async def _walk(
         self,

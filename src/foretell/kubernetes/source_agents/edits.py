@@ -24,6 +24,7 @@ from foretell.kubernetes.helm.edits import (
     classify_chart_files,
     select_edited,
 )
+from foretell.kubernetes.source_agents.needed_values import list_supplied_values
 from foretell.kubernetes.source_agents.pairs import FileEffects, Render, SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import DeploySpec, Release
@@ -101,6 +102,8 @@ class EditTracer(Frozen):
             shown = _omit_relabeled(pair.base, pair.head, {path: inputs[path] for path in shown})
         if not (pair.base and pair.head):
             return FileEffects(shown)
+        if list_supplied_values(pair):  # the base's placeholder may equal the new value
+            shown |= {path for path, file in inputs.items() if file.role is FileRole.VALUES}
 
         code = {path for path, file in inputs.items() if file.role in _CODE}
         candidates = sorted((inputs.keys() - shown) | code)

@@ -67,11 +67,38 @@ class ValueOrigin(StrEnum):
     """There is none, so its name may be a typo."""
 
 
+class DeployCommand(Frozen):
+    """A helm command in CI that may deploy a release, and the keys that it passes with `--set`."""
+
+    file: str
+    line: int | None
+    keys: tuple[tuple[str, ...], ...]
+
+    def __str__(self) -> str:
+        return f"{self.file}:{self.line}" if self.line else self.file
+
+    def sets(self, path: tuple[str, ...]) -> bool:
+        """Return whether it sets a value, a map that may have it, or something inside it."""
+        return any(key[: len(path)] == path[: len(key)] for key in self.keys)
+
+
 class MissingValue(Frozen):
-    """A Helm value that isn't in git got a placeholder. `path` is like `("image", "tag")`."""
+    """A Helm value that isn't in git got a placeholder.
+
+    Attributes:
+        path: Such as `("image", "tag")`.
+        is_needed: The chart fails without it. If false, probably only the other revision does.
+        is_borrowed: It's one of `Release.borrowed_placeholders`, and no values file sets it.
+        commands: The commands of this revision that may deploy the release.
+        lacking_commands: Those of them for which the chart fails without this value.
+    """
 
     path: tuple[str, ...]
     origin: ValueOrigin
+    is_needed: bool = True
+    is_borrowed: bool = False
+    commands: tuple[DeployCommand, ...] = ()
+    lacking_commands: tuple[DeployCommand, ...] = ()
 
     def __str__(self) -> str:
         return ".".join(self.path)

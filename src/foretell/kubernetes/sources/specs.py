@@ -131,6 +131,8 @@ class Release(Frozen):
         pulls_dependencies: Download the dependencies that the chart's directory lacks.
         is_installed_by_ci: No deployer or helmfile defines it, so CI may pass more values.
         stated_placeholders: The values that have the placeholder of a helmfile's state value.
+        borrowed_placeholders: The values that get a placeholder if the chart fails without them.
+        refusal: The error to raise in place of a render: see `source_agents/needed_values.py`.
         version_stand_in: Replaces the build metadata that Flux will give the chart's version.
         is_from_oci_repository: Flux reads the chart from an OCIRepository.
         tracks_digest: Flux then uses the artifact's digest as the build metadata.
@@ -160,6 +162,8 @@ class Release(Frozen):
     pulls_dependencies: bool = True
     is_installed_by_ci: bool = False
     stated_placeholders: tuple[tuple[str, ...], ...] = ()
+    borrowed_placeholders: tuple[tuple[str, ...], ...] = ()
+    refusal: NoRepr[str | None] = None
     version_stand_in: str = ""
     is_from_oci_repository: bool = False
     tracks_digest: bool = False

@@ -177,12 +177,15 @@ class Guesses:
         ambiguity_if_no_state: The message to use if the stack has no Terraform state. Only set if
             the stack's existence is a guess.
         has_guessed_values: It's a chart that the inventory doesn't list.
+        borrowed_placeholders: For the target branch's entry of a chart, the keys that a pull
+            request adds to its `placeholders`. The chart gets one only if it fails without it.
     """
 
     assumed_aliases: tuple[str, ...] = ()
     ambiguity: str = ""
     ambiguity_if_no_state: str = ""
     has_guessed_values: bool = False
+    borrowed_placeholders: tuple[str, ...] = ()
 
 
 NO_GUESSES = Guesses()

@@ -3,6 +3,7 @@
 Start reading at `find.py`. Its `find_diagnostics` runs the checks of these modules:
 
     render_problems.py   incomplete renders: new errors, hidden changes or pre-existing problems
+    missing_values.py    the placeholders for Helm values that aren't in git
     hidden_values.py     values that only the cluster has, such as those of a Secret
     repositories.py      git repositories and OCI artifacts that may contain the changed files
 

@@ -24,7 +24,9 @@ from foretell.kubernetes.argocd.application_sets.clusters import LOCAL_CLUSTER
 from foretell.kubernetes.helm.render import ChartError
 from foretell.kubernetes.renderers import list_file_renderers
 from foretell.kubernetes.source_agents.diagnostics.change import TargetChange
+from foretell.kubernetes.source_agents.diagnostics.missing_values import describe_missing_values
 from foretell.kubernetes.source_agents.git_paths import list_git_paths
+from foretell.kubernetes.source_agents.needed_values import Permission, judge_placeholders
 from foretell.kubernetes.source_agents.pairs import SourcePair, list_objects
 from foretell.kubernetes.source_agents.problem_changes import (
     is_repaired,
@@ -46,9 +48,7 @@ from foretell.model.diagnostic import Diagnostic
 from foretell.prose import Text, compose
 from foretell.reasons import Reason
 from foretell.text.nested import find_strings, get_field
-from foretell.text.wording import join_names, join_with_and
 
-_MAX_NAMES = 3
 _VARIABLE = re.compile(r"\$[{(A-Z]|\{\{|cannot unmarshal (?:!!)?str")
 """Matches `${x}`, `$(x)`, `$X` and `{{`, or Go's error for such text in place of a number."""
 
@@ -106,11 +106,15 @@ def _is_error_of_change(problem: RenderProblem, pair: SourcePair, change: Target
 def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
     """Return whether a CI job may supply the missing input, as with `--set image.tag=...`.
 
-    This is assumed only for a new source that neither Flux nor Argo CD deploys, because its job may
-    not be in the repository yet. A value that nothing declares is more likely a typo.
+    Without such a command, this is assumed only for a new source that neither Flux nor Argo CD
+    deploys, because its job may not be in the repository yet. A value that nothing declares is more
+    likely a typo.
     """
-    if isinstance(problem.cause, MissingValue) and problem.cause.origin is ValueOrigin.UNKNOWN:
-        return False
+    if isinstance(problem.cause, MissingValue):
+        if judge_placeholders(pair).get(problem.cause) is Permission.SET_BY_CI:
+            return True
+        if problem.cause.origin is ValueOrigin.UNKNOWN:
+            return False
     return problem.has_placeholder and pair.base is None and not pair.source.deployer
 
 
@@ -200,7 +204,8 @@ def _diagnose_remaining_problems(
             case _Remaining.BROKEN_SINCE_DEPLOYED:
                 yield Diagnostic.of(Reason.NEW_ERROR, problem.message, subject)
             case _Remaining.UNCHANGED_PLACEHOLDER:
-                yield replace(_describe_placeholder(problem, pair), is_preexisting=True)
+                is_preexisting = not _is_newly_unsupplied(problem, pair)
+                yield replace(_describe_placeholder(problem, pair), is_preexisting=is_preexisting)
             case _Remaining.MAY_HIDE_CHANGES:
                 prefix = "rendering fails with or without this change: " if problem.is_error else ""
                 is_untouched = _is_untouched(problem, pair, change)
@@ -211,6 +216,18 @@ def _diagnose_remaining_problems(
                     # A mandatory policy rule needs all objects, even unchanged ones.
                     is_preexisting=is_untouched and not change.has_mandatory_rules,
                 )
+
+
+def _is_newly_unsupplied(problem: RenderProblem, pair: SourcePair) -> bool:
+    """Return whether the change makes a value necessary that no command is known to set.
+
+    The base may have the same placeholder, but only so that the diff doesn't show it.
+    """
+    if not isinstance(problem.cause, MissingValue):
+        return False
+    permission = judge_placeholders(pair).get(problem.cause)
+    is_lacked = permission is Permission.REFUSED and bool(problem.cause.lacking_commands)
+    return is_lacked or permission is Permission.BORROWED
 
 
 def _concerns_change(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
@@ -330,23 +347,11 @@ def _get_blameless_reason(problem: RenderProblem) -> Reason:
 
 
 def _describe_placeholder(problem: RenderProblem, pair: SourcePair) -> Diagnostic:
-    """Report that a placeholder was used. All missing Helm values of a source share one text."""
-    subject = pair.source.deployed_by
+    """Report that a placeholder was used."""
     if isinstance(problem.cause, MissingValue):
-        values = [other.cause for other in pair.problems if isinstance(other.cause, MissingValue)]
-        names = sorted(set(map(str, values)))
-        is_from_ci = all(value.origin is ValueOrigin.CI for value in values)
-        if is_from_ci or len(names) > 1:
-            origin = "your CI sets" if is_from_ci else "its values files lack"
-            shown = join_names(names, _MAX_NAMES)
-            detail = f"the plan uses placeholders for values that {origin}: {shown}"
-            if others := names[_MAX_NAMES:]:
-                whole = f"{detail}, namely {join_with_and(others)}"
-                return replace(Diagnostic.of(Reason.PLACEHOLDER, whole, subject), brief=detail)
-        else:
-            detail = f"the planned values lack {problem.cause}, so the plan uses a placeholder"
-        return Diagnostic.of(Reason.PLACEHOLDER, detail, subject)
+        return describe_missing_values(pair)[str(problem.cause)]
 
+    subject = pair.source.deployed_by
     cause = f"{problem.missing_input} isn't in git" if problem.missing_input else problem.message
     effect = "renders the chart without them" if problem.omits_values else "uses a placeholder"
     return Diagnostic.of(Reason.PLACEHOLDER, compose("{}, so the plan {}", cause, effect), subject)

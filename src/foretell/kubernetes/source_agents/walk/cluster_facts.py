@@ -24,6 +24,7 @@ from foretell.kubernetes.argocd.application_sets.clusters import (
 )
 from foretell.kubernetes.objects.identity import CRD
 from foretell.kubernetes.source_agents.incomparable import find_left_out_objects
+from foretell.kubernetes.source_agents.needed_values import list_supplied_values
 from foretell.kubernetes.source_agents.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.problems import MissingValue, ValueOrigin
@@ -139,7 +140,10 @@ def _find_values_to_assume(pairs: SourcePairs) -> tuple[tuple[str, ...], ...]:
     if not (root.base and root.head):
         return ()
 
-    return tuple(sorted(_find_ci_values(root.base) ^ _find_ci_values(root.head)))
+    # A value that the change supplies is really deployed, unless each command overrides it.
+    overridden = {key for chart in root.head.charts for key in chart.always_set_keys}
+    deployed = set(list_supplied_values(root)) - overridden
+    return tuple(sorted((_find_ci_values(root.base) ^ _find_ci_values(root.head)) - deployed))
 
 
 def _find_ci_values(render: Render) -> set[tuple[str, ...]]:

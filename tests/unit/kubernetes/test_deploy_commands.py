@@ -1,0 +1,164 @@
+"""The helm commands that may deploy a release, and the placeholders that they allow."""
+
+from pathlib import Path
+
+import pytest
+
+from foretell.kubernetes.ci_scripts.ci_commands import find_ci_settings, read_ci_commands
+from foretell.kubernetes.source_agents.needed_values import Permission, judge_placeholder
+from foretell.kubernetes.sources.problems import DeployCommand, MissingValue, ValueOrigin
+from foretell.kubernetes.sources.specs import GitPath, Release
+from tests.support.git import write_files
+
+WORKFLOW = ".github/workflows/deploy.yml"
+PROD = "chart/envs/prod/values.yaml"
+FILES = {"chart/Chart.yaml": "", "chart/values.yaml": "", PROD: "", "chart/preview.yaml": ""}
+KEY = ("queue", "name")
+
+
+def select(
+    directory: Path,
+    workflow: str,
+    *,
+    name: str = "shop",
+    namespace: str = "live",
+    files: tuple[str, ...] = (PROD,),
+) -> tuple[DeployCommand, ...]:
+    write_files(directory, FILES | {WORKFLOW: workflow})
+    release = Release(GitPath("chart"), name, namespace, tuple(map(GitPath, files)))
+    chart = read_ci_commands(directory).select("chart", "web")
+    return find_ci_settings(chart, release).commands
+
+
+def run(*lines: str) -> str:
+    """Return a workflow whose script starts on line 3."""
+    return "steps:\n  - run: |\n" + "".join(f"      {line}\n" for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "may_deploy"),
+    [
+        (f"shop chart -n live -f {PROD}", True),
+        (f"shop chart -f chart/values.yaml -f {PROD} -f secrets.yaml", True),
+        ("shop . -f envs/prod/values.yaml", True),
+        (f"shop chart -f checkout/{PROD}", True),
+        ("$NAME chart -n $NAMESPACE --values ${VALUES_FILE}", True),
+        ("shop chart -f chart/envs/$STAGE/values.yaml", True),
+        ("shop chart $ARGS", True),
+        ("shop chart --reuse-values", True),
+        ("shop chart", False),
+        ("shop chart -f chart/envs/dev/values.yaml", False),
+        ("shop chart -f chart/preview-$N.yaml", False),
+        ("pr-$N chart -f $VALUES", False),
+        ("$NAME chart -n preview -f $VALUES", False),
+        ("shop other -f $VALUES", False),
+        ("shop chart -f $VALUES --dry-run", False),
+    ],
+)
+def test_a_command_may_deploy_a_release_unless_its_words_differ(
+    tmp_path: Path, arguments: str, may_deploy: bool
+) -> None:
+    assert bool(select(tmp_path, run(f"helm upgrade {arguments}"))) is may_deploy
+
+
+def test_a_command_in_a_temporary_cluster_deploys_nothing(tmp_path: Path) -> None:
+    assert not select(tmp_path, run("kind create cluster", "helm upgrade shop chart -f $VALUES"))
+
+
+@pytest.mark.parametrize(
+    ("options", "may_deploy"),
+    [("", True), ("-f chart/values.yaml", True), ("-f $F", True), ("-f chart/preview.yaml", False)],
+)
+def test_a_release_without_values_files(tmp_path: Path, options: str, may_deploy: bool) -> None:
+    commands = select(tmp_path, run(f"helm upgrade shop chart {options}"), files=())
+
+    assert bool(commands) is may_deploy
+
+
+@pytest.mark.parametrize(("first", "lines"), [("shop", [3, 4, 5]), ("web", [3, 5])])
+def test_a_default_name_rules_a_command_out_only_if_another_has_it(
+    tmp_path: Path, first: str, lines: list[int]
+) -> None:
+    names = (first, "pr-$N", "$NAME")
+    workflow = run(*(f"helm upgrade {name} chart -n live -f $VALUES" for name in names))
+
+    commands = select(tmp_path, workflow, name="web", namespace="default")
+
+    assert [command.line for command in commands] == lines
+
+
+def test_a_command_that_reuses_values_has_the_keys_of_its_release(tmp_path: Path) -> None:
+    workflow = run(
+        "helm upgrade shop chart -f $VALUES --set queue.name=a",
+        "helm upgrade shop chart --reuse-values --set replicas=2",
+        "helm upgrade $OTHER chart --reuse-values",
+    )
+
+    assert [command.sets(KEY) for command in select(tmp_path, workflow)] == [True, True, False]
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+def test_a_command_has_the_line_on_which_it_starts(tmp_path: Path, newline: str) -> None:
+    workflow = """\
+jobs:
+  deploy:
+    env: {NAME: shop}
+    steps:
+      # helm upgrade shop chart -f $VALUES
+      - run: |
+          helm upgrade $NAME chart \\
+            -f $VALUES --set queue.name=a
+      - run: >
+          helm upgrade $NAME chart
+          --values $VALUES
+      - run: helm upgrade $NAME chart -f $VALUES --set a=1
+      - uses: acme/helm-deploy@v1
+        with: {name: shop, chart: chart, values: prod/values.yaml, set: b=1}
+"""
+
+    commands = select(tmp_path, workflow.replace("\n", newline))
+
+    assert list(map(str, commands)) == [*(f"{WORKFLOW}:{line}" for line in (7, 10, 12)), WORKFLOW]
+
+
+@pytest.mark.parametrize(
+    ("key", "sets"),
+    [("queue.name", True), ("queue", True), ("queue.name.short", True), ("queue.url", False)],
+)
+def test_a_command_sets_a_value_through_a_map(key: str, sets: bool) -> None:
+    assert DeployCommand(WORKFLOW, 1, (tuple(key.split(".")),)).sets(KEY) is sets
+
+
+def need(commands: str, *, is_borrowed: bool = False) -> MissingValue:
+    """Return a missing value. Each `+` is a command that sets it, and each `-` one that doesn't."""
+    deploying = tuple(
+        DeployCommand(WORKFLOW, line, (KEY,) if sign == "+" else ())
+        for line, sign in enumerate(commands, start=1)
+    )
+    lacking = tuple(command for command in deploying if not command.sets(KEY))
+    return MissingValue(
+        KEY, ValueOrigin.CI, is_borrowed=is_borrowed, commands=deploying, lacking_commands=lacking
+    )
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "permission"),
+    [
+        (None, need("++"), Permission.SET_BY_CI),
+        (None, need("+-"), Permission.REFUSED),
+        (None, need(""), Permission.REFUSED),
+        (None, need("+-", is_borrowed=True), Permission.BORROWED),
+        (need("+-"), need("-+"), Permission.PREEXISTING),
+        (need(""), need(""), Permission.PREEXISTING),
+        (need("+"), need("+-"), Permission.PREEXISTING),
+        (need("++-"), need("+-"), Permission.PREEXISTING),
+        (need("+-"), need("+-", is_borrowed=True), Permission.PREEXISTING),
+        (need("++"), need("+-"), Permission.REFUSED),
+        (need("++-"), need("+--"), Permission.REFUSED),
+        (need("++"), need("+-", is_borrowed=True), Permission.BORROWED),
+    ],
+)
+def test_a_placeholder_needs_a_reason(
+    old: MissingValue | None, new: MissingValue, permission: Permission
+) -> None:
+    assert judge_placeholder(old, new) is permission
