@@ -25,6 +25,7 @@ from foretell.planning.coverage import (
     compute_coverage,
     find_unplanned_readers,
     flag_edited_pipelines,
+    flag_passed_data,
     flag_variable_files,
     list_entry_problems,
 )
@@ -136,6 +137,7 @@ async def conclude_commit(
     if readers := find_unplanned_readers(draft.reports):
         files = await planner.isolation.run(flag_variable_files, change, files, readers)
     files = await planner.isolation.run(flag_edited_pipelines, change, files, regular.reports)
+    files = await planner.isolation.run(flag_passed_data, change, files, draft.reports)
 
     # Only CI pipelines use these hashes, to authorize an apply. On a server, `planner.results`
     # lacks the first round.

@@ -32,6 +32,7 @@ from foretell.kubernetes.ci_scripts.ci_edits import (
     runs_deploying_command,
     select_edited_pipelines,
 )
+from foretell.kubernetes.ci_scripts.passed_data import select_passed_data
 from foretell.kubernetes.sources.files.both_revisions import is_within, open_checkouts
 from foretell.model.results.round_facts import SourceUse
 from foretell.model.status.changed_file import ChangedFile, Coverage
@@ -179,6 +180,25 @@ def flag_edited_pipelines(
         ChangedFile(file.path, Coverage.NOT_COVERED, note=notes[file.path])
         if file.path in notes
         else file
+        for file in files
+    )
+
+
+def flag_passed_data(
+    change: PlannedChange, files: Sequence[ChangedFile], reports: Sequence[PlanReport]
+) -> tuple[ChangedFile, ...]:
+    """Count the files that only a deploying command reads as data. Run this in the sandbox."""
+    candidates = []
+    for file in files:
+        is_ignored_by_chart = file.coverage is Coverage.PLANNED and _is_ignored(file, reports)
+        is_dismissed = file.coverage in (Coverage.NO_INPUT, Coverage.CONFIGURATION)
+        if (is_dismissed or is_ignored_by_chart) and not file.is_unread:
+            candidates.append(file.path)
+
+    included = [path for path in candidates if not matches_any(path, change.discovery.exclude)]
+    passed = select_passed_data(change.changes.base, change.changes.head, included)
+    return tuple(
+        ChangedFile(file.path, Coverage.NO_INPUT, is_unread=True) if file.path in passed else file
         for file in files
     )
 

@@ -108,3 +108,19 @@ def test_an_edit_in_a_deployed_submodule_is_unknown(
     Path("web/vendor/service.yaml").write_text(SERVICE % "queue")
     assert plan("-o", "json") == 2
     assert json.loads(capsys.readouterr().out)["risk"] == "unknown"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", ["hooks/settings.py", "hooks/admission.rego"])
+def test_a_file_that_a_command_passes_as_data_is_named(
+    work_tree: GitRepository, capsys: pytest.CaptureFixture[str], path: str
+) -> None:
+    step = f"run: kubectl create configmap hooks --from-file={path}"
+    work_tree.commit({".github/workflows/a.yaml": f"jobs:\n  a:\n    steps:\n    - {step}\n"})
+    work_tree.write(path, "a = 1")
+    work_tree.write("hooks/other.py", "a = 1")
+    assert plan() == 0
+    output = capsys.readouterr().out
+    assert output.startswith("\nNo rendered changes\n")
+    assert f"Not read by any target: `{path}`" in output
+    assert "other.py" not in output

@@ -354,6 +354,18 @@ async def test_a_data_file_that_no_deployment_reads_is_named(shop: HostedReposit
     assert "switches/prod.yaml" in await shop.server.read_page("/w/shop/pulls/acme/shop/1")
 
 
+async def test_source_code_that_a_script_passes_as_data_is_named(shop: HostedRepository) -> None:
+    shop.commit_to_main({"deploy.sh": "kubectl create configmap a --from-file=hooks/settings.py"})
+    await shop.deploy()
+    pull = await shop.open({"hooks/settings.py": "DEBUG = True\n"})
+
+    check = await shop.wait_for_check(pull.sha)
+
+    assert check.conclusion == "success"
+    (comment,) = shop.read_comments(pull)
+    assert "Not read by any target: `hooks/settings.py`" in comment
+
+
 async def add_cart(shop: HostedRepository) -> None:
     metadata = {"github/owner": "acme", "github/repo": "shop"}
     cart = {"name": "cart", "metadata": metadata, "jobAgentConfig": {"chart": "charts/cart"}}

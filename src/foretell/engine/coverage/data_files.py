@@ -3,6 +3,7 @@
 A plan doesn't run scripts, and `kubectl create configmap --from-file` takes any file. So a changed
 file counts as data in any directory and format, unless its path shows that it's code, prose, a test
 or the settings of a known tool. A missing entry below only costs a name in the report's footer.
+`kubernetes/ci_scripts/passed_data.py` adds the files of any type that a command is seen to pass.
 """
 
 import posixpath

@@ -71,6 +71,8 @@ def list_unread_files(
     untracked: Sequence[DispatchContext],
     former_paths: Collection[str],
     policies: Sequence[Policy],
+    *,
+    passed_data: Collection[str],
 ) -> tuple[UnreadFile, ...]:
     """Classify files for a server's own inventory, given that no agent has reported reading them.
 
@@ -78,6 +80,7 @@ def list_unread_files(
 
     Args:
         former_paths: Paths that are recorded as deployed, but are no longer in the inventory.
+        passed_data: The files that a deploying command passes as data, whatever their type.
     """
     checkouts = ComparedCheckouts(changes.base, changes.head)
     named = [find_side_paths(context.agent.type, context.side, checkouts) for context in untracked]
@@ -92,16 +95,15 @@ def list_unread_files(
     files = mark_blocking_files(files, changes.head, policies, deployed_directories=remaining)
     files = tuple(exempt_if_undeployed(file, excluded_by={}, likely_inputs=()) for file in files)
     undeployed = [glob for policy in policies for glob in policy.undeployed_paths]
-    return tuple(
-        UnreadFile(
-            file.path,
-            is_input=file.coverage is Coverage.NOT_COVERED,
-            blocks=file.blocks,
-            is_data=file.is_unread_data and not matches_any(file.path, undeployed),
-        )
-        for file in files
-        if file.coverage is Coverage.NOT_COVERED or may_be_input(file.path)
-    )
+
+    unread = []
+    for file in files:
+        is_input = file.coverage is Coverage.NOT_COVERED
+        is_data = file.is_unread_data or (file.path in passed_data and not is_input)
+        if is_input or is_data or may_be_input(file.path):
+            is_named = is_data and not matches_any(file.path, undeployed)
+            unread.append(UnreadFile(file.path, is_input, blocks=file.blocks, is_data=is_named))
+    return tuple(unread)
 
 
 def _is_workspace_inventory(path: str, checkouts: ComparedCheckouts) -> bool:

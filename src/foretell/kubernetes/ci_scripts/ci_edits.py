@@ -25,7 +25,7 @@ from foretell.text.nested import FieldPath, find_scalars
 from foretell.text.yaml import load_documents
 
 _COMMENT = re.compile(r"""(?m)^[ \t]*+(?:#|//).*+\n?|[ \t]#[^"'\n]*+$""")
-_DEPLOYS = re.compile(
+DEPLOYING_COMMAND = re.compile(
     r"""\b(?:
         (?: kubectl | oc | KUBECTL \W{0,2} ) (?: [ ] \S++ ){0,12}? [ ]
             (?: apply | create | replace | patch | delete | set | scale | rollout [ ] restart )
@@ -91,7 +91,7 @@ def runs_deploying_command(files: RepositoryFiles, path: str) -> bool:
 def _has_deploying_command(files: RepositoryFiles, path: str) -> bool:
     for _, value in _list_fields(path, remove_test_jobs(files.read(path))):
         code = _COMMENT.sub("", str(value))
-        if _DEPLOYS.search(re.sub(r"(?>\\\n|[ \t])++", " ", code)):
+        if DEPLOYING_COMMAND.search(re.sub(r"(?>\\\n|[ \t])++", " ", code)):
             return True
     return any(not command.may_be_test for command in read_commands(files, path))
 

@@ -142,7 +142,7 @@ def parse_helm_commands(path: str, text: str, *, substitute: bool = True) -> Ite
     text = text.replace(" `\n", " \\\n")  # PowerShell's line continuation
     assignments = _ANY_SET_OPTION.findall(text)
     jobs = []
-    for scripts in _list_jobs(path, text, substitute=substitute):
+    for scripts in list_jobs(path, text, substitute=substitute):
         parsed = (list_pipelines(_VARIABLE.sub(UNKNOWN_TEXT, script)) for script in scripts)
         jobs.append(list(chain(*parsed)))
     file_applies = any(_applies_manifests(pipeline.commands) for pipeline in chain(*jobs))
@@ -207,7 +207,7 @@ def _may_expand_to(written: HelmCommand, command: HelmCommand) -> bool:
     return is_same_size and all(map(fnmatchcase, words, patterns, strict=True))
 
 
-def _list_jobs(path: str, text: str, *, substitute: bool) -> Iterator[list[str]]:
+def list_jobs(path: str, text: str, *, substitute: bool) -> Iterator[list[str]]:
     """Yield the scripts of each job. A shell script is one job for each value of a variable."""
     is_yaml = path.endswith((".yaml", ".yml"))
     if is_yaml and (jobs := list_workflow_jobs(text, substitute=substitute)):

@@ -16,6 +16,8 @@ from itertools import chain
 import tree_sitter_bash
 from tree_sitter import Language, Node, Parser
 
+from foretell.frozen import replace
+
 _LANGUAGE = Language(tree_sitter_bash.language())
 _MAX_DEPTH = 8
 _MAX_OPERATORS = 1000  # the parser can take quadratic time
@@ -41,10 +43,12 @@ class Pipeline:
     Attributes:
         commands: The unquoted words of each, with `*` for an expansion or a substitution.
         saves_output: Its output goes to a file, or to an enclosing command.
+        inputs: The words that name the files which it gets through `<`, `cat` or a substitution.
     """
 
     commands: list[list[str]] = field(default_factory=lambda: [[]])
     saves_output: bool = False
+    inputs: list[str] = field(default_factory=list)
 
 
 def list_pipelines(script: str, depth: int = 0) -> list[Pipeline]:
@@ -76,6 +80,8 @@ class _Reader:
         self._script = script
         self._depth = depth
         self._pipelines: list[Pipeline] = []
+        self._inputs: list[str] = []  # of the current pipeline
+        self._all_inputs: list[str] = []
 
     def read(self, parent: Node) -> list[Pipeline]:
         pipeline = Pipeline()
@@ -86,6 +92,8 @@ class _Reader:
                 pipeline = Pipeline()
             elif kind in ("|", "|&"):
                 pipeline.commands.append([])
+            elif previous == "<":
+                self._inputs.append(text)
             elif previous in _REDIRECTS:
                 pipeline.saves_output |= previous.endswith(">") and text != "/dev/null"
             elif kind == "word":
@@ -97,8 +105,13 @@ class _Reader:
     def _add(self, pipeline: Pipeline) -> None:
         printers = _PRINTERS if pipeline.saves_output else {*_PRINTERS, "cat"}
         commands = [words for words in pipeline.commands if words and words[0] not in printers]
+        inputs, self._inputs = self._inputs, []
+        for words in pipeline.commands:
+            if words[:1] in (["cat"], ["base64"]):
+                inputs += words[1:]
+        self._all_inputs += inputs
         if commands:
-            self._pipelines.append(Pipeline(commands, pipeline.saves_output))
+            self._pipelines.append(Pipeline(commands, pipeline.saves_output, inputs))
 
         runs_text = not _RUNNERS.isdisjoint(map(posixpath.basename, chain(*commands)))
         for word in chain(*(pipeline.commands if runs_text else commands)):  # as in `echo … | sh`
@@ -138,8 +151,9 @@ class _Reader:
     def _unquote(self, node: Node) -> str:
         """Return the text of a token, and read the commands that are substituted into it."""
         if node.type in _SUBSTITUTIONS and self._depth < _MAX_DEPTH:
-            inner = _Reader(self._script, self._depth + 1).read(node)
-            self._pipelines += (Pipeline(other.commands, saves_output=True) for other in inner)
+            inner = _Reader(self._script, self._depth + 1)
+            self._pipelines += (replace(other, saves_output=True) for other in inner.read(node))
+            self._inputs += inner._all_inputs
         if node.type in _SUBSTITUTIONS or node.type in _EXPANSIONS:
             return "*"
 

@@ -21,10 +21,12 @@ from foretell.engine.agent.errors import mask_errors
 from foretell.engine.agent.interface import Agents
 from foretell.engine.coverage.config_paths import list_required_paths
 from foretell.engine.coverage.unread import list_unread_files
-from foretell.errors import AgentRejected, Forbidden
+from foretell.errors import AgentRejected, AgentUnavailable, Forbidden
 from foretell.forges.github.forge import Forge
 from foretell.frozen import Frozen, replace
+from foretell.kubernetes.ci_scripts.passed_data import select_passed_data
 from foretell.model.inputs.context import DispatchContext
+from foretell.model.inputs.inventory import Policy
 from foretell.model.invocation import Status
 from foretell.model.plan import Plan, PlanRequest, UnreadFile
 from foretell.model.status.changed_file import ChangedFile, Coverage
@@ -35,6 +37,7 @@ from foretell.server.store.postgres import Store, Tx
 from foretell.system.git.versions import check_out_pull_request
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.reads import Changes
+from foretell.text.globs import matches_any
 
 
 def find_unread_files(plans: Sequence[Plan]) -> tuple[ChangedFile, ...]:
@@ -82,16 +85,51 @@ class UnreadFileFinder(Frozen):
             )
             policies = await tx.list_policies(plan.workspace_id)
 
-        changes = await retry_briefly(partial(self._check_out, one_per_agent))
-        changes = changes or await self._list_names(plan.request)
+        if not plan.request.webhook.may_change_input:
+            return await self._find_passed_data(one_per_agent, targets, policies)
+
+        checked_out = await retry_briefly(partial(self._check_out, one_per_agent))
+        changes = checked_out or await self._list_names(plan.request)
         unread = changes.files.difference(*(rollup.changed_files for rollup in targets))
         if not unread:
             return ()
 
         has_deletions = any(not os.path.lexists(changes.head / path) for path in unread)
         former_paths = await self._list_former_paths(states) if has_deletions else set()
+        passed = set[str]()
+        if checked_out:
+            passed = await self.isolation.run(
+                select_passed_data, changes.base, changes.head, unread
+            )
+        changes = replace(changes, files=unread)
         return await self.isolation.run(
-            list_unread_files, replace(changes, files=unread), untracked, former_paths, policies
+            list_unread_files, changes, untracked, former_paths, policies, passed_data=passed
+        )
+
+    async def _find_passed_data(
+        self,
+        contexts: Iterable[DispatchContext],
+        targets: Sequence[TargetRollup],
+        policies: Sequence[Policy],
+    ) -> tuple[UnreadFile, ...]:
+        """For a change of only code or documentation, return the files that a script deploys.
+
+        They block nothing, so an outage of git doesn't fail the plan.
+        """
+        try:
+            changes = await self._check_out(contexts)
+        except AgentUnavailable:
+            return ()
+        if changes is None:
+            return ()
+
+        unread = changes.files.difference(*(rollup.changed_files for rollup in targets))
+        passed = await self.isolation.run(select_passed_data, changes.base, changes.head, unread)
+        undeployed = [glob for policy in policies for glob in policy.undeployed_paths]
+        return tuple(
+            UnreadFile(path, is_input=False, blocks=False, is_data=True)
+            for path in sorted(passed)
+            if not matches_any(path, undeployed)
         )
 
     async def _list_former_paths(self, states: Iterable[InvocationState]) -> set[str]:

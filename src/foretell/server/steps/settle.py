@@ -33,8 +33,7 @@ async def settle(store: Store, clock: Clock, plan_id: PlanId) -> None:
         if plan is None or plan.status is not PlanStatus.COMPUTING:
             return
 
-        has_changed_files = plan.request.is_from_webhook and plan.request.webhook.may_change_input
-        if not has_changed_files and await tx.get_repository_record(plan_id) is None:
+        if not plan.request.is_from_webhook and await tx.get_repository_record(plan_id) is None:
             await save_completed_plan(tx, plan.complete(clock.now()))
         elif await tx.end_first_round(plan_id):  # true only for the first job that gets here
             await tx.enqueue([Job(Step.CONCLUDE, plan_id, owners=JobOwners.of(plan))])
