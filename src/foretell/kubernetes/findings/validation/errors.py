@@ -22,7 +22,6 @@ from foretell.text.exact_json import parse_json_container
 from foretell.text.nested import get_field, get_maps
 
 UNKNOWN_FIELD = "unknown field"
-_MAX_PROBLEMS = 20
 _MAX_VALUE_LENGTH = 80
 _NO_VALUES = {
     f'"{text}"'
@@ -104,12 +103,11 @@ def list_problems(errors: StepErrors) -> list[FieldProblem]:
     unknown_fields = [problem for problem in server_side if problem.reason == UNKNOWN_FIELD]
     server_side_only = unknown_fields if client_side else server_side
 
-    problems = [
+    return [
         *with_either_apply,
         *(replace(problem, is_server_side_only=True) for problem in server_side_only),
         *(replace(problem, is_in_pod=True) for problem in _parse_status(errors.pod)),
     ]
-    return problems[:_MAX_PROBLEMS]
 
 
 def _parse_server_side(errors: StepErrors) -> list[FieldProblem]:

@@ -52,8 +52,10 @@ from foretell.kubernetes.findings.validation.unknown_values import (
 from foretell.model.finding import NO_SCHEMA, NOT_VALIDATED, Check, Severity
 from foretell.prose import Text, compose, join_facts
 from foretell.text.versions import read_minor_version
+from foretell.text.wording import format_count
 
 _MISSING_PARAMETER_ERRORS = ("failed to configure", "no params found", "not yet synced")
+_MAX_FINDINGS_PER_OBJECT = 20
 _NO_PARAMETERS = "an admission policy may refuse it, but its parameters aren't in the manifests"
 _UNRESOLVED = "the fields whose values are unresolved"
 _ALREADY_REFUSED = "The current version has this problem too, but the new pods may be rejected"
@@ -211,12 +213,15 @@ class _ResultReader:
         if failure is None:
             return _Verdict(skip_reason=skip_reason)
 
-        findings = []
+        findings: list[RawFinding] = []
+        unlisted_count = 0
         for problem in list_problems(failure):
             if is_too_large and problem.is_too_long:
                 continue  # a built-in check has reported it
             refusal = ObjectRefusal(new, problem)
             match self._find_cause(refusal, candidate):
+                case cause if len(findings) >= _MAX_FINDINGS_PER_OBJECT:
+                    unlisted_count += cause is _Cause.CHANGE
                 case _Cause.UNKNOWN_VALUE:
                     skip_reason = _UNRESOLVED
                 case _Cause.MISSING_PARAMETERS:
@@ -234,6 +239,10 @@ class _ResultReader:
                         is_cluster_newer=self._version_skew is _Skew.CLUSTER_NEWER,
                     )
                     findings.append(self._report(refusal, candidate, caveat=next(caveats, None)))
+
+        if unlisted_count:
+            note = compose(". The object has {}", format_count(unlisted_count, "more problem"))
+            findings[-1] = replace(findings[-1], message=findings[-1].message + note)
         return _Verdict(findings, skip_reason)
 
     def _find_cause(self, refusal: ObjectRefusal, candidate: Candidate) -> _Cause:
