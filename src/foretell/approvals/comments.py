@@ -30,7 +30,7 @@ from foretell.report.markdown.next_steps import format_manual_apply, format_next
 from foretell.report.markdown.truncation import append_diffs_within_limit, measure_diffs
 from foretell.terraform.plan.fingerprint import PlanDigests
 from foretell.text.diff.hunks import Patch
-from foretell.text.wording import join_names, pluralize
+from foretell.text.wording import format_count, join_names, pluralize
 
 _ERROR_LIMIT: Final = 2_000
 _MAX_NOTES: Final = 10
@@ -294,6 +294,8 @@ def _list_approval_steps(plans: Sequence[WaitingPlan], job_url: str) -> list[str
     rules = sorted({rule for waiting in plans for rule in waiting.rules})
     who = "An approver" if all(waiting.rules for waiting in plans) else "Somebody with write access"
     limits = "".join(f" {_describe_approvers(rule)}" for rule in rules[:_MAX_APPROVERS])
+    if count := len(rules[_MAX_APPROVERS:]):
+        limits += f" The inventory has {format_count(count, 'more such rule')}."
     steps = [
         f"{who} reacts to this comment with {Vote.APPROVE} to apply {them}, or with {Vote.SKIP} to "
         f"leave {stacks}.{limits} Nobody counts for a pull request that they opened or committed "

@@ -17,6 +17,7 @@ from foretell.frozen import replace
 from foretell.model.message import Message
 from foretell.prose import Mask, ObjectKey, Text, compose, join_facts
 from foretell.reasons import Consequence, Reason
+from foretell.text.wording import fit_text
 
 _MAX_SENTENCES = 10
 _MAX_SENTENCE_LENGTH = 2000
@@ -217,7 +218,7 @@ def describe_diagnostics(diagnostics: Iterable[Diagnostic]) -> Iterator[Text]:
     for group, subjects in list(subjects_by_group.items())[:_MAX_SENTENCES]:
         sentence = _format_sentence(group, sorted(filter(None, subjects), key=str))
         is_short = len(str(sentence)) <= _MAX_SENTENCE_LENGTH
-        yield sentence if is_short else Text.of(str(sentence)[:_MAX_SENTENCE_LENGTH])
+        yield sentence if is_short else Text.of(fit_text(str(sentence), _MAX_SENTENCE_LENGTH))
 
     omitted_count = len(subjects_by_group) - _MAX_SENTENCES
     if omitted_count > 0:

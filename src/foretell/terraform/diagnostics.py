@@ -12,7 +12,7 @@ from typing import Final
 from foretell.errors import AgentError, AgentRejected, AgentUnavailable
 from foretell.secrets.masking import MASK, mask_credentials
 from foretell.secrets.names import SecretNames
-from foretell.text.wording import pluralize, shorten
+from foretell.text.wording import describe_cut, pluralize, shorten
 
 MAX_CHARS: Final = 1500
 _MAX_WARNINGS: Final = 5
@@ -160,7 +160,7 @@ def read_diagnostics(
     if len(text) <= MAX_CHARS:
         return text
     whole_lines = text[:MAX_CHARS].rsplit("\n", 1)[0]
-    return f"{whole_lines}\n…"
+    return f"{whole_lines}\n{describe_cut(len(text) - len(whole_lines))}"
 
 
 def format_warnings(

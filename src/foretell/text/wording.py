@@ -1,9 +1,12 @@
 """Format counts, lists and long values in messages."""
 
+import hashlib
 import re
+from collections import defaultdict
 from collections.abc import Sequence
 
-_HASH = re.compile(r"\b(?!\d++\b)([0-9a-f]{7})[0-9a-f]{13,57}\b…?")
+_HASH = re.compile(r"\b(?!\d++\b)([0-9a-f]{20,64})\b…?")
+_SHORT_HASH_LENGTH = 7
 
 
 def pluralize(count: int, singular: str, plural: str = "") -> str:
@@ -36,7 +39,7 @@ def join_with_and(words: Sequence[str]) -> str:
 
 
 def shorten(text: str, limit: int) -> str:
-    """Replace everything after `limit` characters with an ellipsis."""
+    """Replace everything after `limit` characters with an ellipsis. Never use it for a change."""
     return text if len(text) <= limit else f"{text[:limit]}…"
 
 
@@ -49,15 +52,50 @@ def describe_cut(count: int, noun: str = "character") -> str:
     return f"… ({format_count(count, f'more {noun}')})"
 
 
+def fit_text(text: str, limit: int) -> str:
+    """Cut a text to at most `limit` characters, including a note that counts the others.
+
+    >>> fit_text("abc " * 300, limit=32)
+    'abc abc… (1,193 more characters)'
+    """
+    if len(text) <= limit:
+        return text
+    kept_length = max(limit - len(describe_cut(len(text))), 0)
+    return text[:kept_length] + describe_cut(len(text) - kept_length)
+
+
+def fit_name(name: str, limit: int) -> str:
+    """Like `fit_text`, but add a hash, so that two names never get the same text.
+
+    >>> fit_name("abc-" * 300, limit=40)
+    'abc-abc… (1,193 more characters) 27f085c'
+    """
+    if len(name) <= limit:
+        return name
+    digest = hashlib.sha256(name.encode(errors="backslashreplace")).hexdigest()
+    suffix = f" {digest[:_SHORT_HASH_LENGTH]}"
+    return fit_text(name, limit - len(suffix)) + suffix
+
+
 def abbreviate_hashes(text: str) -> str:
     """Cut each commit or digest in `text` to seven characters, as Git does.
+
+    Two hashes that start alike stay whole.
 
     >>> abbreviate_hashes("web:04e7f92c5b1d8a3e6f70")
     'web:04e7f92'
     >>> abbreviate_hashes("4500300236494241298744b6 isn't 4500300236494241298744")
     "4500300 isn't 4500300236494241298744"
     """
-    return _HASH.sub(r"\1", text)
+    hashes_by_start = defaultdict[str, set[str]](set)
+    for digits in _HASH.findall(text):
+        hashes_by_start[digits[:_SHORT_HASH_LENGTH]].add(digits)
+
+    def abbreviate(match: re.Match[str]) -> str:
+        start = match[1][:_SHORT_HASH_LENGTH]
+        return start if len(hashes_by_start[start]) == 1 else match[0]
+
+    return _HASH.sub(abbreviate, text)
 
 
 def truncate(text: str, max_bytes: int) -> str:

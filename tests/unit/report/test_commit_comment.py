@@ -392,7 +392,7 @@ def test_the_first_line_names_the_stack(changes: list[ResourceChange], line: str
         ("No", "`No`"),
         ("No changes. Nothing", "`No changes. Nothing`"),
         ("a` is safe `b", "`a' is safe 'b`"),
-        ("x" * 200, f"`{'x' * 120}…`"),
+        ("x" * 200, f"`{'x' * 89}… (111 more characters) aa20c23`"),
     ],
 )
 def test_a_name_cannot_imitate_the_verdict(name: str, line: str) -> None:

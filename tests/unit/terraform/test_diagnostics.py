@@ -102,7 +102,9 @@ def test_known_secrets_are_masked() -> None:
 def test_the_first_error_is_kept_if_there_are_many() -> None:
     message = read_diagnostics("Error: the cause\n" + "Error: an effect\n" * 10_000)
     assert message.startswith("the cause")
-    assert len(message) <= MAX_CHARS + 2
+    shown, _, note = message.rpartition("\n")
+    assert len(shown) <= MAX_CHARS
+    assert note.endswith(" more characters)")
 
 
 @pytest.mark.parametrize(

@@ -173,10 +173,11 @@ def shorten_value(value: object) -> str | None:
     """Format a value for a summary.
 
     Returns None if the value can't be shown: it's a placeholder, isn't one line, is too long, or
-    has a backslash or a backtick. A backtick would end a code span.
+    has a backslash, a backtick or two spaces. A backtick would end a code span, and a sentence
+    collapses spaces.
     """
     text = (value.strip(" ") or '""') if isinstance(value, str) else json.dumps(value)
     is_readable = len(text) <= _MAX_VALUE_LENGTH and text.isprintable()
-    if not is_readable or "\\" in text or "`" in text:
+    if not is_readable or any(part in text for part in ("\\", "`", "  ")):
         return None
     return None if text.startswith(_PLACEHOLDER_PREFIXES) else text

@@ -5,13 +5,16 @@ from collections.abc import Iterable, Iterator
 
 from foretell.model.results.change import Action, Effect, ResourceChange
 from foretell.model.results.impact import changes_image
-from foretell.text.wording import shorten
+from foretell.text.wording import fit_name, shorten
 
 _FINAL_INDEX = re.compile(r"\[\d{1,9}\]$")
 """The list index at the end of a field path such as `args[2]`."""
 _IMAGE_OPTION = re.compile(r"(--[\w.-]+)=([\w-]+\.[\w.-]+/[\w./-]+:[\w.@:-]+)")
 """An argument with an image for an operator to run: `--reloader=quay.io/a/reloader:v1`."""
-_MAX_VERSION_LENGTH = 30
+_ENDS_WITH_HASH = re.compile(r".{0,23}?[0-9a-f]{40}(?:[0-9a-f]{24})?")
+"""A commit or digest, of which `_HASH_VERSION_LENGTH` keeps at least seven digits."""
+_HASH_VERSION_LENGTH = 30
+_MAX_VERSION_LENGTH = 80
 
 
 def list_new_images(change: ResourceChange) -> Iterator[str]:
@@ -75,8 +78,8 @@ def describe_image_change(old: str, new: str, known_name: str | None = None) -> 
     else:
         old_name, old_version = split_image(old)
         new_name, new_version = split_image(new)
-    old_version = shorten(old_version, _MAX_VERSION_LENGTH)
-    new_version = shorten(new_version, _MAX_VERSION_LENGTH)
+    old_version = _shorten_version(old_version)
+    new_version = _shorten_version(new_version)
 
     changes_registry_path = old.rpartition("/")[0] != new.rpartition("/")[0]
     if old_version == new_version or changes_registry_path:
@@ -86,6 +89,13 @@ def describe_image_change(old: str, new: str, known_name: str | None = None) -> 
     if new_name == old_name:
         return f"{new_name} {old_version} → {new_version}"
     return f"{old_name} {old_version} → {new_name} {new_version}"
+
+
+def _shorten_version(version: str) -> str:
+    """The start of a hash identifies it, but other versions often differ only at their end."""
+    if _ENDS_WITH_HASH.fullmatch(version):
+        return shorten(version, _HASH_VERSION_LENGTH)
+    return fit_name(version, _MAX_VERSION_LENGTH)
 
 
 def split_image(image: str) -> tuple[str, str]:

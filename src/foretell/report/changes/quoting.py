@@ -4,12 +4,12 @@ Reports put them into sentences, where they could imitate a verdict: an applicat
 give the headline "No changes on prod". So only a single harmless word is left unquoted.
 """
 
-import operator
 import re
-from itertools import takewhile
 
-from foretell.text.wording import abbreviate_hashes, shorten
+from foretell.text.diff.matching import measure_common_ends
+from foretell.text.wording import abbreviate_hashes, fit_name, shorten
 
+_MAX_CODE_LENGTH = 120
 _KEPT_PREFIX_LENGTH = len("sha-1234567")
 _CONTEXT_LENGTH = 4
 """How many characters `quote_change` keeps before the first difference."""
@@ -33,20 +33,23 @@ def quote_change(old: str, new: str) -> tuple[str, str]:
 
     Two commits with the same abbreviation become `sha-9b98c57…0a0a1` and `sha-9b98c57…0a0a2`.
     """
-    if old == new or quote_name(old) != quote_name(new):
+    differ_only_in_hashes = abbreviate_hashes(old) == abbreviate_hashes(new)
+    common_length, _ = measure_common_ends(old, new)
+    is_long = max(len(old), len(new)) > _MAX_CODE_LENGTH and common_length > _MAX_CODE_LENGTH // 2
+    if old == new or not (differ_only_in_hashes or is_long):
         return quote_name(old), quote_name(new)
 
-    common_length = len(list(takewhile(bool, map(operator.eq, old, new, strict=False))))
     start = max(common_length - _CONTEXT_LENGTH, _KEPT_PREFIX_LENGTH)
 
     def quote_excerpt(text: str) -> str:
-        excerpt = shorten(text[start:], _KEPT_PREFIX_LENGTH)
+        rest = text[start:]
+        excerpt = shorten(rest, _KEPT_PREFIX_LENGTH) if differ_only_in_hashes else rest
         return format_code(f"{text[:_KEPT_PREFIX_LENGTH]}…{excerpt}")
 
     return quote_excerpt(old), quote_excerpt(new)
 
 
-def format_code(text: str, limit: int = 120) -> str:
+def format_code(text: str, limit: int = _MAX_CODE_LENGTH) -> str:
     """Shorten text to one line in backticks. Replace inner backticks, which would end the span."""
-    line = shorten(" ".join(text.split()), limit).replace("`", "'")
+    line = fit_name(" ".join(text.split()), limit).replace("`", "'")
     return f"`{line}`" if line else "` `"

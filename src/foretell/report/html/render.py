@@ -30,7 +30,7 @@ from foretell.report.sections.findings import split_code
 from foretell.report.sections.object_table import describe_action
 from foretell.text.invisible import escape_invisible
 from foretell.text.version_labels import abbreviate_version
-from foretell.text.wording import format_count
+from foretell.text.wording import fit_text, format_count
 
 
 @cache
@@ -74,6 +74,7 @@ def make_environment(*packages: str) -> Environment:
 
     environment.filters.update(
         abbreviate=abbreviate_version,
+        fit=fit_text,
         pluralize=format_count,
         number="{:,}".format,
         prose=render_prose,

@@ -25,7 +25,7 @@ from foretell.model.status.rollup import TargetRollup, pair_findings_with_files
 from foretell.model.status.summary_text import format_target_name
 from foretell.report.markdown.escape import replace_invisible
 from foretell.report.sections.findings import LABELS
-from foretell.text.wording import join_names
+from foretell.text.wording import fit_text, join_names
 
 ANNOTATIONS_LIMIT = 500
 """The maximum number of annotations per check. GitHub accepts 50 per request."""
@@ -155,7 +155,7 @@ def _annotate_changes(rollup: TargetRollup) -> Iterator[Annotation]:
 
 def _prepare_for_display(annotation: Annotation, target_names: Sequence[str]) -> Annotation:
     targets = join_names(target_names, limit=1)
-    message = replace_invisible(f"{annotation.message}\n{targets}")[:MESSAGE_LIMIT]
+    message = fit_text(replace_invisible(f"{annotation.message}\n{targets}"), MESSAGE_LIMIT)
     title = replace_invisible(annotation.title)
     # Shorten plan hashes, so that nobody copies a forged one to `foretell apply`.
     return replace(

@@ -22,7 +22,7 @@ from foretell.report.markdown.findings import format_text
 from foretell.report.markdown.next_steps import format_next_steps
 from foretell.report.markdown.table import join_target_names
 from foretell.report.sections.approvals import APPROVALS
-from foretell.text.wording import join_names
+from foretell.text.wording import format_count, join_names
 
 COMMENT_LIMIT = 65_536
 """The maximum length of a comment or an issue's text on GitHub, in characters.
@@ -31,8 +31,6 @@ Even with four bytes each, they fit GitHub's 256 KiB, and the 1 MiB of a job's s
 """
 MARKER_LENGTH = 136
 """The space reserved for the hidden line that identifies the comment."""
-SELECTOR_LIMIT = 500
-"""The maximum number of characters shown of the plan's environment and resource selectors."""
 MAX_PUSH_TARGETS = 10
 """The maximum number of targets listed as new, gone or altered since the last push."""
 
@@ -80,6 +78,8 @@ def describe_earlier_plans(plans: Sequence[PlanReport]) -> list[str]:
             f"The results for {names} come from {source} of this commit, with the version "
             f"{escape_inline(plan.tag)}."
         )
+    if count := len(plans[_MAX_EARLIER_PLANS:]):
+        paragraphs.append(f"Other results come from {format_count(count, 'more earlier plan')}.")
     return paragraphs
 
 
@@ -169,5 +169,4 @@ def format_selectors(report: PlanReport) -> str:
     selector = " and ".join(filter(None, (report.environment_selector, report.resource_selector)))
     if not selector:
         return ""
-    ellipsis = "…" if len(selector) > SELECTOR_LIMIT else ""
-    return f"**Only targets that match:** {escape_inline(selector[:SELECTOR_LIMIT])}{ellipsis}"
+    return f"**Only targets that match:** {escape_inline(selector)}"

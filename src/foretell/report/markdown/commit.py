@@ -14,7 +14,7 @@ half of the rest, and the folded diffs get what is left.
 See tests/golden/commits/ for examples.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -192,9 +192,12 @@ def _list_compact_lines(group: DiffGroup) -> list[str]:
     lines: list[str] = []
     if remove_header(patch.header):  # such as a Terraform plan
         lines += [f"@@ {title} @@", *_list_display_lines(patch.header)]
+    heading_counts = Counter(hunk.heading for hunk in patch.hunks)
     for hunk in patch.hunks:
         _, *rows = _list_display_lines(hunk.text)
         if path := hunk.heading.removeprefix("spec.template.spec."):
+            if "…" in path and heading_counts[hunk.heading] > 1:  # the full paths may differ
+                path += f", line {hunk.new}"
             lines += [f"@@ {title} · {path} @@", *_trim_context(rows)]
         else:
             # Without a path, only the context shows where the change is.

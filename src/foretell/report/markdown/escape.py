@@ -7,9 +7,12 @@ characters.
 import re
 
 from foretell.text.invisible import INVISIBLE
+from foretell.text.wording import fit_text, format_count
 
 TEXT_LIMIT = 500
-"""The maximum length of a name or message. Longer ones end with an ellipsis."""
+"""The maximum length of a name or message. Longer ones end with a count of the rest."""
+
+_CUT_NOTE = "\n… cut to fit"
 
 # Syntax that a backslash disables.
 _MARKUP = re.compile(
@@ -41,12 +44,19 @@ _QUICK_ACTION = re.compile(r"^\r*/", re.MULTILINE)
 
 
 def truncate_lines(text: str, limit: int) -> str:
-    """Return the first lines of `text` that fit in `limit` characters, and a note if it is cut."""
+    """Return the first lines of `text` that fit in `limit` characters, and count the others."""
     if len(text) <= limit:
         return text
-    note = "\n… cut to fit\n"
-    beginning = text[: max(limit - len(note), 0)]
-    return beginning.rpartition("\n")[0] + note if "\n" in beginning else note[:limit]
+    line_count = text.removesuffix("\n").count("\n") + 1
+    longest_note = _describe_cut_lines(line_count)
+    beginning = text[: max(limit - len(longest_note), 0)]
+    if "\n" not in beginning:
+        return longest_note if len(longest_note) <= limit else _CUT_NOTE[:limit]
+    return beginning.rpartition("\n")[0] + _describe_cut_lines(line_count - beginning.count("\n"))
+
+
+def _describe_cut_lines(count: int) -> str:
+    return f"{_CUT_NOTE}: {format_count(count, 'more line')}\n"
 
 
 def normalize_body(body: str) -> str:
@@ -103,8 +113,7 @@ def escape_html(text: str) -> str:
 
 def to_single_line(text: str) -> str:
     """Return `text` on one line, cut to `TEXT_LIMIT` characters. Markdown isn't escaped."""
-    one_line = replace_invisible(" ".join(text.split()))
-    return one_line if len(one_line) <= TEXT_LIMIT else f"{one_line[: TEXT_LIMIT - 1]}…"
+    return fit_text(replace_invisible(" ".join(text.split())), TEXT_LIMIT)
 
 
 def replace_invisible(text: str) -> str:

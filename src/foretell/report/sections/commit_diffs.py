@@ -234,7 +234,14 @@ def _unquote(text: str) -> str:
 
 
 def _shorten_ciphertext(patch: Patch) -> Patch:
-    def shorten(text: str) -> str:
-        return _CIPHERTEXT.sub(lambda match: f"{match[1] or match[2]}…", text)
+    """Cut each ciphertext to its start, unless another one has the same start."""
+    ciphertexts_by_start = defaultdict[str, set[str]](set)
+    for match in _CIPHERTEXT.finditer(str(patch)):
+        ciphertexts_by_start[match[1] or match[2]].add(match[0])
 
-    return patch.with_hunks(hunk._replace(text=shorten(hunk.text)) for hunk in patch.hunks)
+    def shorten(match: re.Match[str]) -> str:
+        start = match[1] or match[2]
+        return f"{start}…" if len(ciphertexts_by_start[start]) == 1 else match[0]
+
+    hunks = (hunk._replace(text=_CIPHERTEXT.sub(shorten, hunk.text)) for hunk in patch.hunks)
+    return patch.with_hunks(hunks)

@@ -29,6 +29,7 @@ from foretell.terraform.cloud.invocation import InvocationSecrets
 from foretell.terraform.cloud.run import RunPlan
 from foretell.terraform.diagnostics import read_diagnostics
 from foretell.terraform.plan.result import PlanResult
+from foretell.text.wording import pluralize
 
 _CHUNK_BYTES: Final = 65536
 _MAX_LOG_BYTES: Final = 4 * 1024**2
@@ -92,7 +93,10 @@ class PlanLog(Frozen):
 
     def describe_failure(self, names: SecretNames, mask: Callable[[str], str]) -> str:
         """Return why the plan failed, or "". `mask` masks the known secrets in a text."""
-        text = "; ".join(self.errors[:_MAX_ERRORS]) or _extract_error(mask(self.excerpt))
+        errors = list(self.errors[:_MAX_ERRORS])
+        if count := len(self.errors) - len(errors):
+            errors.append(pluralize(count, "more error"))
+        text = "; ".join(errors) or _extract_error(mask(self.excerpt))
         return read_diagnostics(text, mask=mask, secret_names=names)
 
 

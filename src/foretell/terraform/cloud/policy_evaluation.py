@@ -17,6 +17,7 @@ from foretell.frozen import Frozen, replace
 from foretell.terraform.cloud.client import CloudClient
 from foretell.terraform.cloud.json_api import ApiDocument, ApiFields, ApiResource, parse_document
 from foretell.terraform.cloud.run import Run
+from foretell.text.wording import join_names
 
 _MAX_POLICY_NAMES: Final = 10
 
@@ -87,7 +88,7 @@ async def _add_policy_names(client: CloudClient, evaluation: Evaluation) -> Eval
     outcomes = await _fetch_evaluations(client, path, _read_failed_policies, name="")
     names = [outcome.name for outcome in outcomes if outcome.name]
     return replace(
-        evaluation, detail=_join_details(evaluation.detail, ", ".join(names[:_MAX_POLICY_NAMES]))
+        evaluation, detail=_join_details(evaluation.detail, join_names(names, _MAX_POLICY_NAMES))
     )
 
 
@@ -117,7 +118,7 @@ def _read_policy_checks(check: ApiResource, _: ApiDocument) -> Iterator[Evaluati
     result = check.attributes.get_object("result")
     counts = _format_counts(result, ("hard-failed", "soft-failed", "advisory-failed"))
     failed_policies = list(_find_failed_policies(result.get("sentinel")))
-    names = ", ".join(failed_policies[:_MAX_POLICY_NAMES])
+    names = join_names(failed_policies, _MAX_POLICY_NAMES)
     scope = check.attributes.get_string("scope") or "policy"
     yield Evaluation(
         f"{scope} policies", _get_status(check.attributes), _join_details(counts, names)

@@ -171,10 +171,12 @@ def _is_real_drift(change: Change) -> bool:
 
 
 def _describe_failed_checks(checks: Sequence[FailedCheck]) -> Iterator[str]:
-    """Yield the address and first message of the first few failed checks."""
+    """Yield the address and first message of the first few failed checks, and count the rest."""
     for check in checks[:_MAX_IN_NOTES]:
         message = next(iter(check.messages), check.status)
         yield abbreviate_plan_hashes(f"{check.address}: {' '.join(message.split())}")
+    if count := len(checks[_MAX_IN_NOTES:]):
+        yield pluralize(count, "more check has failed", "more checks have failed")
 
 
 def pair_with_originals(plan: ParsedPlan, redacted: ParsedPlan) -> Callable[[Change], Change]:

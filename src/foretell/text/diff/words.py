@@ -50,7 +50,7 @@ def find_changed_spans(old: str, new: str) -> list[ChangedSpan]:
         return [outer]
 
     whole_words = ChangedSpan(widen_to_words(old, outer.old), widen_to_words(new, outer.new))
-    spans = []
+    spans: list[ChangedSpan] = []
     for words in _compare_words(old, new, whole_words):
         span = _narrow(old, new, words)
         if min(map(len, span)) > _MAX_WORD_LENGTH:
