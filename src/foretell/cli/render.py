@@ -44,7 +44,8 @@ def render(
 ) -> None:
     """Print the Kubernetes objects of a cluster or an application.
 
-    NAME is any part of DEPLOYMENT/ENVIRONMENT/CLUSTER/APPLICATION. Without it, all are rendered.
+    NAME is any part of DEPLOYMENT/ENVIRONMENT/CLUSTER/APPLICATION, or the path of an overlay or
+    chart. Without it, all are rendered.
 
     Exit codes: 1 if something can't be rendered, otherwise 0.
     """

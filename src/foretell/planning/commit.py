@@ -76,7 +76,7 @@ async def plan_commit(
     ) as runner:
         await runner.sweep(change.agents_to_sweep)
         planner = Planner(runner, change.workspace, request, policies, progress=observer.progress)
-        part = await find_named_part(planner, selected, options.name) if options.name else None
+        part = await find_named_part(planner, selected, options) if options.name else None
         if part:
             planner = replace(planner, only_targets=part.targets)
             others += [inputs for inputs in selected if inputs.deployment.slug not in part.slugs]

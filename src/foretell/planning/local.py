@@ -37,6 +37,7 @@ from foretell.planning.commit import plan_commit
 from foretell.planning.configs import add_base_targets
 from foretell.planning.destroy import match_destroy_requests
 from foretell.planning.local_revisions import ChosenBase, LocalCheckout, check_out, choose_base
+from foretell.planning.names import list_directories
 from foretell.planning.options import LocalPlanOptions, PlanObserver
 from foretell.system.cache_entries import check_entries_once
 from foretell.system.git import Checkouts
@@ -62,11 +63,18 @@ async def plan_locally(
     """
     with check_entries_once():
         change = await read_local_change(options, settings, observer.log, start=start)
+        options = add_name_directories(options, start)
         request = PlanRequest(options.tag or change.tag, plans_all=options.plans_all)
         report = await plan_commit(
             change, request, options, settings, trust=TrustedFiles(), observer=observer
         )
     return name_version(report, options.tag or change.head.revision or WORKTREE)
+
+
+def add_name_directories(options: LocalPlanOptions, start: Path = Path()) -> LocalPlanOptions:
+    """Return the options with the paths that their `name` may mean in the directory `start`."""
+    root, _ = locate_inventory(options.inventory, start)
+    return replace(options, name_directories=list_directories(options.name, root, start.resolve()))
 
 
 async def read_local_change(

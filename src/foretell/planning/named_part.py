@@ -7,12 +7,14 @@ is rendered in its place counts as that target.
 """
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain
 
 from foretell.engine.planned import PlanInputs, PlannedTarget
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.agent.base import KubernetesAgent
+from foretell.model.inputs.context import Side
 from foretell.model.plan import PlanStatus, TargetId
 from foretell.model.results.evidence import TARGET_ENVIRONMENT
 from foretell.model.status.changed_file import ChangedFile, Coverage
@@ -21,11 +23,15 @@ from foretell.model.status.plan_report import PlanReport
 from foretell.model.status.rollup import TargetRollup
 from foretell.planning.names import (
     TargetPath,
+    choose_directory,
+    get_directory,
     get_path,
     make_unknown_name_error,
     matches,
+    may_name_application,
     select_possible_parents,
 )
+from foretell.planning.options import LocalPlanOptions
 from foretell.planning.planner import DeploymentTarget, Planner
 from foretell.planning.reports import list_targets, remove_targets
 from foretell.planning.risk import assess_risk
@@ -45,12 +51,16 @@ class NamedPart(Frozen):
     Attributes:
         paths: The paths of each target, even if it isn't planned: the head's, and then the base's.
         slugs: The deployments to plan.
+        directories: Those of all targets, in both revisions.
+        in_directory: The targets whose directory is the name, if it matches no cluster or stack.
     """
 
     name: str
     paths: Mapping[DeploymentTarget, Sequence[TargetPath]]
     targets: frozenset[DeploymentTarget]
     slugs: frozenset[str]
+    directories: frozenset[str]
+    in_directory: frozenset[DeploymentTarget]
 
     def narrow(
         self, report: CommitReport, first_round: Sequence[PlanReport], log: Callable[[str], None]
@@ -60,11 +70,16 @@ class NamedPart(Frozen):
         Raises InvalidRequest if the name matches nothing.
         """
         members = self._list_members(report, first_round)
-        named = {one.rollup.target.id for one in members if _matches_any(one.paths, self.name)}
-        found_in = {one.cluster for one in members if _matches_any(one.paths, self.name)}
-        # In the other clusters, a render that has failed may hide the application.
-        others = (one.rollup for one in members if one.cluster not in found_in)
-        kept = named | {rollup.target.id for rollup in others if _may_hide_objects(rollup)}
+        matching = [one for one in members if _matches_any(one.paths, self.name)]
+        if self.in_directory and not matching:
+            named = {one.rollup.target.id for one in members if one.cluster in self.in_directory}
+            kept = set(named)
+        else:
+            named = {one.rollup.target.id for one in matching}
+            found_in = {one.cluster for one in matching}
+            # In the other clusters, a render that has failed may hide the application.
+            others = (one.rollup for one in members if one.cluster not in found_in)
+            kept = named | {rollup.target.id for rollup in others if _may_hide_objects(rollup)}
         # So may a standalone render whose deployer only a later round has found.
         ids = {rollup.target.id for rollup in list_targets(report.plans)}
         kept |= ids - {one.rollup.target.id for one in members}
@@ -72,7 +87,7 @@ class NamedPart(Frozen):
         skipped = [paths[0] for key, paths in self.paths.items() if key not in self.targets]
         if not named:
             known = [*skipped, *(one.paths[0] for one in members)]
-            error = make_unknown_name_error("target", self.name, known)
+            error = make_unknown_name_error("target", self.name, known, self.directories)
             if not (kept or report.failed_plans):
                 for problem in report.entry_problems:  # a wrong entry has no targets
                     log(f"warning: {problem.message}")
@@ -129,12 +144,14 @@ class NamedPart(Frozen):
 
 
 async def find_named_part(
-    planner: Planner, all_inputs: Sequence[PlanInputs], name: str
+    planner: Planner, all_inputs: Sequence[PlanInputs], options: LocalPlanOptions
 ) -> NamedPart:
-    """Return the targets that match `name` in either revision, or may have that application."""
+    """Return the targets that match the name in either revision, or may have that application."""
+    name = options.name
     prepared_plans = await asyncio.gather(*map(planner.prepare, all_inputs))
 
     paths: dict[DeploymentTarget, list[TargetPath]] = {}
+    by_directory = defaultdict[str, set[DeploymentTarget]](set)
     clusters = set[DeploymentTarget]()
     selected = set[DeploymentTarget]()
     for prepared in prepared_plans:
@@ -142,20 +159,35 @@ async def find_named_part(
         for planned in prepared.targets:
             key = (slug, *planned.target.key)
             paths.setdefault(key, []).extend(_list_paths(slug, planned))
+            for directory in filter(None, map(get_directory, _list_sides(planned))):
+                by_directory[directory].add(key)
             if _matches_any([*paths[key], *_list_hub_paths(planned)], name):
                 selected.add(key)
             agents = (planner.runner.agents.find(one.agent.type) for one in planned.invocations)
             if any(isinstance(agent, KubernetesAgent) for agent in agents):
                 clusters.add(key)
 
+    in_directory = set[DeploymentTarget]()
     if not selected:
-        parents = select_possible_parents([path for key in clusters for path in paths[key]], name)
-        selected = {key for key in clusters if not parents.isdisjoint(paths[key])}
+        if chosen := choose_directory(options.name_directories, by_directory):
+            in_directory = by_directory[chosen]
+        cluster_paths = [path for key in clusters for path in paths[key]]
+        if not in_directory or may_name_application(name, cluster_paths):
+            parents = select_possible_parents(cluster_paths, name)
+            selected = {key for key in clusters if not parents.isdisjoint(paths[key])}
+        selected |= in_directory
 
     # If a deployment's targets can't be listed, its error must stay in the report.
     failed = (one.inputs for one in prepared_plans if one.plan.status is PlanStatus.FAILED)
     slugs = {slug for slug, _, _ in selected} | {inputs.deployment.slug for inputs in failed}
-    return NamedPart(name, paths, frozenset(selected), frozenset(slugs))
+    return NamedPart(
+        name,
+        paths,
+        targets=frozenset(selected),
+        slugs=frozenset(slugs),
+        directories=frozenset(by_directory),
+        in_directory=frozenset(in_directory),
+    )
 
 
 def attribute_to_others(files: Sequence[ChangedFile]) -> tuple[ChangedFile, ...]:
@@ -175,15 +207,19 @@ def _list_paths(slug: str, planned: PlannedTarget) -> Iterator[TargetPath]:
     yield from (get_path(context.current) for context in planned.list_contexts() if context.current)
 
 
+def _list_sides(planned: PlannedTarget) -> Iterator[Side]:
+    for context in planned.list_contexts():
+        yield from filter(None, (context.proposed, context.current))
+
+
 def _list_hub_paths(planned: PlannedTarget) -> Iterator[TargetPath]:
     """Yield an Argo CD hub's path in each environment that its `clusters` name."""
-    for context in planned.list_contexts():
-        for side in filter(None, (context.proposed, context.current)):
-            slug, _, resource = get_path(side)
-            clusters = side.agent_config.get("clusters")
-            for cluster in clusters if isinstance(clusters, list | tuple) else ():
-                if isinstance(cluster, Mapping) and cluster.get("environment"):
-                    yield slug, str(cluster["environment"]), resource
+    for side in _list_sides(planned):
+        slug, _, resource = get_path(side)
+        clusters = side.agent_config.get("clusters")
+        for cluster in clusters if isinstance(clusters, list | tuple) else ():
+            if isinstance(cluster, Mapping) and cluster.get("environment"):
+                yield slug, str(cluster["environment"]), resource
 
 
 def _add_environments(paths: Sequence[TargetPath], rollup: TargetRollup) -> list[TargetPath]:

@@ -33,6 +33,7 @@ class LocalPlanOptions(Frozen):
         head: A revision, or `WORKTREE` to include uncommitted changes.
         deployment: The only deployment to plan, or "" for all.
         name: The only part to plan, such as an environment, or "" for all. See `names.py`.
+        name_directories: The repository paths that `name` may mean, the most likely first.
         tag: The name of the planned version, or "" for the head's revision.
         context_lines: The number of unchanged lines around each change, or None for the default.
         plans_all: Also render the sources that the change can't affect.
@@ -44,6 +45,7 @@ class LocalPlanOptions(Frozen):
     head: str
     deployment: str = ""
     name: str = ""
+    name_directories: tuple[str, ...] = ()
     tag: str = ""
     context_lines: int | None = None
     plans_all: bool = False

@@ -21,12 +21,15 @@ from foretell.model.inputs.hints import RenderHints
 from foretell.model.plan import PlanRequest
 from foretell.model.results.result import Done
 from foretell.planning.change import PlannedChange
-from foretell.planning.local import read_local_change
+from foretell.planning.local import add_name_directories, read_local_change
 from foretell.planning.names import (
+    choose_directory,
+    get_directory,
     get_last_part,
     get_path,
     make_unknown_name_error,
     matches,
+    may_name_application,
     select_possible_parents,
 )
 from foretell.planning.options import LocalPlanOptions, PlanObserver
@@ -79,7 +82,8 @@ async def render_head(
     """Render the Kubernetes targets of the revision `options.head`.
 
     Args:
-        name: Selects targets by consecutive parts of their `full_name`, or all if it's "".
+        name: Selects targets by consecutive parts of their `full_name`, or else by their
+            directory. "" selects all.
 
     Raises:
         InvalidRequest: The targets can't be listed, or none matches `name`.
@@ -89,19 +93,33 @@ async def render_head(
     async with open_runner(settings, TrustedFiles(), has_rules=False) as runner:
         contexts = await _list_contexts(change, runner)
         paths = [get_path(context.side) for context in contexts]
-        matching = {path for path in paths if matches(path, name)}
-        wanted = matching or select_possible_parents(paths, name)
-        candidates = [context for context in contexts if get_path(context.side) in wanted]
-        if not matching:
-            candidates = [_limit_to_application(context, name) for context in candidates]
-        groups = await asyncio.gather(*(_render_target(runner, context) for context in candidates))
+        if matching := [context for context in contexts if matches(get_path(context.side), name)]:
+            return await _render_all(runner, matching)
 
-    targets = [target for group in groups for target in group]
-    selected = [target for target in targets if matches(target.names, name)]
-    if not selected:
-        known = [*paths, *(target.names for target in targets)]
-        raise make_unknown_name_error("Kubernetes target", name, known)
-    return selected
+        directories = [get_directory(context.side) for context in contexts]
+        candidates = add_name_directories(replace(options, name=name)).name_directories
+        directory = choose_directory(candidates, directories)
+
+        targets = []
+        if directory is None or may_name_application(name, paths):
+            parents = select_possible_parents(paths, name)
+            clusters = (context for context in contexts if get_path(context.side) in parents)
+            limited = [_limit_to_application(context, name) for context in clusters]
+            targets = await _render_all(runner, limited)
+            if selected := [target for target in targets if matches(target.names, name)]:
+                return selected
+
+        if directory is None:
+            known = [*paths, *(target.names for target in targets)]
+            raise make_unknown_name_error("Kubernetes target", name, known, directories)
+        return await _render_all(
+            runner, [context for context in contexts if get_directory(context.side) == directory]
+        )
+
+
+async def _render_all(runner: PlanRunner, contexts: list[DispatchContext]) -> list[RenderedTarget]:
+    groups = await asyncio.gather(*(_render_target(runner, context) for context in contexts))
+    return [target for group in groups for target in group]
 
 
 async def _list_contexts(change: PlannedChange, runner: PlanRunner) -> list[DispatchContext]:

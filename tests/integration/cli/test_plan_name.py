@@ -202,3 +202,39 @@ def test_an_application_with_a_plug_in_keeps_the_render_in_its_place(
     assert {key.split("/")[-2] for key in changed} == shown
     assert all(result[0] is True for result in changed.values())
     assert ("fleet/prod/eu-1/web" in planner.plan(name)["leftOut"]) is ("web" not in shown)
+
+
+@pytest.mark.parametrize(
+    ("start", "name"),
+    [
+        (".", "clusters/prod"),
+        (".", "./clusters/prod/"),
+        ("clusters", "prod/"),
+        ("clusters", "clusters/prod"),
+        ("clusters/prod", "."),
+    ],
+)
+def test_a_targets_path_is_one_of_its_names(
+    planner: Planner, monkeypatch: pytest.MonkeyPatch, start: str, name: str
+) -> None:
+    for stage in ("staging", "prod"):
+        write_files(Path.cwd(), {f"{stage}/infra/config.yaml": config("settings", "new")})
+    monkeypatch.chdir(start)
+
+    assert set(planner.list_results(name)) == {"eu-1", "eu-1/infra", "eu-1/web"}
+    assert run(["render", name]) == 0
+    headings = {line for line in planner.capsys.readouterr().out.split("\n") if line[:1] == "#"}
+    assert headings == {f"# fleet/prod/eu-1{suffix}" for suffix in ("/infra", "/web")}
+
+
+def test_an_applications_name_wins_over_a_path(planner: Planner, work_tree: GitRepository) -> None:
+    inventory = INVENTORY.replace("clusters/{{ environment.name }}", "web")
+    work_tree.commit({"foretell.yaml": inventory, "web/apps.yaml": application("web", "prod")})
+
+    assert set(planner.list_results("web")) == {"st-1/web", "eu-1/web"}
+    assert set(planner.list_results("web/")) == {"st-1", "st-1/web", "eu-1", "eu-1/web"}
+
+
+def test_a_mistyped_path_gets_the_closest(planner: Planner) -> None:
+    assert "The closest names: clusters/prod" in planner.print("./clusters/prd/")
+    assert "Their paths: clusters/prod, clusters/staging" in planner.print("charts/x.yaml")

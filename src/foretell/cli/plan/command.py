@@ -182,7 +182,8 @@ def plan(  # noqa: PLR0913 - a command's options are its parameters
     Run it in a git repository. Without options, it compares your branch, including uncommitted
     changes, with the default branch. It needs no configuration, and deploys nothing.
 
-    NAME is any part of DEPLOYMENT/ENVIRONMENT/CLUSTER/APPLICATION, as in `foretell render`.
+    NAME is any part of DEPLOYMENT/ENVIRONMENT/CLUSTER/APPLICATION, or the path of a stack,
+    overlay or chart.
 
     Exit codes: 1 for an error or if no target matches, 3 if the change will fail, or a mandatory
     rule denies it or can't see all of it, 2 if there are or may be changes (only with
