@@ -10,6 +10,7 @@ The comparison itself is pure, and lives in `kubernetes/diff/`. This module runs
 import asyncio
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 
 from foretell.engine.agent.interface import AgentTools
@@ -42,6 +43,10 @@ from foretell.secrets.names import get_name_patterns
 TARGET_REMOVED_NOTE = "this target is removed"
 TARGET_ADDED_NOTE = "the base revision doesn't have this target"
 UNKNOWN_BASE_NOTE = "the deployed version is unknown, so all objects show as added"
+
+
+class _UnreadableRender(AgentRejected):
+    """A render is invalid. The message has its name, so targets can't share this error."""
 
 
 async def compare_target(
@@ -79,11 +84,11 @@ async def compare_manifests(
     Raises AgentRejected if a side isn't valid Kubernetes YAML.
     """
     compute = partial(_diff_and_add_findings, tools, current, proposed, diff_config)
-    if not diff_config.use_cache:
-        return await compute()
-    return await tools.derived.get_or_create(
-        make_cache_key(current, proposed, diff_config), compute
-    )
+    if diff_config.use_cache:
+        with suppress(_UnreadableRender):
+            key = make_cache_key(current, proposed, diff_config)
+            return await tools.derived.get_or_create(key, compute)
+    return await compute()
 
 
 async def _diff_and_add_findings(
@@ -220,7 +225,7 @@ def _diff_and_mask(
         comparison = compare(old.text, new.text, options, secrets=secrets, deployers=deployers)
     except InvalidRequest as error:
         message = secrets.mask_text(f"cannot read what {diff_config.subject} renders: {error}")
-        raise AgentRejected(message) from error
+        raise _UnreadableRender(message) from error
 
     if not is_full_render:  # "the chart renders no objects" would be wrong
         comparison = replace(comparison, deletes_everything=False, empty=False)

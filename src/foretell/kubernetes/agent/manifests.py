@@ -156,5 +156,5 @@ def make_cache_key(base: Manifests | None, head: Manifests | None, diff_config: 
         diff_config.related,
         diff_config.outside_git,
         asdict(diff_config.settings),
-        (diff_config.subject, diff_config.kind, diff_config.has_findings),
+        (diff_config.subject, diff_config.kind, diff_config.has_findings, diff_config.lacks_values),
     )

@@ -65,6 +65,14 @@ _REVISION_TEMPLATE_PATH = f"templates/{'z/' * 40}revision.yaml"
 """Deeper than any realistic template, including those of nested dependencies."""
 
 
+_CHART_DIRECTORY = "<chart-directory>"
+"""Stands for the chart's directory in a `_TemplateFailed`."""
+
+
+class _TemplateFailed(AgentRejected):
+    """helm's error. Equal charts in other directories share it, so it doesn't name the chart."""
+
+
 class ChartError(RendererError):
     """helm can't render a chart.
 
@@ -220,7 +228,7 @@ class HelmRunner:
                 )
 
             if completed.returncode != 0:
-                raise AgentRejected(_describe_failure(completed, inputs, path, helm.directory))
+                raise _TemplateFailed(_describe_failure(completed, inputs, path, helm.directory))
             return completed.stdout.decode("utf-8", "replace")
 
 
@@ -264,11 +272,10 @@ def _describe_failure(
     completed: CompletedProcess, inputs: HelmInputs, chart: Path, scratch: Path
 ) -> str:
     """Return helm's error without this machine's directories, so that equal errors merge."""
-    paths = {chart: chart.name, scratch: MAKE_RELATIVE}
+    paths = {chart: _CHART_DIRECTORY, scratch: MAKE_RELATIVE}
     if inputs.chart.root:  # helm prints the resolved path of a symbolic link
         paths = {inputs.chart.root.resolve(): MAKE_RELATIVE, **paths}
-    reason = format_helm_error(completed, paths) or f"status {completed.returncode}"
-    return f"helm could not render chart {inputs.chart.name}: {reason}"
+    return format_helm_error(completed, paths) or f"status {completed.returncode}"
 
 
 def _may_need_cluster(inputs: HelmInputs) -> bool:
@@ -313,15 +320,20 @@ async def make_chart_error(
     tools: AgentTools, error: AgentRejected, inputs: HelmInputs, compare: CompareSettings
 ) -> ChartError:
     """Return an error of `HelmRunner.template` with its secrets masked, and its likely cause."""
+    unmasked = error.message
+    if isinstance(error, _TemplateFailed):
+        reason = unmasked.replace(_CHART_DIRECTORY, inputs.chart.path.name)
+        unmasked = f"helm could not render chart {inputs.chart.name}: {reason}"
+
     message = await tools.isolation.run(
         mask_quoted_secrets,
-        mask_integers(error.message, inputs.secret_integers),
+        mask_integers(unmasked, inputs.secret_integers),
         inputs.values_to_mask,
         get_name_patterns(compare),
         object_names=[inputs.release_name, inputs.namespace, *re.split("[/ ]", inputs.chart.name)],
     )
 
-    failure = read_failure(error.message)
+    failure = read_failure(unmasked)
     has_unknown_apis = inputs.chart.info.uses_capabilities and not inputs.api_versions
     # A nil pointer below `.Values` points to a missing value rather than a missing API.
     lacks_apis = has_unknown_apis and not failure.nil_path
