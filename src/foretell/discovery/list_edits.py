@@ -194,7 +194,7 @@ def follow_renames(
     """Yield the `original` list's targets, at the paths to which the `edited` one follows them.
 
     Otherwise, a change that renames a path or a values file would seem to delete it. Names and
-    options stay those of the original entry, so that the edited one can't mask a change. A chart
+    options stay those of the original entry, so that the edited one can't mask a change. It
     may only borrow a new placeholder.
 
     Args:
@@ -227,12 +227,13 @@ def follow_renames(
 def _list_new_placeholders(
     old: DiscoveredTarget, new: DiscoveredTarget, files: RepositoryFiles
 ) -> tuple[str, ...]:
-    """Return the keys that a chart's entry adds to `placeholders`, and that its files don't set.
+    """Return the keys that an entry adds to `placeholders`, and that its files don't set.
 
     A placeholder overrides the `new` entry's files, so no policy rule would see such a value.
     """
     paths = list_placeholders(new.values) - list_placeholders(old.values)
-    if not (paths and old.is_chart):
+    adds_template = any(file.endswith(".gotmpl") for file in set(new.files) - set(old.files))
+    if not paths or adds_template:  # a helmfile's template may set any key
         return ()
 
     for file in new.files:

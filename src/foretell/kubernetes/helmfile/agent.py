@@ -17,6 +17,7 @@ from foretell.engine.agent.interface import AgentTools
 from foretell.errors import AgentRejected
 from foretell.frozen import replace
 from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
+from foretell.kubernetes.helm.values import merge_values, nest_value
 from foretell.kubernetes.helmfile.build import build_helmfile
 from foretell.kubernetes.helmfile.config import HELMFILE_KEYS, HelmfileConfig, read_stated_inputs
 from foretell.kubernetes.helmfile.inputs import add_named_inputs
@@ -25,11 +26,13 @@ from foretell.kubernetes.helmfile.sources import HelmfileSources
 from foretell.kubernetes.helmfile.translate import read_releases
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
 from foretell.kubernetes.source_agents.agent import OpenSide
+from foretell.kubernetes.source_agents.diagnostics.missing_values import describe_borrowed_keys
 from foretell.kubernetes.source_agents.directory_agent import DirectoryAgent
 from foretell.kubernetes.source_agents.pairs import ObjectSource
 from foretell.kubernetes.source_agents.walk.word_search import may_deploy_files
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
 from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.set_values import format_placeholder
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.digest import digest
 from foretell.model.sides import Sides
@@ -88,6 +91,10 @@ class HelmfileAgent(DirectoryAgent):
         reason = "a mandatory rule applies" if is_strict else "the change may affect it"
         with explain_tools(f"to list the releases of the helmfile, because {reason}"):
             computed = await self._compute_sides(opened, finder, is_strict=is_strict)
+            borrowed = await self._select_borrowed(sides, opened, computed)
+            if borrowed:
+                opened = replace(opened, head=_add_placeholders(opened.head_or_base, borrowed))
+                computed = await self._compute_sides(opened, finder, is_strict=is_strict)
         # A pull request can't vouch for its own variables.
         known = read_stated_inputs(sides.base_or_head.config).variables
         states_variables = read_stated_inputs(sides.head_or_base.config).variables is not None
@@ -98,6 +105,8 @@ class HelmfileAgent(DirectoryAgent):
         is_vouched = sides.base or sides.dispatch.hints.has_trusted_inventory
         vouched = known if known and is_vouched else ()
         release_sets, notes = _reconcile(computed, vouched, is_strict=is_strict)
+        if borrowed:
+            notes.append(describe_borrowed_keys(borrowed))
 
         kube_contexts = {
             release.kube_context for release_set in release_sets for release in release_set.releases
@@ -116,6 +125,33 @@ class HelmfileAgent(DirectoryAgent):
         return await makers.map_async(
             lambda maker: maker.list_sources(notes if maker is makers.head_or_base else ())
         )
+
+    async def _select_borrowed(
+        self,
+        sides: ConfiguredSides[DirectoryConfig],
+        opened: Sides[OpenSide],
+        computed: Sides[ReleaseSet],
+    ) -> list[str]:
+        """Return the keys that the entry may borrow, and without which only the head fails.
+
+        helmfile fails only for a missing key, so such a placeholder overrides no value.
+        """
+        is_base_broken = computed.base and computed.base.lacks_state_value
+        if is_base_broken or not (computed.head and computed.head.lacks_state_value):
+            return []
+
+        async def lacks_value(keys: Sequence[str]) -> bool:
+            side = _add_placeholders(opened.head_or_base, keys)
+            return (await self._compute_side(side, tries_variables=False)).lacks_state_value
+
+        keys = list(sides.dispatch.side.guesses.borrowed_placeholders)
+        if not keys or await lacks_value(keys):
+            return []
+        for key in tuple(keys):
+            others = [other for other in keys if other != key]
+            if not await lacks_value(others):
+                keys = others
+        return keys
 
     async def _compute_sides(
         self, opened: Sides[OpenSide], finder: InputFinder | None, *, is_strict: bool
@@ -161,6 +197,16 @@ class HelmfileAgent(DirectoryAgent):
         inputs = encode((checkout.root, checkout.path, settings, stated, tries_variables))
         key = digest("helmfile", inputs)
         return await self.tools.run_cache.get_or_create(side.context.plan_id, key, evaluate)
+
+
+def _add_placeholders(side: OpenSide, keys: Sequence[str]) -> OpenSide:
+    """Return the side with a placeholder for each state value, such as `image.tag`."""
+    config = side.context.config
+    values = dict(read_stated_inputs(config).values)
+    for path in (key.split(".") for key in keys):
+        values = merge_values(values, nest_value(path, format_placeholder(path)))
+    config = config.model_copy(update={"values": values})
+    return replace(side, context=replace(side.context, config=config))
 
 
 async def _is_untouched(finder: InputFinder, opened: Sides[OpenSide]) -> bool:

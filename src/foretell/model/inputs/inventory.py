@@ -177,8 +177,8 @@ class Guesses:
         ambiguity_if_no_state: The message to use if the stack has no Terraform state. Only set if
             the stack's existence is a guess.
         has_guessed_values: It's a chart that the inventory doesn't list.
-        borrowed_placeholders: For the target branch's entry of a chart, the keys that a pull
-            request adds to its `placeholders`. The chart gets one only if it fails without it.
+        borrowed_placeholders: For the target branch's entry, the keys that a pull request adds to
+            its `placeholders`. A chart or helmfile gets one only if it fails without it.
     """
 
     assumed_aliases: tuple[str, ...] = ()

@@ -28,12 +28,7 @@ def describe_missing_values(pair: SourcePair) -> dict[str, Diagnostic]:
 
     borrowed = [str(value) for value in permissions if permissions[value] is Permission.BORROWED]
     if borrowed:
-        text = compose(
-            "the target branch's entry borrows this change's placeholder for {}, because the chart "
-            "fails without it",
-            join_with_and(borrowed),
-        )
-        diagnostic = Diagnostic.of(Reason.BORROWED_PLACEHOLDER, text, subject)
+        diagnostic = describe_borrowed_keys(borrowed).with_subject(subject)
         diagnostics |= dict.fromkeys(borrowed, diagnostic)
 
     resolved = {".".join(path): is_set for path, is_set in find_resolved_values(pair).items()}
@@ -56,6 +51,16 @@ def describe_missing_values(pair: SourcePair) -> dict[str, Diagnostic]:
         diagnostic = _describe_placeholders(list(others.values()), permissions)
         diagnostics |= dict.fromkeys(others, diagnostic.with_subject(subject))
     return diagnostics
+
+
+def describe_borrowed_keys(keys: Sequence[str]) -> Diagnostic:
+    """Report that the target branch's entry of a chart or a helmfile borrows placeholders."""
+    text = compose(
+        "the target branch's entry borrows this change's placeholder for {}, because the render "
+        "fails without it",
+        join_with_and(keys),
+    )
+    return Diagnostic.of(Reason.BORROWED_PLACEHOLDER, text)
 
 
 def _index_missing_values(render: Render | None) -> dict[str, MissingValue]:
