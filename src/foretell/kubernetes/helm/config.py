@@ -65,7 +65,7 @@ class HelmConfig(BaseModel):
     """The cluster's API versions in addition to the built-in ones, such as
     `monitoring.coreos.com/v1`."""
     values: dict[str, Any] = {}
-    """Helm values. They override `valuesFiles`."""
+    """Helm values. They override `valuesFiles`, and their integers are passed with `--set`."""
     values_files: list[OneLine] = []
     """Values files, relative to the repository's root. Later files override earlier ones."""
     set_files: dict[SetKey, OneLine] = {}

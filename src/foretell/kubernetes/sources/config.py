@@ -38,7 +38,7 @@ class ReleaseConfig(BaseModel):
     values_files: list[OneLine] = []
     """Values files. Later ones override earlier ones."""
     values: dict[str, Any] = {}
-    """Helm values. They override `valuesFiles`."""
+    """Helm values. They override `valuesFiles`, and their integers are passed with `--set`."""
     set_files: dict[SetKey, OneLine] = {}
     """Maps a key to the file whose text is its value, as with `--set-file`."""
 
