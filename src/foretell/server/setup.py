@@ -25,6 +25,7 @@ from foretell.forges.github.redelivery import keep_redelivering
 from foretell.frozen import Frozen
 from foretell.inventory.selectors import Selectors
 from foretell.inventory.template import Templates
+from foretell.kubernetes.ci_scripts.passed_data import select_passed_data
 from foretell.model.digest import digest_with_key
 from foretell.policy.opa import Opa
 from foretell.server.metrics import create_series, record_github_failure
@@ -124,6 +125,7 @@ async def open_backend(settings: Settings) -> AsyncIterator[Backend]:
                 reporter=make_reporter(settings, store, github, key),
                 selectors=Selectors(isolation),
                 request_selectors=Selectors(request_isolation),
+                select_passed_data=select_passed_data,
                 secrets=tools.secrets,
                 clock=store.clock,
                 forge=GithubForge(github) if github else None,

@@ -12,7 +12,7 @@ A plan of a whole repository lists none, because `planning/coverage.py` reports 
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -24,7 +24,6 @@ from foretell.engine.coverage.unread import list_unread_files
 from foretell.errors import AgentRejected, AgentUnavailable, Forbidden
 from foretell.forges.github.forge import Forge
 from foretell.frozen import Frozen, replace
-from foretell.kubernetes.ci_scripts.passed_data import select_passed_data
 from foretell.model.inputs.context import DispatchContext
 from foretell.model.inputs.inventory import Policy
 from foretell.model.invocation import Status
@@ -38,6 +37,9 @@ from foretell.system.git.versions import check_out_pull_request
 from foretell.system.isolation.sandbox import Isolation
 from foretell.system.reads import Changes
 from foretell.text.globs import matches_any
+
+type SelectPassedData = Callable[[Path, Path, Collection[str]], set[str]]
+"""Given the base and the head, returns the changed files that a script passes to a deployment."""
 
 
 def find_unread_files(plans: Sequence[Plan]) -> tuple[ChangedFile, ...]:
@@ -66,6 +68,7 @@ class UnreadFileFinder(Frozen):
     agents: Agents
     forge: Forge | None
     isolation: Isolation
+    select_passed_data: SelectPassedData | None = None
 
     async def find(self, plan: Plan) -> tuple[UnreadFile, ...]:
         """Return the unread files of a plan whose agents have finished.
@@ -96,11 +99,7 @@ class UnreadFileFinder(Frozen):
 
         has_deletions = any(not os.path.lexists(changes.head / path) for path in unread)
         former_paths = await self._list_former_paths(states) if has_deletions else set()
-        passed = set[str]()
-        if checked_out:
-            passed = await self.isolation.run(
-                select_passed_data, changes.base, changes.head, unread
-            )
+        passed = await self._select_passed(checked_out, unread) if checked_out else set()
         changes = replace(changes, files=unread)
         return await self.isolation.run(
             list_unread_files, changes, untracked, former_paths, policies, passed_data=passed
@@ -124,13 +123,18 @@ class UnreadFileFinder(Frozen):
             return ()
 
         unread = changes.files.difference(*(rollup.changed_files for rollup in targets))
-        passed = await self.isolation.run(select_passed_data, changes.base, changes.head, unread)
+        passed = await self._select_passed(changes, unread)
         undeployed = [glob for policy in policies for glob in policy.undeployed_paths]
         return tuple(
             UnreadFile(path, is_input=False, blocks=False, is_data=True)
             for path in sorted(passed)
             if not matches_any(path, undeployed)
         )
+
+    async def _select_passed(self, changes: Changes, paths: Collection[str]) -> set[str]:
+        if self.select_passed_data is None:
+            return set()
+        return await self.isolation.run(self.select_passed_data, changes.base, changes.head, paths)
 
     async def _list_former_paths(self, states: Iterable[InvocationState]) -> set[str]:
         """Return the paths that a target's recorded config names, and its present one doesn't."""

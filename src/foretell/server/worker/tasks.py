@@ -31,7 +31,7 @@ from foretell.model.pull_request import PullRequestFilters
 from foretell.policy.validator import Validator
 from foretell.server.plans.repository_deployments import RepositoryDeployments
 from foretell.server.plans.repository_planner import RepositoryPlanner
-from foretell.server.plans.unread_files import UnreadFileFinder
+from foretell.server.plans.unread_files import SelectPassedData, UnreadFileFinder
 from foretell.server.steps.conclude import conclude
 from foretell.server.steps.fan_out import fan_out
 from foretell.server.steps.invoke import invoke
@@ -59,6 +59,7 @@ class Tasks(Frozen):
         repository_owners: Maps `OWNER/NAME` or `OWNER/*` to the slug of the workspace that owns it.
         repository_planner: Plans whole repositories.
         request_selectors: Replaces `selectors` in short steps, which must not wait for renders.
+        select_passed_data: Reads a repository's scripts for the files that they deploy as data.
     """
 
     store: Store
@@ -77,6 +78,7 @@ class Tasks(Frozen):
     repository_owners: Mapping[str, str] = field(default_factory=dict)
     repository_planner: RepositoryPlanner | None = None
     request_selectors: Selectors | None = None
+    select_passed_data: SelectPassedData | None = None
 
     @property
     def repositories(self) -> RepositoryDeployments:
@@ -125,7 +127,13 @@ class Tasks(Frozen):
 
     async def conclude(self, id: str) -> None:
         """Finish a plan that has changed files."""
-        files = UnreadFileFinder(self.store, self.agents, self.forge, self.isolation)
+        files = UnreadFileFinder(
+            self.store,
+            self.agents,
+            self.forge,
+            self.isolation,
+            select_passed_data=self.select_passed_data,
+        )
         await conclude(
             self.store, self.clock, PlanId(id), repository=self.repository_planner, files=files
         )
