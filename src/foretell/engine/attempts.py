@@ -37,6 +37,12 @@ from foretell.text.wording import pluralize
 _MAX_RETRY_DELAY = timedelta(seconds=60)
 _MAX_BACKOFF_DOUBLINGS = 6
 """Enough to reach `_MAX_RETRY_DELAY`. An unbounded exponent would overflow `timedelta`."""
+_PLAN_ENDINGS = {
+    PlanReason.SUPERSEDED: "was superseded",
+    PlanReason.CANCELED: "was canceled",
+    PlanReason.DEADLINE: "missed its deadline",
+    PlanReason.INTERNAL: "failed",
+}
 DEFAULT_PLAN_TTL = timedelta(minutes=10)
 """The default age at which a plan's leftovers, such as temporary Applications, are deleted."""
 
@@ -134,9 +140,8 @@ def _make_attempt_context(invocation: Invocation) -> DispatchContext:
 def _make_status_if_stopped_or_overdue(invocation: Invocation, now: datetime) -> FinalStatus | None:
     if invocation.plan_status is not PlanStatus.COMPUTING:
         reason = invocation.plan_reason or PlanReason.CANCELED
-        # The API spells this reason "cancelled", but messages use American spelling.
-        verb = "canceled" if reason == PlanReason.CANCELED else reason
-        return FinalStatus(Status.ERRORED, reason, f"the plan was {verb} before the agent finished")
+        message = f"the plan {_PLAN_ENDINGS[reason]} before the agent finished"
+        return FinalStatus(Status.ERRORED, reason, message)
     if now >= invocation.compute_deadline(now):
         # Don't count this attempt in the message, because it doesn't call the agent.
         return _make_timeout_status(replace(invocation, attempts=invocation.attempts - 1), now)

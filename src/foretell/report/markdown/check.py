@@ -36,7 +36,7 @@ from foretell.report.markdown.commit import fold_diffs, format_ending, format_ov
 from foretell.report.markdown.escape import escape_inline, to_single_line, truncate_lines
 from foretell.report.markdown.findings import format_finding_lines
 from foretell.report.markdown.table import format_highlights, format_target_table
-from foretell.report.sections.headline.counts import summarize_plan
+from foretell.report.sections.headline.counts import INTERRUPTIONS, summarize_plan
 from foretell.report.sections.target_tables import count_violations
 from foretell.text.wording import pluralize
 
@@ -80,8 +80,9 @@ def make_target_check(
         url += f"?group={rollup.target.id}"  # opens the dialog with the target's diffs
 
     layout = ReportLayout.of_targets(rollup)
+    title = _format_target_title(rollup, summary)
     return CheckContent(
-        title=abbreviate_plan_hashes(_format_target_title(rollup, summary)),
+        title=_describe_interruption(report) or abbreviate_plan_hashes(title),
         summary=_fit(partial(_format_summary, report, [rollup], layout), limit),
         text=_fit(partial(format_target_text, rollup), limit),
         conclusion=report.conclude_target(rollup),
@@ -95,7 +96,7 @@ def make_plan_check(report: PlanReport, limit: int = CHECK_LIMIT) -> CheckConten
     layout = ReportLayout.of_plan(report)
     title = truncate_with_hash(_format_plan_title(report, report.conclusion), NAME_LIMIT)
     return CheckContent(
-        title=abbreviate_plan_hashes(title),
+        title=_describe_interruption(report) or abbreviate_plan_hashes(title),
         summary=_fit(partial(_format_plan_summary, report, layout), limit),
         text=_fit(partial(format_plan_text, layout.groups), limit),
         conclusion=report.conclusion,
@@ -153,6 +154,13 @@ def _choose_details_url(report: CommitReport) -> str:
         return summarize_plan(plan.status, plan.reason, plan.summary).status.rank
 
     return min(report.plans, key=rank).url if report.plans else ""
+
+
+def _describe_interruption(report: PlanReport) -> str | None:
+    """Return the title for all checks of a plan that was stopped early, such as a canceled one."""
+    if report.reason not in INTERRUPTIONS:
+        return None
+    return summarize_plan(report.status, report.reason, report.summary).text
 
 
 def _format_plan_title(report: PlanReport, conclusion: Conclusion | None) -> str:

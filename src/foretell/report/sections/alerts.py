@@ -29,6 +29,7 @@ from foretell.report.changes.target_status import describe_inputs, is_stack
 from foretell.report.sections.deletions import list_deletion_lines
 from foretell.report.sections.diagnostics import list_diagnostic_lines
 from foretell.report.sections.findings import DiffLink, FindingLine, list_finding_lines, sort_lines
+from foretell.report.sections.headline.counts import INTERRUPTIONS
 from foretell.report.sections.headline_model import Clause, DisplayStatus
 
 # An alert's severity sets its color and position. It doesn't block the pull request.
@@ -163,12 +164,14 @@ def _list_error_lines(
 
 def _list_errors(rollup: TargetRollup) -> Iterator[FindingLine]:
     verb = "planned" if is_stack(rollup) else "rendered"
-    claim = Clause(f"{{}} can't be {verb}", DisplayStatus.ERRORED)
     for agent in rollup.agents:
         message = agent.invocation.message
         if agent.status is Status.ERRORED:
             # `diagnostics.py` reports render errors, and the message would only repeat them.
             if not describe_new_errors(agent.invocation.evidence.diagnostics):
+                ending = INTERRUPTIONS.get(agent.invocation.reason)
+                headline = f"The plan of {{}} {ending}" if ending else f"{{}} can't be {verb}"
+                claim = Clause(headline, DisplayStatus.ERRORED)
                 text = f": {message or 'no reason given'}"
                 yield FindingLine(_RED, "Error", text, claim=claim, fails_check=True)
         elif message and agent.status is Status.UNSUPPORTED:

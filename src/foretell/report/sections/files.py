@@ -8,27 +8,28 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from foretell.model.finding import Severity
-from foretell.model.plan import PlanReason, PlanStatus
+from foretell.model.plan import PlanStatus
 from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.model.status.commit_report import CommitReport
 from foretell.report.changes.quoting import format_code, quote_name
 from foretell.report.sections.findings import FindingLine
+from foretell.report.sections.headline.counts import INTERRUPTIONS
 from foretell.report.sections.headline_model import Clause, DisplayStatus
 from foretell.text.wording import format_count, join_names
 
 _MAX_NAMED_FILES = 5
-_STOPS = (PlanReason.CANCELED, PlanReason.SUPERSEDED, PlanReason.DEADLINE)
 
 
 def list_commit_notices(report: CommitReport) -> Iterator[FindingLine]:
     """Yield the alerts that don't belong to any one target."""
     for plan, message in report.list_plan_messages():
-        if plan.reason in _STOPS and not plan.message and len(report.plans) == 1:
-            continue  # the headline says it, and the reason's code would add nothing
-        if plan.status is PlanStatus.FAILED:
-            yield _make_error(
-                f": {message}", f"{quote_name(plan.deployment_name)} can't be planned"
-            )
+        name = quote_name(plan.deployment_name)
+        if ending := INTERRUPTIONS.get(plan.reason):
+            # For a single plan, the headline says it, and the reason's code would add nothing.
+            if plan.message or len(report.plans) > 1:
+                yield _make_error(f": {message}", f"The plan of {name} {ending}")
+        elif plan.status is PlanStatus.FAILED:
+            yield _make_error(f": {message}", f"{name} can't be planned")
         else:
             yield FindingLine(Severity.BREAKS, "Warning", f": {message}")
 

@@ -10,7 +10,7 @@ from foretell.server.store.queue import Step
 from tests.support.forges.github_events import Pull, send_event
 from tests.support.server.fleet import PULL_REQUEST, SAME_ORIGIN, Fleet
 from tests.support.server.pages import NEXT_PUSH, read_page
-from tests.support.server.stepped_server import SteppedServer, open_stepped_server
+from tests.support.server.stepped_server import REPOSITORY, SteppedServer, open_stepped_server
 from tests.support.services.github import Fault
 
 pytestmark = pytest.mark.slow
@@ -261,3 +261,15 @@ async def test_a_wrong_entry_fails_a_plan_without_a_stored_conclusion(
     )
 
     assert await read_states(server) == {"fails"}
+
+
+async def test_the_check_on_github_says_that_a_plan_was_canceled(server: SteppedServer) -> None:
+    await announce(server, Pull(labels=("plan",)))
+    await server.start_plans()
+
+    await server.client.post(f"{(await find_plan_pages(server))['db']}/cancel")
+    await server.drain()
+
+    (check,) = server.github.list_checks(REPOSITORY, SHA)
+    assert (check.conclusion, check.output["title"]) == ("cancelled", "The plan of db was canceled")
+    assert await read_states(server) == {"is canceled"}

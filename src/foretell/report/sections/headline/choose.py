@@ -21,16 +21,21 @@ from foretell.model.plan import PlanStatus
 from foretell.model.results.change import IF_PRUNED, Action
 from foretell.model.results.impact import is_destructive
 from foretell.model.status.commit_report import CommitReport
+from foretell.model.status.conclusion import Conclusion
 from foretell.model.status.rollup import TargetRollup
 from foretell.model.status.summary import TargetCategory, classify_target
 from foretell.reasons import Reason
 from foretell.report.changes.change_groups import ChangeGroup
 from foretell.report.changes.destinations import ACROSS, Destinations
-from foretell.report.changes.quoting import format_code
+from foretell.report.changes.quoting import format_code, quote_name
 from foretell.report.changes.target_status import is_standalone, is_unknown
 from foretell.report.sections.findings import FindingLine
 from foretell.report.sections.headline.changes import describe_changes
-from foretell.report.sections.headline.counts import describe_no_change, summarize_plan
+from foretell.report.sections.headline.counts import (
+    INTERRUPTIONS,
+    describe_no_change,
+    summarize_plan,
+)
 from foretell.report.sections.headline.pending import (
     count_pending,
     describe_pending,
@@ -67,8 +72,10 @@ def write_headline(
             return summarize_plan(plan.status, plan.reason, plan.summary)
     if report.is_computing:
         return summarize_plan(PlanStatus.COMPUTING, reason=None, summary=report.summary)
+    if interruption := _describe_interruption(report):
+        return interruption
 
-    claims = [alert.claim for alert in alerts if alert.claim]
+    claims = _list_claims(report, alerts)
     problems = [claim for claim in claims if claim.status is not DisplayStatus.UNKNOWN]
     gaps = [claim for claim in claims if claim.status is DisplayStatus.UNKNOWN]
     if not (gaps or problems) and any(is_unknown(group.targets[0]) for group in groups):
@@ -102,6 +109,35 @@ def write_headline(
         claim = claim._replace(status=DisplayStatus.DELETES)
     headline = _locate(claim, destinations)
     return headline._replace(text=f"{headline.text} ({suffix})") if suffix else headline
+
+
+def _list_claims(report: CommitReport, alerts: Sequence[FindingLine]) -> list[Clause]:
+    """Return the alerts' claims. A canceled plan has one, and its targets have none."""
+    canceled = (plan for plan in report.plans if plan.conclusion is Conclusion.CANCELED)
+    canceled_ids = {rollup.target.id for plan in canceled for rollup in plan.targets}
+
+    def is_canceled(alert: FindingLine) -> bool:
+        ids = {rollup.target.id for rollup in alert.targets}
+        return bool(ids) and ids <= canceled_ids
+
+    return [alert.claim for alert in alerts if alert.claim and not is_canceled(alert)]
+
+
+def _describe_interruption(report: CommitReport) -> Headline | None:
+    """Return the headline if plans that were stopped early decide the check of several plans."""
+    stopped = [
+        plan
+        for plan in report.failed_plans
+        if plan.reason in INTERRUPTIONS and plan.conclusion is report.conclusion
+    ]
+    if not stopped:
+        return None
+
+    first = stopped[0]
+    text = f"The plan of {quote_name(first.deployment_name)} {INTERRUPTIONS[first.reason]}"
+    if others := len(report.failed_plans) - 1:
+        text += f" (and {format_count(others, 'other plan')} didn't finish)"
+    return summarize_plan(first.status, first.reason, first.summary)._replace(text=text)
 
 
 def _prefer_listed(groups: Sequence[ChangeGroup], *, has_gaps: bool) -> Sequence[ChangeGroup]:

@@ -8,6 +8,13 @@ from foretell.model.status.summary import Summary
 from foretell.report.sections.headline_model import DisplayStatus, Headline
 from foretell.text.wording import format_count
 
+INTERRUPTIONS: dict[str | None, str] = {
+    PlanReason.SUPERSEDED: "was superseded",
+    PlanReason.CANCELED: "was canceled",
+    PlanReason.DEADLINE: "missed its deadline",
+    "timeout": "timed out",
+}
+"""Completes "The plan of web …" for each `reason` that is no verdict on the change."""
 _FAILURES: dict[PlanReason | None, Headline] = {
     PlanReason.SUPERSEDED: Headline("A newer plan superseded this one", DisplayStatus.UNKNOWN),
     PlanReason.CANCELED: Headline("This plan was canceled", DisplayStatus.UNKNOWN),
