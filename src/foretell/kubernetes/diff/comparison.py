@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from foretell.frozen import replace
 from foretell.kubernetes.diff.changes import Differ, ObjectDiff, split_field_names
 from foretell.kubernetes.diff.deployment.prediction import Deployers
+from foretell.kubernetes.diff.namesakes import find_namesakes, mark_namesakes
 from foretell.kubernetes.diff.options import CompareOptions
 from foretell.kubernetes.diff.pairing import Pair, pair_objects
 from foretell.kubernetes.diff.sides import PreparedObjects, read_sides
@@ -126,6 +127,7 @@ def compare(
     diffs = [differ.diff(pair) for pair in pairs]
     diffs, deployer_warnings = deployers.predict(diffs, differ, sides)
     changes, unmasked = _collect_changes(diffs, sides)
+    changes = mark_namesakes(changes, find_namesakes(diff.identity.key for diff in diffs))
 
     diagnostics = [
         Diagnostic.of(Reason.HIDDEN_SECRET, "Argo CD hides its values", identity.key)

@@ -13,7 +13,7 @@ Base decisions on `fields` and the typed attributes. Never parse `diff`, `notes`
 """
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from foretell.prose import ObjectKey
@@ -129,6 +129,8 @@ class ResourceChange:
             object remains, innermost first.
         needs_pruning: It's deleted only if the deployment prunes, which the manifests don't state.
         chart: For a Flux or Argo CD object that selects another version of a chart, its name.
+        has_namesake: Its cluster has this kind and name in another namespace too. Objects that the
+            plan didn't have to render are unknown, so this doesn't count for equality.
     """
 
     kind: str
@@ -165,6 +167,7 @@ class ResourceChange:
     emptied_directories: tuple[str, ...] = ()
     needs_pruning: bool = False
     chart: str = ""
+    has_namesake: bool = field(default=False, compare=False)
 
     @property
     def effect(self) -> Effect:

@@ -3,6 +3,8 @@
     change_groups.py    `group_by_changes` groups the targets that have equal changes
     group_key.py        `GroupKey` defines which targets are equal
     name_patterns.py    finds texts that differ only by their target's name
+    namesakes.py        finds the objects that need their namespace to be told apart
+    denied_facts.py     finds the change that a denial is about
     error_causes.py     finds the targets that have the same error
     digests.py          identifies a change or a group across plans
     followers.py        separates an edit from the renames and checksums that follow it

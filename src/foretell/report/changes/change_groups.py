@@ -28,6 +28,8 @@ from foretell.model.status.rollup import TargetRollup, is_blocked
 from foretell.model.status.state import ResultState
 from foretell.model.status.summary import ChangeKey, ChangeKeys, TargetCategory
 from foretell.model.status.summary_text import describe_changes, explain_missing_result
+from foretell.prose import ObjectKey
+from foretell.report.changes.denied_facts import list_denying_verdicts, select_denied_facts
 from foretell.report.changes.destinations import Destinations
 from foretell.report.changes.digests import (
     digest_change,
@@ -37,7 +39,15 @@ from foretell.report.changes.digests import (
 )
 from foretell.report.changes.group_key import GroupKey, make_group_key
 from foretell.report.changes.name_patterns import merge_patterns
-from foretell.report.changes.sentences import Fact, format_sentence, list_facts, name_objects
+from foretell.report.changes.namesakes import find_ambiguous_keys
+from foretell.report.changes.quoting import format_code
+from foretell.report.changes.sentences import (
+    Fact,
+    format_sentence,
+    list_facts,
+    name_in_namespaces,
+    name_object,
+)
 from foretell.report.changes.target_status import describe_inputs, is_breaking
 from foretell.report.changes.updates import changes_own_settings, find_new_versions
 from foretell.text.diff.common import keep_common_lines
@@ -73,10 +83,11 @@ def group_by_changes(
         rollups, _ = by_key.setdefault(member.key, ([], changes))
         rollups.append(member.rollup)
 
+    ambiguous_keys = find_ambiguous_keys(targets)
     groups = []
     for key, (rollups, changes) in by_key.items():
         changes.sort(key=lambda shared: rank_by_risk(shared.change))
-        groups.append(ChangeGroup(key, tuple(rollups), tuple(changes)))
+        groups.append(ChangeGroup(key, tuple(rollups), tuple(changes), ambiguous_keys))
     return tuple(sorted(groups, key=lambda group: (group.rank, -len(group.targets))))
 
 
@@ -153,11 +164,13 @@ class ChangeGroup:
 
     Attributes:
         changes: The changes that each target gets, the most dangerous first.
+        ambiguous_keys: The objects of the whole report that are named with their namespaces.
     """
 
     key: GroupKey
     targets: tuple[TargetRollup, ...]
     changes: tuple[SharedChange, ...]
+    ambiguous_keys: frozenset[ObjectKey]
 
     @property
     def category(self) -> TargetCategory:
@@ -205,13 +218,20 @@ class ChangeGroup:
     def facts(self) -> list[tuple[SharedChange, Fact]]:
         """Statements such as "Service `web` is added", each with its change, the riskiest first."""
         versions = find_new_versions(shared.change for shared in self.changes)
-        subjects = name_objects([shared.change for shared in self.significant_changes])
 
         facts = []
-        for shared, subject in zip(self.significant_changes, subjects, strict=True):
-            for fact in list_facts(shared.change, subject, versions):
+        for shared in self.significant_changes:
+            for fact in list_facts(shared.change, self._name_object(shared), versions):
                 facts.append((shared, fact))
         return facts
+
+    def _name_object(self, shared: SharedChange) -> str:
+        """Name an object, with its namespaces on this group's targets if the name is ambiguous."""
+        if self.ambiguous_keys:
+            keys = [shared.variants[rollup.target.id].change.key for rollup in self.targets]
+            if any(key.short in self.ambiguous_keys for key in keys):
+                return name_in_namespaces(shared.change, (key.namespace for key in keys))
+        return name_object(shared.change)
 
     @cached_property
     def title(self) -> str:
@@ -223,14 +243,43 @@ class ChangeGroup:
         if not self.facts:
             return "Only versions change" if self.changes else describe_changes(target)
 
-        predicate = self._choose_main_fact().predicate
-        subjects = [fact.subject for _, fact in self.facts if fact.predicate == predicate]
-        sentence = format_sentence(list(dict.fromkeys(subjects)), predicate)
-        if other_count := len(self.facts) - len(subjects):
+        candidates = self.facts
+        if self._is_denial_leading:
+            denied = select_denied_facts(target, self._list_own_facts(target))
+            if not denied:  # naming any one change could point at a harmless one
+                return self._describe_denial()
+            candidates = [(shared, fact) for shared, fact in self.facts if fact in denied]
+
+        main_fact = self._choose_main_fact(candidates)
+        stated = [fact for _, fact in candidates if fact.predicate == main_fact.predicate]
+        if self._is_denial_leading and len({fact.subject for _, fact in candidates}) == 1:
+            stated = [fact for _, fact in candidates]
+
+        subjects = list(dict.fromkeys(fact.subject for fact in stated))
+        phrases = dict.fromkeys(phrase for fact in stated for phrase in fact.predicate)
+        sentence = format_sentence(subjects, tuple(phrases))
+        if other_count := len(self.facts) - len(stated):
             return f"{sentence} (and {format_count(other_count, 'other change')})"
         return sentence
 
-    def _choose_main_fact(self) -> Fact:
+    @cached_property
+    def _is_denial_leading(self) -> bool:
+        """Whether the title is about a denied change. An advisory denial yields to a deletion."""
+        is_dangerous = any(fact.rank < DENIAL_RANK for _, fact in self.facts)
+        verdicts = list_denying_verdicts(self.targets[0])
+        return any(verdict.mandatory or not is_dangerous for verdict in verdicts)
+
+    def _list_own_facts(self, target: TargetRollup) -> list[tuple[ResourceChange, Fact]]:
+        """Return each fact with the target's own change, which has the real name."""
+        return [(shared.variants[target.target.id].change, fact) for shared, fact in self.facts]
+
+    def _describe_denial(self) -> str:
+        verdict, *_ = list_denying_verdicts(self.targets[0])
+        check = "The check" if verdict.is_finding else "The rule"
+        changes = format_count(len(self.facts), "change")
+        return f"{check} {format_code(verdict.rule)} denies at least one of {changes}"
+
+    def _choose_main_fact(self, candidates: Sequence[tuple[SharedChange, Fact]]) -> Fact:
         """Prefer a dangerous fact, and then a rare one, so that groups get distinct titles."""
         object_counts = Counter(fact.predicate for _, fact in self.facts)
 
@@ -240,7 +289,7 @@ class ChangeGroup:
             danger = min(fact.rank, DENIAL_RANK)
             return danger, len(shared.targets), fact.rank, object_counts[fact.predicate]
 
-        _, main_fact = min(self.facts, key=rank)
+        _, main_fact = min(candidates, key=rank)
         return main_fact
 
 

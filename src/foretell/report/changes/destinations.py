@@ -122,6 +122,9 @@ class Destinations:
                 namespaces[short, self._by_target_id[id]].add(key.namespace)
                 if self._may_have_unchanged_namesake(key, rollup):
                     keys.add(short)
+            for change in rollup.resources:
+                if change.has_namesake:
+                    keys.update((change.key.short, change.key_without_hash.short))
         return keys | {key for (key, _), found in namespaces.items() if len(found) > 1}
 
     def _may_have_unchanged_namesake(self, key: ObjectKey, rollup: TargetRollup) -> bool:

@@ -11,11 +11,11 @@ sentence: "Deployment `web` and Service `web` are added".
 """
 
 import re
-from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import filterfalse
 from typing import NamedTuple
 
+from foretell.frozen import replace
 from foretell.model.results.change import (
     INSTALL_ONLY,
     READ_DURING_APPLY,
@@ -42,6 +42,7 @@ from foretell.text.diff.fields import (
     find_named_element,
     read_path,
 )
+from foretell.text.stages import is_production
 from foretell.text.wording import format_count, join_with_and
 
 _MAX_DESCRIBED_FIELDS = 3
@@ -226,14 +227,26 @@ def name_object(change: ResourceChange, *, with_namespace: bool = False) -> str:
     return f"{quote_name(change.kind)} {format_code(name, limit=len(name))}"
 
 
-def name_objects(changes: Sequence[ResourceChange]) -> list[str]:
-    """Name each object, adding its namespace only if its kind and name are ambiguous."""
-    objects = {(change.short_title, change.namespace) for change in changes}
-    namespace_counts = Counter(title for title, _ in objects)
-    return [
-        name_object(change, with_namespace=namespace_counts[change.short_title] > 1)
-        for change in changes
-    ]
+def name_in_namespaces(change: ResourceChange, namespaces: Iterable[str]) -> str:
+    """Name an object that is in one of these namespaces on each of several targets.
+
+    >>> change = ResourceChange("ConfigMap", "flags", Action.MODIFY)
+    >>> name_in_namespaces(change, ["sandbox"])
+    'ConfigMap `sandbox/flags`'
+    >>> name_in_namespaces(change, ["sandbox", "payments"])
+    'ConfigMap `flags` in payments and sandbox'
+    """
+    # Production comes first, so that it's never among those that are only counted.
+    names = sorted(set(namespaces) - {""}, key=lambda name: (not is_production(name), name))
+    if not names:
+        return name_object(change)
+    if len(names) == 1:
+        return name_object(replace(change, namespace=names[0]), with_namespace=True)
+
+    labels = list(map(quote_name, names))
+    if len(labels) > _MAX_FULL_NAMES:
+        labels[_MAX_NAMED:] = [format_count(len(labels) - _MAX_NAMED, "other namespace")]
+    return f"{name_object(change)} in {join_with_and(labels)}"
 
 
 def name_field(path: str) -> str:

@@ -13,7 +13,7 @@ Changes to CRD schemas, hooks and labels are *minor*: they rank at `MINOR_RANK` 
 """
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Container, Hashable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -157,7 +157,7 @@ def _rank_changes(
         if group.category is TargetCategory.CHANGED and not is_blocked(group.targets[0]):
             unblocked_changes.update(group.changes)
 
-    namesakes = _find_namesakes(groups)
+    ambiguous_keys = groups[0].ambiguous_keys if groups else frozenset()
     for shared in with_diffs:
         if shared in omitted:
             continue
@@ -182,19 +182,8 @@ def _rank_changes(
             without_bumps,
             target_names=target_names,
             rank=rank,
-            needs_namespace=change.short_title in namesakes,
+            needs_namespace=change.key.short in ambiguous_keys,
         )
-
-
-def _find_namesakes(groups: Sequence[ChangeGroup]) -> set[str]:
-    """Return each `Kind/name` that changes in several namespaces of one cluster."""
-    namespaces = defaultdict[tuple[str, str], set[str]](set)
-    for group in groups:
-        rollup = group.targets[0]
-        cluster = rollup.target.parent_id or rollup.target.id
-        for change in rollup.resources:
-            namespaces[cluster, change.short_title].add(change.namespace)
-    return {title for (_, title), names in namespaces.items() if len(names) > 1}
 
 
 def _group_similar_changes(

@@ -109,11 +109,13 @@ class ChangeDocument(Document, kw_only=True):
     `impact` is the change's risk category, and `summary` describes its most important field.
     `tags` are the labels that reports show: the facts, such as `isKept`, in words, and the `notes`.
     `effect` is what happens to the deployed object, and `reason` says why or when.
+    `hasNamesake` is set if the cluster is known to have this kind and name in another namespace.
     """
 
     file: str | None = None
     tags: tuple[str, ...] = ()
     effect: Effect | None = None
+    has_namesake: Omittable[bool] = UNSET
 
 
 class TargetChangeDocument(ChangeDocument, kw_only=True):

@@ -7,7 +7,7 @@ separately. `comparer.py` combines the results.
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from foretell.engine.agent.interface import AgentTools
 from foretell.frozen import Frozen, NoRepr, replace
@@ -15,6 +15,7 @@ from foretell.kubernetes.agent.compare import compare_target
 from foretell.kubernetes.agent.manifests import DiffConfig, Manifests
 from foretell.kubernetes.deployers.chart_updates import assess_chart_updates
 from foretell.kubernetes.deployers.releases import ReleaseObjects
+from foretell.kubernetes.diff.namesakes import find_namesakes, mark_namesakes
 from foretell.kubernetes.findings.cluster import ComparedApplication
 from foretell.kubernetes.source_agents.cascade import Cascade
 from foretell.kubernetes.source_agents.compare.applications import (
@@ -31,7 +32,7 @@ from foretell.kubernetes.source_agents.duplicates import (
 )
 from foretell.kubernetes.source_agents.incomparable import LeftOut
 from foretell.kubernetes.source_agents.managed_namespaces import changes_managed_namespace
-from foretell.kubernetes.source_agents.pairs import SourcePair, SourcePairs
+from foretell.kubernetes.source_agents.pairs import SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import OWN_CLUSTER, RenderedObject, join_documents
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.results.change import Action
@@ -64,6 +65,14 @@ def list_clusters(application: ApplicationObjects) -> list[str]:
     return sorted(clusters) or [OWN_CLUSTER]
 
 
+def find_namesakes_by_cluster(pairs: SourcePairs) -> dict[str, frozenset[ObjectKey]]:
+    """Return each cluster's namesakes, which a diff of one application may not have."""
+    keys = defaultdict[str, list[ObjectKey]](list)
+    for obj in list_objects(pairs.renders):
+        keys[obj.cluster].append(obj.object_key)
+    return {cluster: find_namesakes(cluster_keys) for cluster, cluster_keys in keys.items()}
+
+
 class ClusterComparer(Frozen):
     """Holds the inputs that all applications and clusters of a target share."""
 
@@ -74,6 +83,7 @@ class ClusterComparer(Frozen):
     left_out: LeftOut
     failed_sources: FailedSources
     hashed_inputs: NoRepr[frozenset[str]]
+    namesakes: Mapping[str, frozenset[ObjectKey]]
 
     async def compare(
         self, application: ApplicationObjects, cluster: str, secrets: frozenset[str]
@@ -84,6 +94,8 @@ class ClusterComparer(Frozen):
         config = self._make_diff_config(application, secrets)
         diff = await compare_target(self.tools, base, head, config, context=target.dispatch)
         (result,) = diff.results
+        if namesakes := self.namesakes.get(cluster):
+            result = replace(result, resources=mark_namesakes(result.resources, namesakes))
 
         old_releases = base.releases if base else ()
         new_releases = head.releases if head else ()

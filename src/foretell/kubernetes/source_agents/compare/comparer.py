@@ -35,6 +35,7 @@ from foretell.kubernetes.source_agents.compare.applications import (
 from foretell.kubernetes.source_agents.compare.cluster_diff import (
     ClusterComparer,
     ClusterDiff,
+    find_namesakes_by_cluster,
     list_clusters,
 )
 from foretell.kubernetes.source_agents.compare.environments import (
@@ -133,6 +134,7 @@ class ApplicationComparer(Frozen):
             left_out=self.left_out,
             failed_sources=failed_sources,
             hashed_inputs=hashed_inputs,
+            namesakes=find_namesakes_by_cluster(pairs) if affected else {},
         )
         outcomes = {application.name: UNAFFECTED for application in applications}
         all_diffs: list[ClusterDiff] = []
