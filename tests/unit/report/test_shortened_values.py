@@ -90,3 +90,8 @@ def test_failed_checks_beyond_the_first_are_counted() -> None:
     assert make_plan_result(plan_samples.plan(checks=checks)).notes[-1] == (
         "2 more checks have failed"
     )
+
+
+def test_a_sentence_counts_the_fields_that_it_does_not_name() -> None:
+    old, new = (dict.fromkeys("abcdefg", f"{value}\n" * 50) for value in ("old", "new"))
+    assert "changes `a`, `b`, `c` and 4 other fields" in format_comment(old, new)

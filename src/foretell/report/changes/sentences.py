@@ -330,7 +330,7 @@ def _describe_fields(fields: Sequence[FieldChange]) -> list[Phrase]:
     if len(fields) > _MAX_DESCRIBED_FIELDS:
         sections = list(dict.fromkeys(format_code(find_section(field.path)) for field in fields))
         if len(sections) > _MAX_NAMED + 1:  # "other fields" replaces at least two
-            sections = [*sections[:_MAX_NAMED], "other fields"]
+            sections = [*sections[:_MAX_NAMED], f"{len(sections) - _MAX_NAMED} other fields"]
         return [Phrase(_CHANGES, join_with_and(sections))]
 
     # Fields with and without values don't share a verb. In "changes `size` from `1` to `2` and
