@@ -249,7 +249,10 @@ def _limit_to_name(headline: Headline, name: str) -> Headline:
 
 def _describe_empty_result(report: CommitReport) -> Headline:
     """Return "No changes", after ruling out the cases in which that would be misleading."""
-    if report.changed_outside_diff:
+    reasons = {one.reason for rollup in report.changed_outside_diff for one in rollup.diagnostics}
+    if Reason.SUPPLIED_VALUE in reasons and Reason.SHARED_OBJECT not in reasons:
+        return Headline("The change supplies a value that the render lacked")
+    if reasons:
         return Headline("An object that several applications share changes")
     if report.inventory_changes:
         return Headline("The inventory changes")
