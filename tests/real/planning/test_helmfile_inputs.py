@@ -253,3 +253,16 @@ async def test_a_mistyped_state_value_still_fails_an_existing_helmfile(shop: Sho
 async def test_an_edited_entry_affects_a_helmfile_that_fails(shop: Shop) -> None:
     files = write_helmfile("{{ .Values.tier }}") | list_helmfile(values={"size": 1})
     assert (await shop.plan(files, list_helmfile(values={"size": 2}))).risk == "unknown"
+
+
+async def test_the_same_change_can_list_a_placeholder_that_hides_no_value(shop: Shop) -> None:
+    options = {"valuesFiles": ["/ci/prod.yaml"]}
+    files = write_helmfile("plain") | list_helmfile(**options) | {"ci/prod.yaml": "tier: gold"}
+    edits = write_helmfile('{{ .Values.tag }}/{{ .Values.tier }}/{{ .Values | get "size" "s" }}')
+    edits |= list_helmfile(**options, placeholders=["tag", "tier", "size"])
+
+    result = await shop.plan(files, edits, "--no-validate")
+
+    assert (result.code, result.risk) == (0, "review")
+    assert "for tag, because" in result.get_diagnostic(Reason.BORROWED_PLACEHOLDER).detail
+    assert "placeholder-tag/gold/s" in result.comment
