@@ -75,7 +75,8 @@ def format_set_options(values: Mapping[str, Any], paths: Iterable[FieldPath]) ->
 
 def check_option_size(options: Sequence[str]) -> None:
     """Raise NotRenderable if the options of `format_set_options` don't fit on a command line."""
-    if sum(len(option.encode()) + _BYTES_PER_OPTION for option in options) > _MAX_OPTIONS_BYTES:
+    size = sum(len(option.encode()) + _BYTES_PER_OPTION for option in options)
+    if size > _MAX_OPTIONS_BYTES:
         raise NotRenderable(
             f"the release passes {len(options):,} integers with `--set`, which is too long for "
             "helm's command line: move some of them into a values file",
