@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterator, Sequence
 from foretell.discovery.ambiguities import Ambiguity
 from foretell.discovery.guess.environments import PathTargetBuilder, build_graph
 from foretell.discovery.guess.gitops import mark_targets_without_deployer, share_cluster_secrets
-from foretell.discovery.guess.labels import find_distinct_ends, label_targets
+from foretell.discovery.guess.labels import find_distinct_ends, label_listed_variants, label_targets
 from foretell.discovery.guess.roots import find_roots
 from foretell.discovery.guess.targets import build_guessed_targets
 from foretell.discovery.inventory import describe_targets
@@ -100,11 +100,12 @@ def discover_repository(
         app_targets = list(guessed.targets)
         ambiguities = list(guessed.ambiguities)
 
-    # Steps that compare the names in paths must precede `_assign_unique_names`, which changes them.
+    # Steps that compare the names in paths must precede `_assign_names`, which changes them.
     unnamed = [*app_targets, *_build_stack_targets(stacks)]
     unnamed = _keep_names_of_moved_targets(unnamed, graph, deleted)
     unnamed = share_cluster_secrets(unnamed, graph)
-    targets = _assign_unique_names(unnamed, origin.name)
+    named = label_listed_variants(_assign_names(unnamed, origin.name), graph.layout)
+    targets = _resolve_clashes(named)
     if not settings.app_list:
         targets = _label_undeclared(mark_targets_without_deployer(targets, graph), graph)
 
@@ -246,10 +247,10 @@ def _keep_names_of_moved_targets(
     return [rename(target) if target in removed else target for target in targets]
 
 
-def _assign_unique_names(
+def _assign_names(
     targets: Sequence[DiscoveredTarget], repository_name: str
 ) -> list[DiscoveredTarget]:
-    """Fill in the names that a target's path lacks, and resolve clashes.
+    """Fill in the names that a target's path lacks.
 
     For example, `charts/web` in the repository `shop` becomes `web/shop/web`.
     """
@@ -270,7 +271,7 @@ def _assign_unique_names(
             resource=shorten(target.resource or slug),
         )
         named.append(named_target)
-    return _resolve_clashes(named)
+    return named
 
 
 def _choose_report_names(target: DiscoveredTarget, slug: str) -> TargetNames | None:

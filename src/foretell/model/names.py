@@ -14,6 +14,7 @@ _APPLICATION: Final = "foretell/application"
 _DESTINATION: Final = "foretell/place"
 _DECLARED: Final = "foretell/declared"
 _LISTED: Final = "foretell/listed"
+_UNLISTED: Final = "foretell/unlisted"
 _RELEASE: Final = "foretell/release"
 _RENDERED_PATH: Final = "foretell/rendered-path"
 _RENDERED_VALUES: Final = "foretell/rendered-values"
@@ -51,9 +52,11 @@ class TargetNames:
         is_declared: Whether the user has configured the application's name.
         is_listed: Whether the target comes from `discovery.apps`, and so isn't a guess.
         rendered_path: If nothing declares the destination, the end of the path that was rendered,
-            such as `overlays/prod`. Reports show it in place of `destination`.
+            such as `overlays/prod`. Reports show it in place of `destination`. A listed target has
+            it if its cluster has other variants of the same objects, and reports then show both.
         rendered_values: Likewise, a chart's values file.
         is_release: Whether the application is one of the `releases` of a listed chart.
+        is_unlisted: Whether it's a fallback render in a repository that declares its targets.
     """
 
     application: str
@@ -63,11 +66,12 @@ class TargetNames:
     rendered_path: str = ""
     rendered_values: str = ""
     is_release: bool = False
+    is_unlisted: bool = False
 
     @property
     def rendered_input(self) -> str:
         """The path or values file that names a guessed target, or "" for a declared one."""
-        return self.rendered_values or self.rendered_path
+        return "" if self.is_listed else self.rendered_values or self.rendered_path
 
     def to_metadata(self) -> dict[str, str]:
         """Return the entries for a resource's metadata."""
@@ -76,6 +80,8 @@ class TargetNames:
             metadata[_DECLARED] = "true"
         if self.is_listed:
             metadata[_LISTED] = "true"
+        if self.is_unlisted:
+            metadata[_UNLISTED] = "true"
         if self.is_release:
             metadata[_RELEASE] = "true"
         if self.rendered_path:
@@ -97,6 +103,7 @@ class TargetNames:
             rendered_path=metadata.get(_RENDERED_PATH, ""),
             rendered_values=metadata.get(_RENDERED_VALUES, ""),
             is_release=_RELEASE in metadata,
+            is_unlisted=_UNLISTED in metadata,
         )
 
 

@@ -47,12 +47,15 @@ def find_standalone_sources(
     url: str,
     settings: DiscoveryModel,
     uses: Mapping[str, Sequence[SourceUse]],
+    *,
+    has_declared_targets: bool = False,
 ) -> StandaloneSources:
     """Return the outermost overlays, charts and manifests that read the changed files.
 
     Args:
         url: The repository's git remote, or "".
         uses: The deployers that may read each changed file.
+        has_declared_targets: A list or the inventory's deployments replace auto-detection.
     """
     graph, aliases = build_graph(files, url, settings)
     unused_files = {file for file in uses if not uses[file]}
@@ -68,8 +71,9 @@ def find_standalone_sources(
         else:
             sources += _list_sources(graph, file, file_uses, settings)
 
+    sources = _omit_listed(sources, graph, settings, uses)
     return replace(
-        collect_sources(_omit_listed(sources, graph, settings, uses), settings, aliases),
+        collect_sources(sources, settings, aliases, is_unlisted=has_declared_targets),
         unlisted=frozenset(filter(graph.is_unlisted, uses)),
         strays=frozenset(strays),
         deleted=frozenset(uses.keys() - graph.layout.files.sides.head_or_base.files),

@@ -78,6 +78,8 @@ def collect_sources(
     sources: Iterable[StandaloneSource],
     settings: DiscoveryModel,
     aliases: RepositoryAliases,
+    *,
+    is_unlisted: bool,
 ) -> StandaloneSources:
     """Return the inventories of the base and the head, with a target for each distinct source."""
     distinct: dict[tuple[RevisionIndex, tuple[str, ...]], StandaloneSource] = {}
@@ -90,7 +92,10 @@ def collect_sources(
 
     settings = settings.model_copy(update={"repo_aliases": aliases.setting, "overrides": {}})
 
-    labeled = label_targets([source.target for source in chosen])
+    labeled = []
+    for target in label_targets([source.target for source in chosen]):
+        names = target.report_names and replace(target.report_names, is_unlisted=is_unlisted)
+        labeled.append(replace(target, report_names=names))
 
     def describe(revision: RevisionIndex) -> DiscoveredItems:
         targets = [target for target in labeled if target.revision == revision]

@@ -5,6 +5,8 @@
 
 A label is the shortest end of its path that tells it from all others.
 
+A listed path gets a label too if neither its cluster nor the names of its objects identify it.
+
 Only reports show these labels. Policies, `--deployment` and JSON keep the derived names.
 """
 
@@ -12,7 +14,8 @@ import posixpath
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
-from foretell.discovery.target import DiscoveredTarget
+from foretell.discovery.scan.layout import RepositoryLayout
+from foretell.discovery.target import DiscoveredTarget, Tool
 from foretell.frozen import replace
 from foretell.model.names import TargetNames
 
@@ -45,6 +48,46 @@ def label_targets(targets: Sequence[DiscoveredTarget]) -> list[DiscoveredTarget]
         return replace(names, rendered_path=label)
 
     return [replace(target, report_names=add_label(target)) for target in targets]
+
+
+def label_listed_variants(
+    targets: Sequence[DiscoveredTarget], layout: RepositoryLayout
+) -> list[DiscoveredTarget]:
+    """Label the listed paths that are variants of each other in one cluster.
+
+    Those are paths with the same names, such as `site/overlays/*`, and overlays of one base that
+    are in one directory, such as `tenants/*`. Call it before clashing names are resolved.
+    """
+
+    def list_traits(target: DiscoveredTarget) -> Iterator[tuple[object, ...]]:
+        if not (target.is_listed and target.cluster):
+            return
+        yield target.names
+        if target.tool is Tool.KUSTOMIZE:
+            for part in layout.list_parts(target.path):
+                if part in layout.kustomizations and part not in layout.components:
+                    yield target.cluster, posixpath.dirname(target.path), "base", part
+
+    traits = [list(list_traits(target)) for target in targets]
+    paths_by_trait = defaultdict[tuple[object, ...], set[tuple[int, str]]](set)
+    for target, own_traits in zip(targets, traits, strict=True):
+        for trait in own_traits:
+            paths_by_trait[trait].add((target.revision, target.path))
+
+    # Two paths must be in one revision, because a path that a change renames has no variant.
+    shared = set()
+    for trait, paths in paths_by_trait.items():
+        if len({revision for revision, _ in paths}) < len(paths):
+            shared.add(trait)
+    labels = find_distinct_ends((target.path or "." for target in targets), min_segments=2)
+
+    labeled = []
+    for target, own_traits in zip(targets, traits, strict=True):
+        names = target.report_names
+        if names and not shared.isdisjoint(own_traits):
+            names = replace(names, rendered_path=labels[target.path or "."])
+        labeled.append(replace(target, report_names=names))
+    return labeled
 
 
 def find_distinct_ends(paths: Iterable[str], *, min_segments: int) -> dict[str, str]:

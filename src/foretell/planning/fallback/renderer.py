@@ -330,7 +330,10 @@ def _make_standalone_inputs(
     files = open_checkouts(change.changes.base, change.changes.head)
     settings = change.discovery
     settings = settings.model_copy(update={"branch": change.origin.choose_branch(settings)})
-    sources = find_standalone_sources(files, change.origin.url, settings, uses)
+    is_declared = change.lists_apps or not change.is_discovered
+    sources = find_standalone_sources(
+        files, change.origin.url, settings, uses, has_declared_targets=is_declared
+    )
 
     empty = LoadedInventory(workspace=change.workspace, compare=change.compare)
     base = with_discovered_items(empty, sources.base)

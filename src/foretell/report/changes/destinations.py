@@ -15,7 +15,8 @@ inventory gives the cluster an environment, it's `prod/eu-1`, or `prod` if that 
 Resources that share both a name and an environment are named by their identifiers.
 
 A *guessed* target has no known destination. It's named by what was rendered: "in `overlays/prod`"
-or "with `values-prod.yaml`".
+or "with `values-prod.yaml`". A *variant* is one of several listed overlays of the same objects in
+one cluster. It has both: "in `overlays/blue` on live".
 
 A sentence must hold for each name in it on each destination in it. So `group_by_scopes` lets names
 share a sentence only if they have exactly the same destinations. In one statement, `web-dev` on dev
@@ -43,8 +44,7 @@ from foretell.text.stages import is_production, rank_rollout, rank_stage
 from foretell.text.wording import format_count, join_with_and
 
 Scopes = frozenset[tuple[str, str]]
-"""Pairs of (Terraform stack, destination), in each of which the names of objects are unique."""
-_NO_STACK = ""
+"""Pairs of (stack or variant, destination), in each of which the names of objects are unique."""
 _WIDTH = 100
 """Destinations whose names have more characters than this are counted."""
 _MAX_APPLICATIONS = 6
@@ -75,7 +75,9 @@ class Destinations:
         self._counted: dict[str, dict[frozenset[str], tuple[str, str]]] = {}
         self._deployment = deployment
         self._object_names: dict[tuple[str, ...], str] = {}
-        self.has_list = any(rollup.names and rollup.names.is_listed for rollup in targets)
+        # A report may have only the fallback render that replaces a listed target.
+        all_names = filter(None, (rollup.names for rollup in targets))
+        self.has_list = any(names.is_listed or names.is_unlisted for names in all_names)
         self._targets_by_id = {rollup.target.id: rollup for rollup in targets}
         self._root_names = _name_unnamed_clusters(targets)
         self._remote_names = {
@@ -114,12 +116,13 @@ class Destinations:
     @cached_property
     def _keys_with_own_place(self) -> set[ObjectKey]:
         """The short keys of the objects that their destination alone doesn't locate."""
-        namespaces = defaultdict[tuple[ObjectKey, str], set[str]](set)
+        namespaces = defaultdict[tuple[ObjectKey, Hashable], set[str]](set)
         keys = set()
         for id, rollup in self._targets_by_id.items():
+            place = _name_variant(rollup), self._by_target_id[id]
             for key in set(_list_keys(rollup)):
                 short = key.short
-                namespaces[short, self._by_target_id[id]].add(key.namespace)
+                namespaces[short, place].add(key.namespace)
                 if self._may_have_unchanged_namesake(key, rollup):
                     keys.add(short)
             for change in rollup.resources:
@@ -233,6 +236,8 @@ class Destinations:
             is_declared = is_application(rollup) or rollup.names is not None
             if not is_declared or is_stack(rollup) or rollup.target.id in clusters:
                 return ""
+            if _name_variant(rollup):
+                return ""  # `locate` names it
             if name in map(quote_name, filter(None, self.list_placeholders(rollup))):
                 return ""  # "of prod on prod"
         return "" if others else name
@@ -309,8 +314,8 @@ class Destinations:
     def _scopes(self) -> dict[TargetId, tuple[str, str]]:
         scopes = {}
         for id, rollup in self._targets_by_id.items():
-            stack = self.name_application(rollup) if is_stack(rollup) else _NO_STACK
-            scopes[id] = stack, self._by_target_id[id]
+            part = self.name_application(rollup) if is_stack(rollup) else _name_variant(rollup)
+            scopes[id] = part, self._by_target_id[id]
         return scopes
 
     def group_by_scopes(self, pairs: Iterable[tuple[str, TargetRollup]]) -> list[NameGroup]:
@@ -321,7 +326,10 @@ class Destinations:
 
     def group_applications(self, targets: Iterable[TargetRollup]) -> list[NameGroup]:
         """Likewise for the applications of these targets. One without a name stands alone."""
-        pairs = [(self.name_application(rollup), rollup) for rollup in targets]
+        pairs = [
+            ("" if _name_variant(rollup) else self.name_application(rollup), rollup)
+            for rollup in targets
+        ]
         named = (pair for pair in pairs if pair[0])
         statements = _group_names(named, lambda group: frozenset(self.list_names(group)))
         unnamed = [rollup for name, rollup in pairs if not name]
@@ -333,6 +341,9 @@ class Destinations:
         """Return "prod-eu and prod-us", a whole environment, or else "12 clusters"."""
         phrases = [phrase for _, phrase in self._describe_guessed(targets, width)]
         declared = list(filterfalse(is_guessed, targets))
+        if not self._has_all_variants(declared):
+            phrases = [*self._describe_variants(declared, width), *phrases]
+            declared = list(filterfalse(_name_variant, declared))
         named = list(filterfalse(self.is_unnamed, declared))
         if len(named) < len(declared):
             phrases.insert(0, "an unnamed cluster")
@@ -346,11 +357,31 @@ class Destinations:
         nouns = self._choose_noun(targets)
         return self._join(self._list_labels(targets), width, nouns, names, targets=targets)
 
+    def _has_all_variants(self, targets: Sequence[TargetRollup]) -> bool:
+        """Return whether the destinations of these targets have no other variants."""
+        scopes = self.list_scopes(filter(_name_variant, targets))
+        return all(self._variant_scopes[name] <= scopes for name in {name for _, name in scopes})
+
+    @cached_property
+    def _variant_scopes(self) -> dict[str, set[tuple[str, str]]]:
+        by_destination = defaultdict[str, set[tuple[str, str]]](set)
+        for scope in self.list_scopes(filter(_name_variant, self._targets_by_id.values())):
+            by_destination[scope[1]].add(scope)
+        return by_destination
+
+    def _describe_variants(self, targets: Sequence[TargetRollup], width: int) -> Iterator[str]:
+        """Yield phrases such as "`overlays/blue` and `overlays/green` on live"."""
+        pairs = ((name, one) for one in self.sort(targets) if (name := _name_variant(one)))
+        for labels, group in _group_names(pairs, lambda group: frozenset(self.list_names(group))):
+            paths = self._join(labels, width, "paths", labels, targets=group)
+            yield f"{paths} on {self._describe_named(group, width)}"
+
     def _describe_guessed(
         self, targets: Sequence[TargetRollup], width: int
     ) -> Iterator[tuple[str, str]]:
         """Yield a preposition and a phrase for the rendered paths, and for the values files."""
-        all_names = [rollup.names for rollup in self.sort(targets) if rollup.names]
+        guessed = self.sort(filter(is_guessed, targets))
+        all_names = [rollup.names for rollup in guessed if rollup.names]
         paths = dict.fromkeys(names.rendered_path for names in all_names)
         files = dict.fromkeys(names.rendered_values for names in all_names)
         for preposition, noun, inputs in (
@@ -426,8 +457,9 @@ class Destinations:
         self, targets: Sequence[TargetRollup], preposition: str = "on", width: int = _WIDTH
     ) -> str:
         """Return " on prod-eu" to append to a clause, or "" if the destination needs no name."""
-        phrases = []
-        declared = list(filterfalse(is_guessed, targets))
+        word = ACROSS if preposition == ACROSS else "in"
+        phrases = [f" {word} {text}" for text in self._describe_variants(targets, width)]
+        declared = [one for one in targets if not (is_guessed(one) or _name_variant(one))]
         if self._needs_name(declared):
             phrases.append(f" {preposition} {self.describe(declared, width)}")
         elif declared:
@@ -514,6 +546,14 @@ def has_own_namespace(key: ObjectKey) -> bool:
 def is_guessed(rollup: TargetRollup) -> bool:
     """Return whether nothing declares where a target is deployed."""
     return bool(rollup.names and rollup.names.rendered_input)
+
+
+def _name_variant(rollup: TargetRollup) -> str:
+    """Return a variant's quoted path, or "" for any other target and for its applications."""
+    names = rollup.names
+    if names and names.is_listed and names.rendered_path and not is_application(rollup):
+        return format_code(names.rendered_path)
+    return ""
 
 
 def _list_keys(rollup: TargetRollup) -> list[ObjectKey]:
