@@ -148,6 +148,14 @@ class Reason(StrEnum):
     `secrets.yaml is encrypted with git-crypt`
 
     Decrypt the file on your machine, and review the change there."""
+    GIT_LFS = "git-lfs", _HIDDEN, "a file is in Git LFS", "Review its content yourself"
+    """A render reads a file that is stored in Git LFS. Git has only a pointer to it, and Foretell
+    never downloads the content.
+
+    `web/dashboard.json is in Git LFS, and Foretell doesn't download its content`
+
+    Review the file yourself. To have it planned, commit it without Git LFS."""
+
     PLUGIN = "plugin", _HIDDEN, "a plug-in is needed"
     """A plug-in, a hook or another tool generates the objects, and Foretell doesn't run it.
 

@@ -12,4 +12,6 @@ Start reading at `source_agents/`, which has the agents and follows a change thr
     findings/                       checks what will fail or break
     deployers/                      the rules by which a tool applies and deletes objects
     objects/                        reads objects, and knows how the API server treats them
+
+`lfs.py` has the rules by which all renderers treat the files of Git LFS.
 """

@@ -27,6 +27,7 @@ from foretell.system.tree import safe_join
 from foretell.text.decoding import decode_file
 from foretell.text.diff.fields import FieldChange, LocatedValue, find_field_changes
 from foretell.text.diff.unified import TextDiff, diff_texts
+from foretell.text.lfs import is_lfs_pointer
 from foretell.text.nested import find_maps, map_strings
 from foretell.text.paths import is_yaml_or_json_name
 from foretell.text.yaml import dump, load_documents, locate_fields
@@ -207,7 +208,10 @@ def _read_file(root: Path, path: str, inputs: ChangedInputs) -> _File:
             return _MISSING_FILE
         if not file.is_file() or file.stat().st_size > _MAX_FILE_BYTES:
             return _UNREADABLE_FILE
-        text = decode_file(file.read_bytes(), path).replace("\r\n", "\n")
+        content = file.read_bytes()
+        if is_lfs_pointer(content):
+            return _UNREADABLE_FILE
+        text = decode_file(content, path).replace("\r\n", "\n")
     except AgentRejected, InvalidRequest:
         return _UNREADABLE_FILE
 

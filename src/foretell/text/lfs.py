@@ -12,6 +12,8 @@ from typing import Final
 
 POINTER_START: Final = b"version https://git-lfs.github.com/spec/"
 MAX_POINTER_BYTES: Final = 1023
+PLACEHOLDER: Final = b"git-lfs-content-not-available\n"
+"""Stands for the content in a render. It's neither a map nor code, so parsing it fails."""
 
 
 def is_lfs_pointer(content: bytes) -> bool:

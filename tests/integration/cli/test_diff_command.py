@@ -14,6 +14,7 @@ import pytest
 from foretell.cli.app import run
 from foretell.kubernetes.file_diff import sides
 from tests.support.git import commit_files, run_git
+from tests.support.lfs import make_pointer
 
 pytestmark = pytest.mark.slow
 
@@ -302,6 +303,11 @@ def test_input_of_kustomize_is_left_out_and_a_chart_is_an_error(
     assert "foretell diff <(kustomize build A)" in command.expect_error("b", "b")
     write("a/chart/Chart.yaml", "apiVersion: v2\nname: web\n")
     assert "a/chart/Chart.yaml belongs to a Helm chart" in command.expect_error("a", "a/c.yaml")
+
+
+def test_a_pointer_of_git_lfs_is_an_error(command: DiffCommand, write: Write) -> None:
+    message = command.expect_error(write("a.yaml", make_pointer("a")), write("b.yaml", CONFIG % 1))
+    assert "a.yaml is only a pointer of Git LFS" in message
 
 
 def test_a_binary_file_is_an_error(command: DiffCommand, write: Write) -> None:

@@ -55,6 +55,7 @@ from tests.support.kubernetes.gitops import (
     Planner,
     manifest,
 )
+from tests.support.lfs import make_pointer
 from tests.support.terraform.plan_samples import change, plan
 from tests.support.tools.downloads import find_tool
 
@@ -313,6 +314,7 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
         ),
     },
     Reason.ENCRYPTED: {"git-crypt": Commit({}, {"cluster/secret.yaml": "\0GITCRYPT\0"})},
+    Reason.GIT_LFS: {"manifest": Commit({}, {"cluster/crds.yaml": make_pointer("kind: List")})},
     Reason.PLUGIN: {"argo-cd": adding(application(plugin={"name": "vault"}))},
     Reason.UNKNOWN_CLUSTERS: {"generator": adding(application_set({"clusters": {}}))},
     Reason.CLUSTER_DATA: {

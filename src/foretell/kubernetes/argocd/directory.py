@@ -50,13 +50,15 @@ def read_directory(
             continue
 
         # Peek without recording the read: a file that Argo CD skips must not count as deployed.
-        content = replace(reader, reads=None).read(path)
+        content = replace(reader, reads=None).read_stored(path)
         if _SKIP_MARKER in decode_for_search(content):
             continue
         if subpath.endswith(".jsonnet"):
             jsonnet_files.append(
                 _read_jsonnet(location, repo_path, options.get_map("jsonnet"), environment)
             )
+            continue
+        if reader.skip_pointer(path, content, is_standalone=True):
             continue
 
         try:

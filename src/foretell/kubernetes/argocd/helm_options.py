@@ -61,6 +61,7 @@ class HelmOptions(Frozen):
 
     Attributes:
         packed_files: The contents of the chart archive by path. Empty for a chart in git.
+        pointers: `read_release` adds a problem for each of the `fileParameters` in Git LFS.
     """
 
     context: StepContext
@@ -68,6 +69,7 @@ class HelmOptions(Frozen):
     options: Fields
     environment: BuildEnvironment
     packed_files: NoRepr[Mapping[str, bytes]] = field(default_factory=dict)
+    pointers: list[RenderProblem] = field(default_factory=list)
 
     def read_release(self, chart: GitPath | RemoteChart) -> Release:
         """Return the release that Argo CD renders with `helm template`."""
@@ -154,6 +156,12 @@ class HelmOptions(Frozen):
             raise AgentRejected(f"the chart has no file {file.path}: check the path")
         return self.packed_files[file.path]
 
+    def _read_parameter(self, file: HelmFile) -> bytes:
+        if not isinstance(file, GitPath):
+            return self._read(file)
+        reader = replace(self.context.open_repository(file), problems=self.pointers)
+        return reader.read_data(reader.resolve(reader.root, file.path))
+
     def _list_assignments(self) -> Iterator[Assignment]:
         """Yield `--set`, `--set-string` and `--set-file`, in the order that helm applies them."""
         parameters = self.options.get_maps("parameters")
@@ -169,7 +177,7 @@ class HelmOptions(Frozen):
 
         for entry in self.options.get_maps("fileParameters"):
             path = entry.get_str("path")
-            content = self._read(locate_file(self.source, path, self.environment))
+            content = self._read_parameter(locate_file(self.source, path, self.environment))
             value = escape_value(decode_set_file(content, path))
             yield _make_assignment(entry, value, force_string=True)
 

@@ -294,4 +294,4 @@ class _ToolResolver(Frozen):
     ) -> ResolvedSource:
         helm = HelmOptions(self.context, self.source, options, self.environment, packed_files)
         release = helm.read_release(chart)
-        return ResolvedSource((release,), problems=tuple(helm.check_repeated_files()))
+        return ResolvedSource((release,), problems=(*helm.pointers, *helm.check_repeated_files()))

@@ -15,6 +15,7 @@ from foretell.secrets.masking import mask_credentials
 from foretell.system.git import Checkouts
 from foretell.system.tree import WORKTREE, find_work_tree, remove_read_only, safe_join
 from foretell.text.decoding import is_utf16
+from foretell.text.lfs import is_lfs_pointer
 from foretell.text.yaml import YamlLimits
 
 STDIN = "-"
@@ -157,6 +158,10 @@ def _read_manifest_file(path: Path, name: str, remaining_bytes: int) -> bytes:
         raise InvalidRequest(f"cannot read {name}: {error.strerror}") from error
     if b"\0" in content and not is_utf16(content):
         raise InvalidRequest(f"{name} is a binary file. Manifests are YAML or JSON")
+    if is_lfs_pointer(content):
+        raise InvalidRequest(
+            f"{name} is only a pointer of Git LFS. Download both versions, and compare the files"
+        )
     return content
 
 

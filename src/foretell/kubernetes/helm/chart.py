@@ -6,6 +6,7 @@ from pathlib import Path
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen
+from foretell.kubernetes.helm.cache import store_chart
 from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart
 from foretell.kubernetes.helm.config import ChartReference
 from foretell.kubernetes.helm.dependencies import (
@@ -14,6 +15,7 @@ from foretell.kubernetes.helm.dependencies import (
     find_dependencies_to_pull,
 )
 from foretell.kubernetes.helm.outdated_copies import describe_outdated_copies
+from foretell.kubernetes.helm.pointers import ChartPointers, replace_pointers
 from foretell.kubernetes.inputs import encode
 from foretell.model.digest import digest
 from foretell.system.checkout_provider import CheckoutProvider, CheckoutTree
@@ -28,13 +30,14 @@ class Chart(Frozen):
 
     Attributes:
         name: The chart's path or URL and its revision, for messages.
-        path: A directory or a packed chart. It's a copy in the cache if dependencies were added.
+        path: A directory or a packed chart. It's a copy in the cache if it needs any edits.
         root: The repository's root, to which the paths of values files are relative. None if the
             chart doesn't come from a repository.
         warnings: A message for each outdated dependency in `charts/`.
         may_deploy_other_dependencies: One dependency in `charts/` is outdated, and another is
             missing. To deploy the chart, the user or Argo CD must run `helm dependency build`,
             which also replaces the outdated one that the plan rendered.
+        pointers: Its files in Git LFS, for which `path` has placeholders.
     """
 
     name: str
@@ -43,6 +46,7 @@ class Chart(Frozen):
     info: ChartInfo
     warnings: tuple[str, ...] = ()
     may_deploy_other_dependencies: bool = False
+    pointers: ChartPointers = ChartPointers()
 
 
 class ChartLoader(Frozen):
@@ -109,6 +113,11 @@ def open_chart(tree: CheckoutTree, cache: Path, pulled: PulledCharts) -> Chart:
     complete_chart, info = add_dependencies(path, root, cache, pulled)
     warnings = describe_outdated_copies(path, root) if info.dependencies else ()
     has_missing_dependencies = complete_chart != path
+
+    pointers = ChartPointers()
+    if info.has_pointers:
+        files, pointers = replace_pointers(complete_chart, path.relative_to(root).as_posix())
+        complete_chart, info = store_chart(files, cache)
     return Chart(
         name=tree.name,
         path=complete_chart,
@@ -116,4 +125,5 @@ def open_chart(tree: CheckoutTree, cache: Path, pulled: PulledCharts) -> Chart:
         info=info,
         warnings=warnings,
         may_deploy_other_dependencies=has_missing_dependencies and bool(warnings),
+        pointers=pointers,
     )

@@ -32,6 +32,7 @@ from foretell.kubernetes.helm.templates.value_reads import ValueReads, find_valu
 from foretell.kubernetes.helm.values import list_repeated_keys
 from foretell.kubernetes.helm.version_ranges import EXACT_VERSION
 from foretell.model.digest import digest
+from foretell.text.lfs import is_lfs_pointer
 
 
 class ChartInfo(Frozen):
@@ -53,6 +54,7 @@ class ChartInfo(Frozen):
             open.
         has_source_comment_in_crds: A file in `crds/` contains `# Source: `, which looks like the
             comment that helm prints before each file.
+        has_pointers: A file is a pointer of Git LFS.
     """
 
     name: str
@@ -76,6 +78,7 @@ class ChartInfo(Frozen):
     asked_apis: frozenset[str] | None
     has_external_schema: bool
     has_source_comment_in_crds: bool
+    has_pointers: bool
 
     @property
     def uses_lookup(self) -> bool:
@@ -143,6 +146,7 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
         asked_apis=list_asked_apis(possible_templates),
         has_external_schema=any(map(has_external_reference, schemas)),
         has_source_comment_in_crds=any(b"# Source: " in crd for crd in crds),
+        has_pointers=any(map(is_lfs_pointer, files.values())),
     )
 
 

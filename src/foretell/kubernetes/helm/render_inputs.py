@@ -20,6 +20,7 @@ from foretell.kubernetes.helm.values import (
     parse_single_map,
 )
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
+from foretell.kubernetes.lfs import ReplacedPointer, reject_pointer
 from foretell.model.digest import digest
 from foretell.model.inputs.config_merge import merge_config
 from foretell.reasons import Reason
@@ -43,6 +44,7 @@ class HelmInputs(Frozen):
         finds_random_values: Whether to render again if the output may vary between renders.
         repeated_keys: (values file, path) for each duplicate key.
         chart_version: Replaces the version in Chart.yaml.
+        pointers: The files in Git LFS for which the chart or a value has a placeholder.
     """
 
     chart: Chart
@@ -60,6 +62,7 @@ class HelmInputs(Frozen):
     known_apis: tuple[str, ...] = ()
     repeated_keys: tuple[tuple[str, str], ...] = ()
     chart_version: str | None = None
+    pointers: tuple[ReplacedPointer, ...] = ()
 
     @property
     def computed_values(self) -> dict[str, Any]:
@@ -156,6 +159,7 @@ def make_helm_inputs(
 def read_values_file(chart: Chart, name: str) -> ValuesFile:
     """Parse a values file. Raises AgentRejected if the file doesn't exist or isn't a map."""
     content = read_input_file(chart, name)
+    reject_pointer(content, name)
     value = parse_single_map(content, f"values file {name}")
     check_value_count(value, f"values file {name}")
     return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))

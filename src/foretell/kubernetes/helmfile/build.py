@@ -30,7 +30,7 @@ from foretell.errors import (
     Unavailable,
 )
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.file_search import read_input_text
+from foretell.kubernetes.file_search import read_input_text, read_original
 from foretell.kubernetes.helmfile.command import LINK_SUFFIX, BuildCommand, find_binary
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
 from foretell.kubernetes.helmfile.placeholders import (
@@ -51,6 +51,7 @@ from foretell.kubernetes.helmfile.values_files import (
 )
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.sources.fields import Fields
+from foretell.kubernetes.sources.pointers import replace_pointer
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.prose import Text
 from foretell.reasons import Reason
@@ -63,6 +64,7 @@ from foretell.system.isolation.scratch import get_scratch_directory
 from foretell.system.reads import Reads
 from foretell.system.toolchain import HELM, HELMFILE
 from foretell.system.tree import safe_join
+from foretell.text.lfs import PLACEHOLDER, is_lfs_pointer
 from foretell.text.nested import get_maps
 from foretell.text.wording import shorten
 from foretell.text.yaml import dump, load_documents
@@ -100,6 +102,8 @@ _FAILED_DOWNLOAD = re.compile(rb"git must be available|helmfile/pkg/remote\.")
 """Matches a failed download in the sandbox, where `HttpFileExists` panics (helmfile 1.5.2)."""
 _EMPTY_VALUES_PATH = b'failed to render values files ""'
 """`--embed-values` also opens the files of disabled releases, which a deployment skips."""
+_QUOTED_PLACEHOLDER = PLACEHOLDER[:7]
+"""As much as helmfile's YAML parser quotes of a file of Git LFS that it gets as values."""
 _TEMPLATE_ERROR = re.compile(r"map has no entry|not defined|unclosed action|unexpected EOF")
 """Matches the mistakes in a template that don't depend on the value of a variable."""
 _MISSING_STATE_VALUE = re.compile(
@@ -131,6 +135,7 @@ class Build(Frozen):
         opened: The files that helmfile has read.
         edited: Those of them that use something that a plan can't evaluate.
         missing_files: The problem of each values file that was replaced with an empty one.
+        pointers: The problem of each opened file that is in Git LFS, and got a placeholder.
         failure: Why the helmfile couldn't be evaluated.
         is_error: The real deployment would have that failure too.
         lacks_state_value: That failure is about a state value, which a pipeline may pass.
@@ -142,6 +147,7 @@ class Build(Frozen):
     opened: frozenset[str] = frozenset()
     edited: NoRepr[Mapping[str, EditedFile]] = field(default_factory=dict)
     missing_files: Mapping[str, RenderProblem] = field(default_factory=dict)
+    pointers: Sequence[RenderProblem] = ()
     failure: Text | str | None = None
     failure_reason: Reason = Reason.OLD_ERROR
     is_error: bool = False
@@ -236,7 +242,12 @@ async def build_helmfile(
         edited = await tools.isolation.run(_describe_files, root, opened, stated or ())
         if (in_values := describe_edits(_STATE_FILE, dump(inputs.values))).features:
             edited[_STATE_FILE] = in_values
-        build = Build(opened=opened, edited=edited, is_version_0=runs.command.is_version_0)
+        build = Build(
+            opened=opened,
+            edited=edited,
+            pointers=await tools.isolation.run(_list_pointers, root, opened),
+            is_version_0=runs.command.is_version_0,
+        )
         secrets = Secrets(secret_names)
         secrets.collect([inputs.values, inputs.variables])
         build = await tools.isolation.run(
@@ -274,6 +285,9 @@ def _copy_file(source: str, destination: str, stated: Collection[str] | None) ->
     content = _read_start(source)
     if content.startswith(ELF_MAGIC):
         return  # even confined, helmfile could start an executable that it can read
+    if is_lfs_pointer(content):
+        Path(destination).write_bytes(PLACEHOLDER)
+        return
 
     text = content.decode(errors="surrogateescape")
     if len(content) < _MAX_EDITED_BYTES and (edited := edit_file(source, text, stated)) != text:
@@ -305,6 +319,13 @@ def _describe_files(
         if file.features or file.hidden_uses:
             files[path] = file
     return files
+
+
+def _list_pointers(root: Path, opened: Collection[str]) -> list[RenderProblem]:
+    problems: list[RenderProblem] = []
+    for path in sorted(opened):
+        replace_pointer(read_original(root, path), path, problems)
+    return problems
 
 
 def _read_start(file: Path | str) -> bytes:
@@ -389,6 +410,8 @@ def _read_outputs(
         if _EMPTY_VALUES_PATH in runs.last.stderr:
             message = "a release lists an empty path as a values file, which a plan can't skip"
             return replace(build, failure=message, failure_reason=Reason.UNSUPPORTED)
+        if build.pointers and _QUOTED_PLACEHOLDER in runs.last.stderr:
+            return replace(build, failure=build.pointers[0].message, failure_reason=Reason.GIT_LFS)
 
         reason = _format_error(
             runs.last.stderr, copy, build.opened, Secrets(secret_names, stated_secrets)
@@ -396,6 +419,8 @@ def _read_outputs(
         message = f"helmfile failed: {reason.replace(LINK_SUFFIX, '')}"
         if _UNEVALUATED_TEMPLATE.search(reason):
             message += " For helmfile 1, add .gotmpl to the name of the file with this template"
+        if build.pointers:
+            message += f" (the cause may be that {build.pointers[0].message})"
         failure = Text.of(message)
         build = replace(build, failure=failure, is_error=_fails_deployment(build, message))
         if _MISSING_VARIABLE.search(reason):

@@ -69,6 +69,7 @@ from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.reads import Reads
 from foretell.system.tree import safe_join
+from foretell.text.lfs import PLACEHOLDER
 from foretell.text.nested import FieldPath, find_scalars, find_strings
 from foretell.text.yaml import load_documents
 
@@ -114,7 +115,7 @@ def read_releases(
     root, path = checkout.root, checkout.path
     placeholders = list_placeholders(inputs.values)
     reads = Reads(root.resolve())
-    reader = RepositoryReader(reads.root, reads=reads)
+    reader = RepositoryReader(reads.root, problems=list(build.pointers), reads=reads)
     repositories = [
         repo for state in build.states for repo in state.fields.get_maps("repositories")
     ]
@@ -140,6 +141,9 @@ def read_releases(
         releases += map(translator.translate, selected)
         if any(map(has_prepare_hook, (state.fields, *selected))):
             features.add("hooks")
+    steps += (
+        UnevaluatedStep(pointer, (pointer.file,)) for pointer in dict.fromkeys(reader.problems)
+    )
 
     hidden_uses = {use for file in build.edited.values() for use in file.hidden_uses}
     if build.has_hidden_variable:
@@ -180,6 +184,7 @@ class _Translator(Frozen):
     """Translates the releases of one state.
 
     Attributes:
+        reader: Its `problems` are the files in Git LFS that have been read.
         repositories: The chart repositories of all states, because `helm repo add` is global.
         has_placeholders: helmfile ran with made-up values, which may have caused invalid YAML.
         state_placeholders: Those of them that stand for state values.
@@ -262,10 +267,16 @@ class _Translator(Frozen):
         missing = tuple(filter(None, map(self.missing_files.get, required_files)))
         if isinstance(spec, DeploySpec):
             lacks_values = any(not problem.is_error for problem in missing)
-            spec = replace(spec, problems=missing, may_fail=spec.may_fail or lacks_values)
+            problems = (*missing, *self._select_pointers(settings))
+            spec = replace(spec, problems=problems, may_fail=spec.may_fail or lacks_values)
         else:
             steps += (UnevaluatedStep(problem, (problem.file,)) for problem in missing)
         return replace(release, spec=spec, settings=settings, unevaluated_steps=tuple(steps))
+
+    def _select_pointers(self, settings: Mapping[str, Any]) -> Iterable[RenderProblem]:
+        """Return the files in Git LFS whose placeholder may be in the values of a release."""
+        has_placeholder = PLACEHOLDER.decode().strip() in encode(settings)
+        return dict.fromkeys(self.reader.problems) if has_placeholder else ()
 
     def _identify(self, fields: Fields, kube_context: str) -> HelmfileRelease:
         """Return a release without its chart. Top-level fields win, as in `ApplyOverrides`."""
@@ -335,7 +346,7 @@ class _Translator(Frozen):
         )
 
     def _read_file(self, name: str) -> bytes:
-        return self.reader.read(self.reader.find(self._to_path(name)))
+        return self.reader.read_data(self.reader.find(self._to_path(name)))
 
     def _to_path(self, name: str) -> str:
         return posixpath.normpath(posixpath.join(posixpath.dirname(self.state.file), name))

@@ -14,6 +14,8 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any, NoReturn, TypedDict
 
+from foretell.text.lfs import PLACEHOLDER, is_lfs_pointer
+
 INVALID_PROGRAM = 10
 MISSING_IMPORT = 11
 MISSING_LIBRARY = 12
@@ -55,7 +57,8 @@ def main() -> None:
             # Don't raise: the library reads past the end of an exception's message.
             _exit(MISSING_IMPORT, name)
         with open(os.path.join(request["root"], path), "rb") as file:
-            return path, file.read()
+            content = file.read()
+        return path, PLACEHOLDER if is_lfs_pointer(content) else content
 
     try:
         output = _gojsonnet.evaluate_snippet(

@@ -16,6 +16,8 @@ from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.jsonnet import tanka
 from foretell.kubernetes.jsonnet.source import JsonnetSource, JsonnetVariable
 from foretell.kubernetes.sources.files.directories import RepositoryReader
+from foretell.kubernetes.sources.pointers import select_pointers
+from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.system.reads import Reads
 from foretell.text.decoding import decode_for_search
 from foretell.text.paths import list_parents
@@ -45,6 +47,7 @@ class JsonnetProgram(Frozen):
         tanka_project: None if Argo CD evaluates the file itself.
         missing_import_hint: Advice if the real deployment may have libraries that aren't in the
             checkout. Without it, a missing import is an error in the program.
+        pointers: The imported data files that are in Git LFS. They get a placeholder.
     """
 
     source: JsonnetSource
@@ -54,6 +57,7 @@ class JsonnetProgram(Frozen):
     variables: NoRepr[Sequence[JsonnetVariable]]
     tanka_project: tanka.TankaProject | None
     missing_import_hint: str | None
+    pointers: tuple[RenderProblem, ...]
 
 
 def prepare_program(reads: Reads, source: JsonnetSource) -> JsonnetProgram:
@@ -93,6 +97,7 @@ def prepare_program(reads: Reads, source: JsonnetSource) -> JsonnetProgram:
         variables=variables,
         tanka_project=project,
         missing_import_hint=hint,
+        pointers=tuple(select_pointers(reader.problems)),
     )
 
 
@@ -129,15 +134,21 @@ class _ImportFinder:
     def read_imported_code(self, root_code: str) -> dict[str, str]:
         """Resolve imports recursively from the repository's root. Return the code by file."""
         code_by_file: dict[str, str] = {}
+        data_files = set[str]()
         pending = [("", root_code)]
         while pending:
             directory, code = pending.pop()
             for name, is_code in list_imports(code):
                 file = self._resolve(directory, name)
-                if file and is_code and file not in code_by_file:
+                if file and not is_code:
+                    data_files.add(file)
+                elif file and file not in code_by_file:
                     content = self._reader.read(self._reader.find(file))
                     code_by_file[file] = decode_for_search(content)
                     pending.append((posixpath.dirname(file), code_by_file[file]))
+
+        for file in sorted(data_files):
+            self._reader.read_data(self._reader.find(file))  # records a pointer of Git LFS
         return code_by_file
 
     def _resolve(self, directory: str, name: str) -> str | None:

@@ -4,6 +4,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence, Set
 
+from foretell.frozen import replace
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.jsonnet.program import list_imports, prepare_program
 from foretell.kubernetes.jsonnet.render import render_program
@@ -12,6 +13,7 @@ from foretell.kubernetes.jsonnet.tanka import MAIN_FILE, PROJECT_FILES
 from foretell.kubernetes.sources.files.both_revisions import RepositoryFiles
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.sources.pointers import blame_placeholders
 from foretell.kubernetes.sources.renderer import FileRenderer
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import GitPath
@@ -46,12 +48,14 @@ class JsonnetRenderer(FileRenderer[JsonnetSource]):
         reads = Reads((await context.check_out(source.location)).resolve())
         program = await context.tools.isolation.run(prepare_program, reads, source)
         async with context.shared_state.tool_semaphore:
-            return await render_program(
-                context.tools,
-                program,
-                timeout=context.config.timeout,
-                secret_names=get_name_patterns(context.compare),
-            )
+            with blame_placeholders(program.pointers):
+                result = await render_program(
+                    context.tools,
+                    program,
+                    timeout=context.config.timeout,
+                    secret_names=get_name_patterns(context.compare),
+                )
+        return replace(result, problems=program.pointers)
 
 
 def _find_programs(files: RepositoryFiles, paths: Sequence[str]) -> dict[str, set[str]]:

@@ -52,6 +52,7 @@ from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.digest import digest
 from foretell.prose import compose
 from foretell.system.reads import Reads
+from foretell.text.lfs import MAX_POINTER_BYTES, PLACEHOLDER
 from foretell.text.yaml import check_key_case, dump
 
 _MAX_KUSTOMIZATIONS = 1000
@@ -327,8 +328,10 @@ class KustomizationCopier:
         if remote is None:
             if self._skip_submodule(reference):
                 return None
-            is_base = self._directory.resolve(reference).is_dir()
-            return self._copy_base(reference) if is_base else self._copy_file(reference)
+            path = self._directory.resolve(reference)
+            if path.is_dir():
+                return self._copy_base(reference)
+            return None if self._skip_pointer(path) else self._copy_file(reference)
 
         # `github.com/org/repo/app.yaml` may also be a local file, which kustomize tries first.
         is_http = reference.lower().startswith(("http://", "https://"))
@@ -352,6 +355,12 @@ class KustomizationCopier:
             self._build.problems.append(RenderProblem.from_error(error))
             return True
         return False
+
+    def _skip_pointer(self, path: Path) -> bool:
+        """Return whether a manifest is in Git LFS, and record a problem if so."""
+        if path.stat().st_size > MAX_POINTER_BYTES:
+            return False
+        return self._reader.skip_pointer(path, path.read_bytes(), is_standalone=False)
 
     def _copy_base(self, reference: str) -> str:
         build = self._build
@@ -410,7 +419,8 @@ class KustomizationCopier:
             inherited_namespace=self._namespaces.own or self._namespaces.inherited,
         ).copy()
 
-    def _copy_file(self, reference: str) -> str:
+    def _copy_file(self, reference: str, lfs_stand_in: bytes | None = None) -> str:
+        """Copy a file. Without `lfs_stand_in`, raises NotRenderable if it's in Git LFS."""
         if remote := parse_remote_file(reference):
             content = self._step.require(remote)
             self._reader.consume_quota(len(content))
@@ -428,25 +438,30 @@ class KustomizationCopier:
         prefix = "remote" if self._is_remote else "file"
         name = f"{prefix}-{sha256(os.fsencode(original)).hexdigest()[:32]}"
         self._build.file_names[name] = original
-        return self._add_file(name, self._reader.read(path), path)
+        if lfs_stand_in is None:
+            return self._add_file(name, self._reader.read(path), path)
+        content = self._reader.read_data(path)
+        return self._add_file(name, lfs_stand_in if content == PLACEHOLDER else content, path)
 
     def _copy_keyed_file(self, entry: str) -> str:
         """Copy a generator's `[KEY=]PATH`. Always set the key, whose default is the file name."""
         key, _, reference = entry.rpartition("=")
         key = key or posixpath.basename(reference)
         stand_in = b"{}" if key in _VALIDATED_SECRET_KEYS else b""
-        return f"{key}={self._copy_generator_input(reference, stand_in)}"
+        return f"{key}={self._copy_generator_input(reference, stand_in, stand_in or PLACEHOLDER)}"
 
-    def _copy_generator_input(self, reference: str, stand_in: bytes = b"") -> str:
-        """Copy a file that a generator reads, or use `stand_in` if it isn't in git."""
+    def _copy_generator_input(
+        self, reference: str, stand_in: bytes = b"", lfs_stand_in: bytes = b""
+    ) -> str:
+        """Copy a file that a generator reads. The stand-ins are for a missing file or a pointer."""
         if self._find_download_problem(reference):
             return "unavailable"  # `_rewrite` records the problem after it has read the other files
 
         if parse_remote(reference) or self._is_remote:
-            return self._copy_file(reference)
+            return self._copy_file(reference, lfs_stand_in)
         path = self._reader.find(posixpath.join(self._directory.name, reference))
         if path.exists():
-            return self._copy_file(reference)
+            return self._copy_file(reference, lfs_stand_in)
 
         name = self._reader.relative_path(path)
         problem = make_placeholder_problem(

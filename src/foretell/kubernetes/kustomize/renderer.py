@@ -21,6 +21,7 @@ from foretell.kubernetes.kustomize.deployer_patches import without_inline_patche
 from foretell.kubernetes.kustomize.prepare import prepare_directory
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
+from foretell.kubernetes.sources.pointers import blame_placeholders, select_pointers
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import is_sibling_repository
 from foretell.kubernetes.sources.renderer import Renderer
@@ -117,12 +118,14 @@ async def run_build(context: RenderContext, build: KustomizeBuild) -> RenderResu
             if error.base is None:
                 if causes := _explain_failed_build(problems):
                     return RenderResult(problems=causes)
-                raise
+                with blame_placeholders(problems):
+                    raise
 
             base = build.bases[error.base]
             cause = _find_cause(base, charts)
             if cause is None:  # it has all its inputs, so the error is real
-                raise
+                with blame_placeholders(problems):
+                    raise
             left_out = [other for other in left_out if not base.includes(other.base)]
             left_out.append(_LeftOutBase(base, _add_build_dependencies(cause, build)))
             emptied = {f"{error.base}/kustomization.yaml": b"resources: []"}
@@ -162,7 +165,7 @@ async def _run_with_charts(
 
 def _may_fail_build(problem: RenderProblem) -> bool:
     # Placeholders and Flux's own checks remove no object.
-    return not (problem.flux_check or problem.has_placeholder)
+    return not (problem.flux_check or problem.has_placeholder or select_pointers([problem]))
 
 
 def _find_cause(base: BuildBase, charts: Mapping[str, RenderResult]) -> RenderProblem | None:
@@ -234,7 +237,7 @@ async def _render_charts(context: RenderContext, build: KustomizeBuild) -> dict[
 
 def _add_build_dependencies(problem: RenderProblem, build: KustomizeBuild) -> RenderProblem:
     """Make a problem's scope or fingerprint cover the edits that can change its hidden objects."""
-    if problem.has_placeholder or problem.is_error:
+    if problem.has_placeholder or problem.is_error or select_pointers([problem]):
         return problem
     if build.copies_fields:  # any manifest may supply a field of a hidden object
         return replace(problem, scope=ProblemScope.SOURCE)

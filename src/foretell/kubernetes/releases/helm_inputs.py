@@ -22,6 +22,7 @@ from foretell.kubernetes.helm.render_inputs import (
     read_values_file,
 )
 from foretell.kubernetes.helm.values import check_value_count, merge_values
+from foretell.kubernetes.lfs import ReplacedPointer
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.files.directories import RepositoryReader
@@ -31,8 +32,9 @@ from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
 from foretell.system.reads import Reads
 from foretell.system.tree import safe_join
-from foretell.text.nested import FieldPath, get_at, replace_at
-from foretell.text.paths import list_parents
+from foretell.text.lfs import PLACEHOLDER, is_lfs_pointer
+from foretell.text.nested import FieldPath, find_strings, get_at, replace_at
+from foretell.text.paths import join, list_parents
 from foretell.text.yaml import dump
 
 
@@ -83,12 +85,24 @@ def read_inputs(
             values, assignment.text, assignment.source, force_string=assignment.force_string
         )
         integers.update(paths)
+
+    pointers = list(chart.pointers.read)
     for key, file in sorted(release.set_files.items()):
         set_file = read_input_file(replace(chart, root=checkouts[file]), file.path)
+        if is_lfs_pointer(set_file):
+            pointers.append(ReplacedPointer(join(file.path), set_file))
+            set_file = PLACEHOLDER
         set_text(values, key, decode_set_file(set_file, file.path))
     check_value_count(values, f"release {release.name}")
+    if chart.pointers.unnamed and any(".Files" in text for text in find_strings(values)):
+        pointers += chart.pointers.unnamed
 
-    inputs = replace(inputs, values=values, skips_schema_validation=release.skips_schema_validation)
+    inputs = replace(
+        inputs,
+        values=values,
+        skips_schema_validation=release.skips_schema_validation,
+        pointers=tuple(pointers),
+    )
     return _add_integers(inputs, integers, names) if integers else inputs
 
 

@@ -45,6 +45,7 @@ from foretell.kubernetes.releases.placeholders import (
 )
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
+from foretell.kubernetes.sources.pointers import blame_placeholders, make_pointer_problem
 from foretell.kubernetes.sources.problems import MissingValue, ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import to_chart_reference
 from foretell.kubernetes.sources.renderer import Renderer
@@ -103,10 +104,12 @@ class ReleaseRenderer(Renderer[Release]):
 
         attempt = await _run_release(context, source)
         chart = attempt.inputs.chart
+        pointers = _diagnose_pointers(attempt.inputs)
         if attempt.output is None:
-            return RenderResult(problems=attempt.problems)
+            return RenderResult(problems=(*attempt.problems, *pointers))
 
-        result = await _parse_output(context, source, chart, attempt.output)
+        with blame_placeholders(pointers):
+            result = await _parse_output(context, source, chart, attempt.output)
         if source.has_variants:
             result = replace(
                 result, variants=await _render_variants(context, source, attempt.inputs)
@@ -115,6 +118,7 @@ class ReleaseRenderer(Renderer[Release]):
         problems = [
             *result.problems,
             *attempt.problems,
+            *pointers,
             *await _list_encrypted_files(context, source),
         ]
         if chart.may_deploy_other_dependencies:
@@ -136,12 +140,25 @@ async def _run_release(context: RenderContext, release: Release) -> ChartRender:
     search = PlaceholderSearch(
         context, release, inputs, ci_keys=ci_keys, commands=settings.commands
     )
-    try:
-        return await search.run()
-    except ChartError as error:
-        if error.failure.has_binary_output:
-            await context.tools.isolation.run(_reject_encrypted_files, inputs.chart)
-        raise
+    with blame_placeholders(_diagnose_pointers(inputs)):
+        try:
+            return await search.run()
+        except ChartError as error:
+            if error.failure.has_binary_output:
+                await context.tools.isolation.run(_reject_encrypted_files, inputs.chart)
+            raise
+
+
+def _diagnose_pointers(inputs: HelmInputs) -> list[RenderProblem]:
+    problems = []
+    for pointer in inputs.pointers:
+        problem = make_pointer_problem(
+            pointer.content, pointer.path, lacks_objects=pointer.has_crds
+        )
+        if pointer.has_crds:  # Helm evaluates no template in `crds/`, so values can't change them
+            problem = replace(problem, scope=ProblemScope.FINGERPRINT)
+        problems.append(problem)
+    return problems
 
 
 def _reject_encrypted_files(chart: Chart) -> None:

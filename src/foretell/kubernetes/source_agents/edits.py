@@ -27,6 +27,7 @@ from foretell.kubernetes.helm.edits import (
 from foretell.kubernetes.source_agents.needed_values import list_supplied_values
 from foretell.kubernetes.source_agents.pairs import FileEffects, Render, SourcePair, SourcePairs
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.pointers import select_pointers
 from foretell.kubernetes.sources.specs import DeploySpec, Release
 from foretell.model.digest import digest
 from foretell.model.inputs.context import DispatchContext
@@ -68,6 +69,8 @@ class EditTracer(Frozen):
             paths = pair.changed_files
             if not pairs.tracks_files and _list_directories(pair) and not pair.changes_objects:
                 paths = await self._run(_compare_charts, _list_directories(pair))
+            # The effect of a file in Git LFS is unknown, which its own diagnostic reports.
+            paths -= {pointer.file for pointer in select_pointers(pair.problems)}
             files = await self._classify(pair, paths)
             effects = await self._trace_charts(pair, files)
 

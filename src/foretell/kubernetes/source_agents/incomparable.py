@@ -15,7 +15,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from foretell.frozen import Frozen
-from foretell.kubernetes.objects.identity import CLUSTER_SCOPED
+from foretell.kubernetes.objects.identity import CLUSTER_SCOPED, KUSTOMIZE_HASH
 from foretell.kubernetes.source_agents.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.source_agents.problem_changes import (
     is_repaired,
@@ -84,10 +84,12 @@ def find_left_out_objects(pairs: SourcePairs) -> LeftOut:
         for name in _find_replaced_generators(pair)
     }
     toggled = [versions for pair in affected for versions in list_toggled_namespaces(pair)]
-    if not (incomplete_in_base or incomplete_in_head or generators or toggled):
+    converting = {pair.source.deployed_by for pair in affected if pair.converts_file}
+    if not (incomplete_in_base or incomplete_in_head or generators or toggled or converting):
         return LeftOut()
 
-    select = partial(_select_incomparable, refused_by_flux=refused_by_flux, generators=generators)
+    unreliable = refused_by_flux | converting
+    select = partial(_select_incomparable, unreliable=unreliable, generators=generators)
     old_objects = select(pairs.base, pairs.head, incomplete_in_other=incomplete_in_head)
     new_objects = select(pairs.head, pairs.base, incomplete_in_other=incomplete_in_base)
     old_objects |= _find_apparent_root_deletions(pairs)
@@ -161,7 +163,7 @@ def diagnose_uncertain_moves(pairs: SourcePairs, left_out: LeftOut) -> Iterator[
         old = old_deployers.get(obj.key, new)
         is_moved = old != new and not {old, new} <= root and obj not in left_out.head
         if is_moved and (old in may_remain or new in unfollowed.base):
-            yield _describe_object(obj, Reason.ONE_SIDE, "recreated")
+            yield _describe_object(obj.object_key, Reason.ONE_SIDE, "recreated")
 
 
 def _find_apparent_moves(pairs: SourcePairs, failing: set[ObjectKey | None]) -> LeftOut:
@@ -196,6 +198,17 @@ def diagnose_left_out_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator
         head=frozenset(obj for obj in left_out.head if identify(obj) not in unchanged),
     )
 
+    # With a placeholder for Git LFS, a generated object has another hash in its name.
+    converting = {pair.source.deployed_by for pair in pairs.affected if pair.converts_file}
+    regenerated = _strip_hashes(left_out.base, converting)
+    regenerated &= _strip_hashes(left_out.head, converting)
+    for key in sorted(regenerated, key=str):
+        yield _describe_object(key, Reason.ONE_SIDE, "modified")
+    left_out = LeftOut(
+        base=frozenset(obj for obj in left_out.base if _strip_hash(obj) not in regenerated),
+        head=frozenset(obj for obj in left_out.head if _strip_hash(obj) not in regenerated),
+    )
+
     repaired_deployers = {
         pair.source.deployed_by for pair in pairs.affected if only_repairs_yaml(pair)
     }
@@ -215,6 +228,16 @@ def diagnose_left_out_objects(pairs: SourcePairs, left_out: LeftOut) -> Iterator
     )
 
 
+def _strip_hashes(
+    objects: Collection[RenderedObject], deployers: set[ObjectKey | None]
+) -> set[ObjectKey]:
+    return {_strip_hash(obj) for obj in objects if obj.deployed_by in deployers}
+
+
+def _strip_hash(obj: RenderedObject) -> ObjectKey:
+    return ObjectKey(obj.kind, obj.namespace, KUSTOMIZE_HASH.sub("", obj.name))
+
+
 def _describe_objects(
     objects: Collection[RenderedObject],
     reason: Reason,
@@ -227,14 +250,14 @@ def _describe_objects(
     other_keys = {obj.key for obj in list_objects(other_revision)}
     for obj in sorted(objects, key=lambda obj: obj.key):
         action = "modified" if obj.key in other_keys else action_if_missing
-        yield _describe_object(obj, reason, action)
+        yield _describe_object(obj.object_key, reason, action)
 
 
-def _describe_object(obj: RenderedObject, reason: Reason, action: str) -> Diagnostic:
+def _describe_object(key: ObjectKey, reason: Reason, action: str) -> Diagnostic:
     text = compose(
         "the object may be {}, but the old or the new version can't be fully rendered", action
     )
-    return Diagnostic.of(reason, text, obj.object_key)
+    return Diagnostic.of(reason, text, key)
 
 
 def list_toggled_namespaces(pair: SourcePair) -> Iterator[tuple[RenderedObject, RenderedObject]]:
@@ -266,14 +289,15 @@ def _select_incomparable(
     other_revision: Sequence[Render],
     *,
     incomplete_in_other: set[ObjectKey | None],
-    refused_by_flux: set[ObjectKey | None],
+    unreliable: set[ObjectKey | None],
     generators: Collection[_Generator],
 ) -> frozenset[RenderedObject]:
     """Return the objects that the other revision may only seem to lack, or to define differently.
 
     Args:
         incomplete_in_other: The deployers that lack objects in the other revision.
-        refused_by_flux: The deployers whose new objects Flux won't apply.
+        unreliable: The deployers whose new objects Flux won't apply, or that have a placeholder for
+            a file of Git LFS in only one revision.
         generators: The generators that a plug-in may replace in one of the revisions.
     """
     other_objects = list_objects(other_revision)
@@ -286,7 +310,7 @@ def _select_incomparable(
         differs_in_other = obj.text not in other_texts
         if (
             (is_missing_in_other and incomplete_in_other.intersection(obj.deployers))
-            or (differs_in_other and refused_by_flux.intersection(obj.deployers))
+            or (differs_in_other and unreliable.intersection(obj.deployers))
             or (differs_in_other and any(generator.may_generate(obj) for generator in generators))
         ):
             incomparable.add(obj)

@@ -225,12 +225,15 @@ class SourcePair(Sides[Render]):
         excluded_files: The changed files that it ignores on purpose.
         generates_secrets: It has a render problem and may have a Kustomize `secretGenerator`, so
             its raw files must be masked.
+        converts_file: A file that it embeds moves into Git LFS or out of it. Its objects may then
+            differ only because one revision has a placeholder.
     """
 
     is_affected: bool = True
     changed_files: frozenset[str] = frozenset()
     excluded_files: frozenset[str] = frozenset()
     generates_secrets: bool = False
+    converts_file: bool = False
     effects: FileEffects = field(default_factory=FileEffects)
 
     @property

@@ -20,7 +20,8 @@ from foretell.kubernetes.source_agents.pairs import ObjectSource, Render
 from foretell.kubernetes.source_agents.readers import make_problem
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub, restore_crd
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.pointers import FailedWithPlaceholder, select_pointers
+from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.reading import SourceObjects, read_objects
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import (
@@ -79,8 +80,15 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
 
 
 def _make_failure(source: ObjectSource, spec: DeploySpec, error: ForetellError) -> Render:
+    pointers = select_pointers(spec.problems)
+    if isinstance(error, FailedWithPlaceholder):
+        pointers += error.pointers
+        error = error.error
+
+    # A placeholder may have caused the error, so an edit of any input may be hidden by it.
+    causes = (replace(pointer, scope=ProblemScope.SOURCE) for pointer in pointers)
     problem = make_problem(source.deployer, error, may_be_spurious=spec.may_fail)
-    return Render(source, problems=(problem,))
+    return Render(source, problems=(problem, *causes))
 
 
 def _get_cluster_apis(

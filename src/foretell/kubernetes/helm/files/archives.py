@@ -19,6 +19,7 @@ from pathlib import Path, PurePosixPath
 from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.files.helmignore import list_chart_files
 from foretell.kubernetes.helm.files.values_schema import SCHEMA_FILE
+from foretell.kubernetes.lfs import reject_pointer
 
 MAX_CHART_BYTES = 64 * 1024 * 1024
 """Limit for all files of a chart, unpacked. Helm's own limit is 100 MB."""
@@ -116,6 +117,7 @@ class ChartReader:
                     yield file.relative_to(chart).as_posix(), file.read_bytes()
 
     def _unpack(self, data: bytes, name: str) -> Iterator[tuple[str, bytes]]:
+        reject_pointer(data, name)
         try:
             with gzip.open(io.BytesIO(data)) as file:
                 content = file.read(self._bytes_left + 1)  # just enough to exceed the quota

@@ -15,6 +15,7 @@ from foretell.errors import AgentRejected, InvalidRequest
 from foretell.frozen import Frozen
 from foretell.kubernetes.helm.values import MAX_VALUES_BYTES, check_value_count
 from foretell.kubernetes.helm.version_ranges import is_in_range
+from foretell.kubernetes.lfs import reject_pointer
 from foretell.text.nested import get_map, get_maps
 from foretell.text.urls import UrlOrPath, parse_url_or_path
 from foretell.text.yaml import check_key_case, load_documents, load_plain_values
@@ -59,6 +60,7 @@ class Dependency(Frozen):
 def parse_chart_file(files: Mapping[str, bytes], name: str) -> dict[str, Any]:
     """Parse a file's first YAML document ({} if missing). Raises AgentRejected unless a map."""
     data = files.get(name, b"")
+    reject_pointer(data, f"the chart's {name}")
     if len(data) > MAX_VALUES_BYTES:
         raise AgentRejected(
             f"the chart's {name} is over {MAX_VALUES_BYTES // 1024**2} MiB: "

@@ -8,15 +8,19 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
 
 from foretell.frozen import replace
+from foretell.kubernetes.file_search import read_original
 from foretell.kubernetes.source_agents.pairs import (
     Render,
     SourcePair,
     SourcePairs,
 )
 from foretell.kubernetes.source_agents.walk.tree import Node, Tree
+from foretell.kubernetes.sources.pointers import select_pointers
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.model.sides import Sides
 from foretell.system.reads import Changes
+from foretell.system.tree import join_without_links
+from foretell.text.lfs import is_lfs_pointer
 from foretell.text.paths import list_parents
 
 
@@ -36,6 +40,8 @@ def make_pairs(
         renders = nodes.map(get_render)
         pair = SourcePair(renders.base, renders.head, is_affected=any(map(is_affected, nodes)))
         pair = _discard_if_omissions_differ(pair)
+        if _converts_file(pair, trees):
+            pair = replace(pair, converts_file=True)
         if finder:
             pair = _add_changed_files(pair, nodes, finder.changes)
         pairs.append(pair)
@@ -96,6 +102,22 @@ def _discard_if_incomplete(render: Render) -> Render:
         for omission in omissions
     )
     return Render(render.source, problems=problems, values=render.values)
+
+
+def _converts_file(pair: SourcePair, trees: Sides[Tree]) -> bool:
+    """Return whether one revision has a pointer of Git LFS where the other has a real file."""
+    if not (pair.base and pair.head and trees.base and trees.head):
+        return False
+
+    old, new = ({pointer.file for pointer in select_pointers(one.problems)} for one in pair)
+    leaves_lfs = any(_has_content(trees.head, path) for path in old - new)
+    return leaves_lfs or any(_has_content(trees.base, path) for path in new - old)
+
+
+def _has_content(tree: Tree, path: str) -> bool:
+    root = tree.context.root.resolve()
+    content = read_original(root, path) if join_without_links(root, path) else b""
+    return bool(content) and not is_lfs_pointer(content)
 
 
 def _add_changed_files(pair: SourcePair, nodes: Iterable[Node], changes: Changes) -> SourcePair:

@@ -17,15 +17,18 @@ from pathlib import Path
 from foretell.errors import AgentRejected, MissingPath, NotRenderable
 from foretell.frozen import replace
 from foretell.kubernetes.helm.files.archives import MAX_CHART_BYTES
+from foretell.kubernetes.lfs import reject_pointer
 from foretell.kubernetes.sources.files.artifacts import ArtifactFiles, is_ignored_by_git
 from foretell.kubernetes.sources.files.malformed_documents import add_hidden_deployers
 from foretell.kubernetes.sources.objects import YamlDocument
+from foretell.kubernetes.sources.pointers import make_pointer_problem, replace_pointer
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.reasons import Reason
 from foretell.system.reads import Reads
 from foretell.system.tree import is_empty_directory, join_without_links, list_entries, safe_join
 from foretell.text.decoding import decode_for_search
 from foretell.text.globs import get_literal_prefix
+from foretell.text.lfs import is_lfs_pointer
 from foretell.text.yaml import decode_plain_yaml
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization")
@@ -140,7 +143,25 @@ class RepositoryReader:
         return directory / names[0] if names else None
 
     def read(self, path: Path) -> bytes:
-        """Return the content of a file."""
+        """Return the content of a file to parse. Raises NotRenderable if it's in Git LFS."""
+        content = self.read_stored(path)
+        reject_pointer(content, self.relative_path(path))
+        return content
+
+    def read_data(self, path: Path) -> bytes:
+        """Return a file that a render only embeds, or a placeholder if it's in Git LFS."""
+        return replace_pointer(self.read_stored(path), self.relative_path(path), self.problems)
+
+    def skip_pointer(self, path: Path, content: bytes, *, is_standalone: bool) -> bool:
+        """Return whether a file for manifests is in Git LFS. If so, this calls `skip_file`."""
+        if not is_lfs_pointer(content):
+            return False
+        problem = make_pointer_problem(content, self.relative_path(path), lacks_objects=True)
+        self.skip_file(problem, path, content, is_standalone=is_standalone)
+        return True
+
+    def read_stored(self, path: Path) -> bytes:
+        """Return a file as git stores it, which may be a pointer of Git LFS."""
         path = self.resolve(self.root, self.relative_path(path))
         if not path.is_file():
             raise AgentRejected(f"{self.relative_path(path)} is a directory: expected a file")

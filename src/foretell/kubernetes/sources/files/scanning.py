@@ -131,9 +131,11 @@ class _Scanner:
             return
 
         # Don't record the file as an input of the render: it's one only if it has manifests.
-        content = replace(self.reader, reads=None).read(path)
+        content = replace(self.reader, reads=None).read_stored(path)
         name = self.reader.relative_path(path)
         is_standalone = not self.source.overrides
+        if self.reader.skip_pointer(path, content, is_standalone=is_standalone):
+            return
         if content.startswith(GIT_CRYPT_HEADER):
             problem = RenderProblem(f"{name} is encrypted with git-crypt", Reason.ENCRYPTED)
             self.reader.skip_file(problem, path, content, is_standalone=is_standalone)
@@ -160,7 +162,10 @@ class _Scanner:
             self.reader.record_exclusion(path)
             return
 
-        content = self.reader.read(path)
+        content = self.reader.read_stored(path)
+        if self.reader.skip_pointer(path, content, is_standalone=True):
+            return
+
         try:
             documents = self._parse(path, content)
         except AmbiguousYaml as error:
