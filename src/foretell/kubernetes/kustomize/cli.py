@@ -88,12 +88,24 @@ class BuildError(RendererError):
         self.base = base
 
 
+class FailedRun(Exception):
+    """Kustomize's unmasked error output, which names only the copies in `directory`.
+
+    Builds with equal files share a run, but not their paths. So each calls `explain_failure`.
+    """
+
+    def __init__(self, stderr: bytes, directory: Path) -> None:
+        super().__init__()
+        self.stderr = stderr
+        self.directory = directory
+
+
 async def run_kustomize(
-    tools: AgentTools, build: KustomizeBuild, timeout: timedelta, secret_names: SecretNames
+    tools: AgentTools, build: KustomizeBuild, timeout: timedelta
 ) -> RenderResult:
     """Run kustomize, and return each rendered object with the path of its source file.
 
-    If the build fails, raises BuildError with kustomize's message.
+    If the build fails, raises FailedRun.
     """
     path = await tools.toolchain.find(KUSTOMIZE)
     argv = [str(path), "kustomize" if _is_kubectl(path) else "build"]
@@ -112,14 +124,7 @@ async def run_kustomize(
                 break
 
     if completed.returncode != 0:
-        reason = await tools.isolation.run(
-            _format_error, completed.stderr, directory, build, secret_names
-        )
-        # See `accumulateDirectory` in internal/target/kusttarget.go (Kustomize 5.8.1).
-        pattern = rf"recursed accumulation of path '{re.escape(str(directory))}/(k\d++)'"
-        names = re.findall(pattern, completed.stderr.decode("utf-8", "replace"))
-        base = next((name for name in reversed(names) if name in build.bases), None)
-        raise BuildError(f"kustomize could not build {build.directories[0]}: {reason}", base)
+        raise FailedRun(completed.stderr, directory)
 
     # Parsing doesn't need the files' content, so don't send it to the sandbox.
     without_content = replace(build, files=dict.fromkeys(build.files, b""))
@@ -132,6 +137,20 @@ async def run_kustomize(
     ]
     discarded = await tools.isolation.run(list_discarded_secrets, build.files, rendered)
     return replace(output, values=(*output.values, *discarded))
+
+
+async def explain_failure(
+    tools: AgentTools, failure: FailedRun, build: KustomizeBuild, secret_names: SecretNames
+) -> BuildError:
+    """Return the error to show, with the paths of this build and without secrets."""
+    reason = await tools.isolation.run(
+        _format_error, failure.stderr, failure.directory, build, secret_names
+    )
+    # See `accumulateDirectory` in internal/target/kusttarget.go (Kustomize 5.8.1).
+    pattern = rf"recursed accumulation of path '{re.escape(str(failure.directory))}/(k\d++)'"
+    names = re.findall(pattern, failure.stderr.decode("utf-8", "replace"))
+    base = next((name for name in reversed(names) if name in build.bases), None)
+    return BuildError(f"kustomize could not build {build.directories[0]}: {reason}", base)
 
 
 async def get_kustomize_version(tools: AgentTools) -> tuple[int, ...]:

@@ -16,7 +16,13 @@ from foretell.errors import NotRenderable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.kustomize.build import ROOT_FILE, BuildBase, KustomizeBuild
-from foretell.kubernetes.kustomize.cli import BuildError, get_kustomize_version, run_kustomize
+from foretell.kubernetes.kustomize.cli import (
+    BuildError,
+    FailedRun,
+    explain_failure,
+    get_kustomize_version,
+    run_kustomize,
+)
 from foretell.kubernetes.kustomize.deployer_patches import without_inline_patches
 from foretell.kubernetes.kustomize.prepare import prepare_directory
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
@@ -30,7 +36,7 @@ from foretell.kubernetes.sources.specs import Directory, Release
 from foretell.kubernetes.sources.step_runner import record_step, run_step
 from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.digest import digest
-from foretell.secrets.names import SecretNames, get_name_patterns
+from foretell.secrets.names import get_name_patterns
 from foretell.system.memory_cache import ContentCache
 from foretell.system.reads import Reads
 
@@ -261,42 +267,38 @@ async def _run_cached(
         included = (document for document in documents if not document.skips_post_renderers)
         files[file] = join_documents(included).encode()
 
-    secret_names = get_name_patterns(context.compare)
+    build = replace(build, files=files)
 
     async def run() -> RenderResult:
         async with context.shared_state.tool_semaphore:
-            build_with_charts = replace(build, files=files)
-            return await run_kustomize(
-                context.tools, build_with_charts, context.config.timeout, secret_names
-            )
+            return await run_kustomize(context.tools, build, context.config.timeout)
 
     cache = context.tools.cache
-    output = _find_unpatched_output(cache, build, files, secret_names)
+    output = _find_unpatched_output(cache, build)
     if output is None:
-        output = await cache.get_or_create(_make_cache_key(build, files, secret_names), run)
+        try:
+            output = await cache.get_or_create(_make_cache_key(build, files), run)
+        except FailedRun as failure:
+            secret_names = get_name_patterns(context.compare)
+            raise await explain_failure(context.tools, failure, build, secret_names) from None
     return replace(output, documents=(*skipped, *output.documents))
 
 
-def _make_cache_key(
-    build: KustomizeBuild, files: Mapping[str, bytes], secret_names: SecretNames
-) -> str:
+def _make_cache_key(build: KustomizeBuild, files: Mapping[str, bytes]) -> str:
     # The original paths affect the output only if annotations show them.
     shown_paths: object = build.origins if build.annotation_options else []
-    # Concurrent callers with the same key share an error, which is masked with these names.
-    return digest("kustomize", [*files], *files.values(), shown_paths, repr(secret_names))
+    return digest("kustomize", [*files], *files.values(), shown_paths)
 
 
 def _find_unpatched_output(
     cache: ContentCache,
     build: KustomizeBuild,
-    files: Mapping[str, bytes],
-    secret_names: SecretNames,
 ) -> RenderResult | None:
     """Return the output of an earlier build that lacks only patches which select nothing."""
     if not (patches := build.deployer_patches):
         return None
     output: RenderResult | None = cache.find(
-        _make_cache_key(build, {**files, ROOT_FILE: patches.unpatched}, secret_names)
+        _make_cache_key(build, {**build.files, ROOT_FILE: patches.unpatched})
     )
     if output is None or output.problems or patches.select_any(output.documents):
         return None
