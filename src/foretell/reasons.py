@@ -176,6 +176,13 @@ class Reason(StrEnum):
 
     [List the clusters](../guides/argo-cd.md#list-clusters-for-an-applicationset) in
     `foretell.yaml`."""
+    UNRENDERED_OBJECT = "unrendered-object", _HIDDEN, "a source that it needs can't be rendered"
+    """A Flux or Argo CD object needs another one, such as a cluster Secret or a ConfigMap with
+    values. No render has that object, and a directory or chart that may define it has an error.
+
+    `ConfigMap/shop/values may be in Kustomization/flux-system/infra, which can't be rendered: …`
+
+    Fix the error that the message quotes."""
     CLUSTER_DATA = "cluster-data", _UNPLACED, "data outside git is needed"
     """Rendering needs data that is only available in the cluster or to Flux or Argo CD, such as a
     variable or the response of another service.

@@ -317,6 +317,12 @@ SCENARIOS: dict[Reason, dict[str, Scenario]] = {
     Reason.GIT_LFS: {"manifest": Commit({}, {"cluster/crds.yaml": make_pointer("kind: List")})},
     Reason.PLUGIN: {"argo-cd": adding(application(plugin={"name": "vault"}))},
     Reason.UNKNOWN_CLUSTERS: {"generator": adding(application_set({"clusters": {}}))},
+    Reason.UNRENDERED_OBJECT: {
+        "values": Commit(
+            {ROOT: flux(), **MISSING_FILE, **CHART},
+            {ROOT: flux() + release(valuesFrom=[{"kind": "ConfigMap", "name": "values"}])},
+        )
+    },
     Reason.CLUSTER_DATA: {
         "generator": adding(application_set({"pullRequest": {}})),
         "namespace": Commit(

@@ -17,6 +17,7 @@ from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.helm.config import OciChoice
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import UndefinedObject
 from foretell.kubernetes.sources.specs import Artifact, GitPath, RemoteChart
 from foretell.prose import ObjectKey, compose
 from foretell.reasons import Reason
@@ -55,12 +56,12 @@ class ReferenceResolver(Frozen):
             return read_spec(source, f"{source.title}: ")
         if (kind, name) == ("GitRepository", BOOTSTRAP_REPOSITORY):
             return _PLANNED_REPOSITORY_SPEC
-        raise NotRenderable(
-            compose(
-                "{} isn't defined in the planned files", ObjectKey(kind, resolver.namespace, name)
-            ).advise("If it should exist, commit its manifest in the cluster's directory"),
-            Reason.MISSING_SOURCE,
+
+        key = ObjectKey(kind, resolver.namespace, name)
+        message = compose("{} isn't defined in the planned files", key).advise(
+            "If it should exist, commit its manifest in the cluster's directory"
         )
+        raise UndefinedObject.of(key, message, Reason.MISSING_SOURCE)
 
     def guess_top_directory(self, reference: Fields) -> GitPath:
         """Return the top of a source, taking an undefined GitRepository for the planned one."""

@@ -26,7 +26,7 @@ from typing import Any, Self
 from foretell.errors import ForetellError, NotRenderable
 from foretell.frozen import Frozen
 from foretell.kubernetes.sources.error_messages import strip_positions
-from foretell.prose import Text
+from foretell.prose import ObjectKey, Text, compose
 from foretell.reasons import Reason
 
 _HELM_FAILURE_PREFIX = re.compile(r"execution error at \([^()]*+\): ")
@@ -147,10 +147,53 @@ class RaisedError:
     lacks_apis: bool = False
 
 
+class MissingObject(Frozen):
+    """No render has an object that a deployer looks up. None stands for Argo CD's clusters."""
+
+    key: ObjectKey | None = None
+
+
+class UndefinedObject(NotRenderable):
+    """A deployer can't be read, because no render has the object `key`."""
+
+    key: ObjectKey | None = None
+
+    @classmethod
+    def of(cls, key: ObjectKey, message: Text | str, reason: Reason) -> Self:
+        """Return the error for one object."""
+        error = cls(message, reason)
+        error.key = key
+        return error
+
+
+class SourceFailure(Frozen):
+    """The reason why a source that may define a `MissingObject` can't be rendered."""
+
+    source: ObjectKey | str
+    message: Text | str
+    reason: Reason
+
+    @classmethod
+    def of(cls, source: ObjectKey | str, problem: RenderProblem) -> Self:
+        """Return the failure for a problem. An error is reported with that source itself."""
+        is_error = problem.reason is Reason.OLD_ERROR or problem.is_error
+        return cls(
+            source, problem.message, Reason.UNRENDERED_OBJECT if is_error else problem.reason
+        )
+
+    def describe(self, missing: MissingObject) -> Text:
+        """Return the sentence that replaces the claim that the object isn't in git."""
+        subject = missing.key or compose("the list of Argo CD's clusters")
+        return compose(
+            "{} may be in {}, which can't be rendered: {}", subject, self.source, self.message
+        )
+
+
 ProblemCause = (
     FluxCheck
     | MissingValue
     | MissingFile
+    | MissingObject
     | PlaceholderFailed
     | SkippedGenerator
     | UnreadableDeployers
@@ -191,7 +234,8 @@ class RenderProblem:
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
         """Return the problem of a source that may be valid, but that Foretell can't render."""
-        return cls(error.text, error.diagnostic_reason)
+        cause = MissingObject(error.key) if isinstance(error, UndefinedObject) else None
+        return cls(error.text, error.diagnostic_reason, cause=cause)
 
     @property
     def identity(self) -> tuple[object, ...]:

@@ -19,7 +19,7 @@ import msgspec
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.deployers.releases import APPLY, DeployerRules
 from foretell.kubernetes.helm.config import ChartReference, OciChoice
-from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.problems import RenderProblem, SourceFailure
 from foretell.prose import ObjectKey, Text
 from foretell.text.nested import FieldPath
 
@@ -239,6 +239,7 @@ class ArgoCluster(Frozen):
         namespace: The namespace of the Secret.
         host: The cluster that contains the Secret, or None for an entry of the inventory.
         is_confined: Its Argo CD is known to manage only the ApplicationSets in `namespace`.
+        failure: Why the directory `name`, which has cluster Secrets, can't be rendered.
     """
 
     name: str
@@ -249,6 +250,7 @@ class ArgoCluster(Frozen):
     namespace: str = "default"
     host: str | None = None
     is_confined: bool = False
+    failure: SourceFailure | None = None
 
     @property
     def is_readable(self) -> bool:

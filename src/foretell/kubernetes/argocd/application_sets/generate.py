@@ -24,7 +24,7 @@ from foretell.kubernetes.argocd.application_sets.parameters import Parameters, S
 from foretell.kubernetes.argocd.application_sets.policies import read_set_policies
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument
-from foretell.kubernetes.sources.problems import RenderProblem
+from foretell.kubernetes.sources.problems import MissingObject, RenderProblem
 from foretell.kubernetes.sources.specs import ApplicationSet
 from foretell.kubernetes.sources.steps import StepContext, map_together
 from foretell.model.digest import digest
@@ -195,11 +195,17 @@ def _list_cluster_problems(source: ApplicationSet) -> Iterator[RenderProblem]:
                 "Commit their cluster Secrets, or list them under `clusters` in the inventory"
             ),
             Reason.UNKNOWN_CLUSTERS,
+            cause=MissingObject(),
         )
 
-    unreadable = sorted(
-        cluster.name for cluster in source.clusters or () if not cluster.is_readable
-    )
+    unreadable = []
+    for cluster in sorted(source.clusters or (), key=lambda cluster: cluster.name):
+        if failure := cluster.failure:
+            missing = MissingObject()
+            yield RenderProblem(failure.describe(missing), failure.reason, cause=missing)
+        elif not cluster.is_readable:
+            unreadable.append(cluster.name)
+
     if unreadable:
         names = join_names(unreadable, limit=1)
         yield RenderProblem(

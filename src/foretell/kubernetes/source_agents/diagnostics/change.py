@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from foretell.kubernetes.source_agents.pairs import SourcePair, SourcePairs, list_objects
+from foretell.kubernetes.source_agents.pairs import Render, SourcePair, SourcePairs, list_objects
 from foretell.kubernetes.sources.objects import DeployerChain, RenderedObject
 from foretell.prose import ObjectKey
 
@@ -34,6 +34,20 @@ class TargetChange:
     def base_objects(self) -> dict[tuple[str, ...], RenderedObject]:
         """The last definition of each object in the base, by `RenderedObject.key`."""
         return {obj.key: obj for obj in list_objects(self.pairs.base)}
+
+    @cached_property
+    def _head_with_peers(self) -> list[Render]:
+        return [*self.pairs.head, *(pair.head for pair in self.pairs.peers.pairs if pair.head)]
+
+    @cached_property
+    def head_keys(self) -> set[ObjectKey]:
+        """The objects in the head of the target and its peers."""
+        return {obj.object_key for obj in list_objects(self._head_with_peers)}
+
+    @cached_property
+    def incomplete_renders(self) -> list[Render]:
+        """The renders in the head of the target and its peers that lack objects."""
+        return [render for render in self._head_with_peers if render.lacks_objects]
 
     @cached_property
     def edited_objects(self) -> list[RenderedObject]:

@@ -12,8 +12,10 @@ from collections.abc import Collection, Iterator
 from foretell.frozen import replace
 from foretell.kubernetes.deployers.chart_versions import has_new_queries
 from foretell.kubernetes.source_agents.diagnostics.change import TargetChange
+from foretell.kubernetes.source_agents.missing_objects import find_failure
 from foretell.kubernetes.source_agents.pairs import Render, SourcePair
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.problems import MissingObject
 from foretell.kubernetes.sources.specs import DeploySpec, Placeholder, find_placeholders
 from foretell.model.diagnostic import Diagnostic
 from foretell.prose import ObjectKey, compose
@@ -120,10 +122,26 @@ def _diagnose_suppliers(
     for supplier in sorted(changed_suppliers | unverified_suppliers, key=str):
         if supplier in changed_suppliers:
             claim = "depends on a value from {} that may change with this commit"
+        elif diagnostic := _diagnose_unrendered_supplier(subject, supplier, change):
+            yield diagnostic
+            continue
         else:  # any of the deployer's suppliers may have it
             claim = "may depend on a value from {} that only the cluster has"
         detail = compose(f"the rendered output {claim}", supplier)
         yield Diagnostic.of(Reason.HIDDEN_VALUE, detail, subject)
+
+
+def _diagnose_unrendered_supplier(
+    subject: ObjectKey | None, supplier: ObjectKey | str, change: TargetChange
+) -> Diagnostic | None:
+    """Report the failure of a source that may define a supplier which no render has."""
+    if isinstance(supplier, str):
+        return None
+    missing = MissingObject(supplier)
+    failure = find_failure(missing, change.incomplete_renders)
+    if failure is None or supplier in change.head_keys:
+        return None
+    return Diagnostic.of(failure.reason, failure.describe(missing), subject)
 
 
 def _diagnose_new_cluster_queries(

@@ -37,6 +37,7 @@ from foretell.kubernetes.source_agents.problem_changes import (
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
 from foretell.kubernetes.sources.problems import (
     FluxCheck,
+    MissingObject,
     MissingValue,
     ProblemScope,
     RaisedError,
@@ -136,7 +137,10 @@ def _uses_guessed_cluster_name(pair: SourcePair, change: TargetChange) -> bool:
 
 
 def _lacks_clusters(pair: SourcePair) -> bool:
-    return any(problem.reason is Reason.UNKNOWN_CLUSTERS for problem in pair.problems)
+    return any(
+        problem.reason is Reason.UNKNOWN_CLUSTERS or problem.cause == MissingObject()
+        for problem in pair.problems
+    )
 
 
 def _is_certain_error(problem: RenderProblem, pair: SourcePair, *, assumes_sources: bool) -> bool:

@@ -26,8 +26,9 @@ from foretell.kubernetes.objects.identity import CRD
 from foretell.kubernetes.source_agents.incomparable import find_left_out_objects
 from foretell.kubernetes.source_agents.needed_values import list_supplied_values
 from foretell.kubernetes.source_agents.pairs import Render, SourcePairs, list_objects
+from foretell.kubernetes.source_agents.readers import make_problem
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.problems import MissingValue, ValueOrigin
+from foretell.kubernetes.sources.problems import MissingValue, SourceFailure, ValueOrigin
 from foretell.kubernetes.sources.reading import read_objects
 from foretell.kubernetes.sources.rendering import RenderContext
 from foretell.kubernetes.sources.specs import ArgoCluster, DeploySpec, Directory, GitPath
@@ -239,14 +240,19 @@ async def _find_clusters(
 
 async def _read_clusters_at(context: RenderContext, path: str) -> list[ArgoCluster]:
     """Return the clusters at a path of `clusterSecrets`, which this revision may not have."""
-    unreadable = [ArgoCluster(name=path, server=_UNKNOWN_SERVER)]
+    unreadable = ArgoCluster(name=path, server=_UNKNOWN_SERVER)
     run_isolated = context.tools.isolation.run
     try:
         if not safe_join(context.root, path).exists():
             return []
         output = await replace(context, tracks_origins=False).render(Directory(GitPath(path)))
         read = await run_isolated(read_objects, output.documents, DeploySpec((), "default"))
-    except AgentRejected, InvalidRequest:
-        return unreadable  # the target that deploys the path reports the error
+    except (AgentRejected, InvalidRequest) as error:
+        problem = make_problem(None, error, may_be_spurious=False)
+        return [replace(unreadable, failure=SourceFailure.of(path, problem))]
+
     clusters = await run_isolated(read_clusters, list(filter(may_define_cluster, read.objects)))
-    return clusters + unreadable if output.problems else clusters
+    if not output.problems:
+        return clusters
+    failures = (SourceFailure.of(path, one) for one in output.problems if one.lacks_objects)
+    return [*clusters, replace(unreadable, failure=next(failures, None))]

@@ -11,6 +11,7 @@ from typing import Any
 from foretell.frozen import replace
 from foretell.kubernetes.argocd.directory import MANIFEST_SUFFIXES
 from foretell.kubernetes.inputs import InputFinder, Inputs, encode
+from foretell.kubernetes.source_agents.missing_objects import explain_missing_objects
 from foretell.kubernetes.source_agents.pairs import DeployerKey, Render, SourcePairs
 from foretell.kubernetes.source_agents.walk.own_repositories import list_unconfirmed_repositories
 from foretell.kubernetes.source_agents.walk.pairing import make_pairs
@@ -62,6 +63,8 @@ async def build_result(state: WalkState, *, has_final_facts: bool) -> SourcePair
         problems.append(_UNSETTLED)
     elif any(tree.has_outdated_renders for tree in state.trees):
         problems.append(_OUTDATED_VARIABLES)
+
+    pairs = explain_missing_objects(pairs)
 
     # These go to the root, which is above all other sources. It must be affected to report them.
     root, *others = pairs.pairs

@@ -228,7 +228,18 @@ async def _select_cluster_secrets(state: WalkState) -> Reasons:
     deployers = (node.source.deployer for node in state.nodes if node.source.deployer)
     if not any(map(may_use_clusters, deployers)):
         return {}
-    return with_reason(await state.search(may_define_clusters), RenderReason.CLUSTERS)
+
+    # No word search covers the remote base of a listed path.
+    with_remote_base = [
+        node
+        for node in state.skipped
+        if node.inputs.has_remote_files
+        and node.source.deployer
+        and node.source.deployer.kind == PATH_KIND
+        and not node.source.helm_release
+    ]
+    nodes = [*await state.search(may_define_clusters), *with_remote_base]
+    return with_reason(nodes, RenderReason.CLUSTERS)
 
 
 async def _select_unpaired(state: WalkState) -> Reasons:
