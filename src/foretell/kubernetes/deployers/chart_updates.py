@@ -98,7 +98,7 @@ def _assess_chart(
         return ChartUpdates(is_fully_shown=_has_only_minor_updates(old, new))
 
     if not changes and _changes_values(old, new):
-        if new.is_random:
+        if new.is_random and old.merged_digest != new.merged_digest:
             diagnostic = _diagnose_random_fields(new, release)
             return ChartUpdates(is_fully_shown=False, diagnostics=(diagnostic,))
         is_edited = (old.values, old.defaults_digest) != (new.values, new.defaults_digest)

@@ -68,6 +68,8 @@ class ChartVersion:
         asked_apis: The APIs whose presence it checks, or None if it may check any.
         tells_install_from_upgrade: It reads `IsInstall`, `IsUpgrade` or `Revision` of `.Release`.
         is_random: Two renders of the same input differ in more than `.Release.Revision`.
+        merged_digest: Covers the values after merging, and the other data that the templates read.
+        inputs_digest: Covers all inputs of the render. See `releases/equal_inputs.py` for both.
         overridden_values: For each key that CI sets, a digest of its value in git. Never show it.
         missing_keys: Those of the keys for which the inventory has no placeholder either.
         missing_switches: Those of the keys that may decide what else is rendered.
@@ -106,6 +108,8 @@ class ChartVersion:
 
     # releases/renderer.py adds these after the render:
     is_random: bool = field(default=False, compare=False)
+    merged_digest: str = field(default="", repr=False, compare=False)
+    inputs_digest: str = field(default="", repr=False, compare=False)
     overridden_values: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     missing_keys: tuple[str, ...] = field(default=(), compare=False)
     missing_switches: tuple[str, ...] = field(default=(), compare=False)

@@ -78,23 +78,30 @@ class HelmInputs(Frozen):
         info = self.chart.info
         return [self.computed_values, *info.all_dependency_defaults, *info.extra_documents]
 
+    @property
+    def settings(self) -> tuple[object, ...]:
+        """The fields that affect the output, other than the chart and the values."""
+        return (
+            self.release_name,
+            self.namespace,
+            self.kube_version,
+            self.api_versions,
+            self.known_apis,
+            self.is_upgrade,
+            self.skips_schema_validation,
+            self.finds_random_values,
+            self.chart_version,
+        )
+
     def digest(self, binary: HelmBinary) -> str:
         """Return the render's cache key. It covers all fields that affect the output."""
         return digest(
             "helm-render",
             binary.version,
             self.chart.info.content_digest,
-            self.release_name,
-            self.namespace,
-            self.kube_version,
-            self.api_versions,
-            self.known_apis,
             self.values,
             self.integers,
-            self.is_upgrade,
-            self.skips_schema_validation,
-            self.finds_random_values,
-            self.chart_version,
+            self.settings,
         )
 
     def reads_chart_version(self) -> bool:

@@ -35,6 +35,7 @@ from foretell.kubernetes.helm.value_uses import read_switches
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER, Inputs, encode
 from foretell.kubernetes.kustomize.prepare import prepare_post_renderer
 from foretell.kubernetes.kustomize.renderer import run_build
+from foretell.kubernetes.releases.equal_inputs import identify_output
 from foretell.kubernetes.releases.flux_versions import find_flux_version, set_metadata
 from foretell.kubernetes.releases.helm_inputs import build_chart, read_artifact, read_inputs
 from foretell.kubernetes.releases.objects import read_release_output
@@ -108,8 +109,9 @@ class ReleaseRenderer(Renderer[Release]):
         if attempt.output is None:
             return RenderResult(problems=(*attempt.problems, *pointers))
 
+        identified = await identify_output(context, attempt.inputs, attempt.output)
         with blame_placeholders(pointers):
-            result = await _parse_output(context, source, chart, attempt.output)
+            result = await _parse_output(context, source, chart, identified.output)
         if source.has_variants:
             result = replace(
                 result, variants=await _render_variants(context, source, attempt.inputs)
@@ -123,12 +125,17 @@ class ReleaseRenderer(Renderer[Release]):
         ]
         if chart.may_deploy_other_dependencies:
             problems.append(_OUTDATED_DEPENDENCY)
+        description = replace(
+            await _describe(context, source, attempt, result),
+            merged_digest=identified.merged_digest,
+            inputs_digest=identified.inputs_digest,
+        )
         return replace(
             result,
             problems=tuple(problems),
             values=(*attempt.inputs.values_to_mask, *result.values),
             notes=tuple(_list_notes(source, attempt.inputs, attempt.output)),
-            charts=(await _describe(context, source, attempt, result),),
+            charts=(description,),
         )
 
 
@@ -334,10 +341,12 @@ async def _render_variants(
     A new release may have an object that only upgrades deploy. Later plans have it in both the base
     and the head, so it never appears as a change, and rules can evaluate it only now.
     """
+    inputs = replace(inputs, is_upgrade=not inputs.is_upgrade)
     try:
-        other = await context.run_helm(replace(inputs, is_upgrade=not inputs.is_upgrade))
+        rendered = await context.run_helm(inputs)
     except ChartError:
         return ()  # then it deploys nothing
+    other = (await identify_output(context, inputs, rendered)).output
 
     documents: list[YamlDocument] = []
     for text in filter(None, (other.text, other.second_render)):

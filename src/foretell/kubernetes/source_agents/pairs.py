@@ -272,6 +272,12 @@ class SourcePair(Sides[Render]):
         return bool(old and new and old.source.spec == new.source.spec)
 
     @property
+    def has_same_chart_inputs(self) -> bool:
+        """Whether it has charts, and helm gets the same inputs for them once values are merged."""
+        old, new = ([chart.inputs_digest for chart in charts] for charts in self.charts)
+        return bool(old) and all(old) and old == new
+
+    @property
     def problems(self) -> list[RenderProblem]:
         """The render problems of both revisions."""
         return [problem for render in self for problem in render.problems]

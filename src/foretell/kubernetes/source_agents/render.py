@@ -16,6 +16,7 @@ from foretell.errors import (
     NotRenderable,
 )
 from foretell.frozen import replace
+from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.source_agents.pairs import ObjectSource, Render
 from foretell.kubernetes.source_agents.readers import make_problem
 from foretell.kubernetes.sources.crd_stubs import make_crd_stub, restore_crd
@@ -32,6 +33,7 @@ from foretell.kubernetes.sources.specs import (
     find_placeholders,
 )
 from foretell.model.diagnostic import Diagnostic
+from foretell.model.digest import digest
 from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.system.isolation.sandbox import Isolation
@@ -76,7 +78,7 @@ async def render_source(context: RenderContext, source: ObjectSource) -> Render:
 
     if spec.variables:
         render = render.extend(values=[spec.variables.values], problems=())
-    return _note_placeholders(render, spec) if render.charts else render
+    return _add_placeholders(render, spec) if render.charts and spec.placeholders else render
 
 
 def _make_failure(source: ObjectSource, spec: DeploySpec, error: ForetellError) -> Render:
@@ -99,7 +101,20 @@ def _get_cluster_apis(
     return None if isinstance(source_spec, Directory) else context.crd_apis.get(cluster, ())
 
 
-def _note_placeholders(render: Render, spec: DeploySpec) -> Render:
+def _add_placeholders(render: Render, spec: DeploySpec) -> Render:
+    """Note the placeholders, and add their versions to the digests of the charts' inputs."""
+    versions = sorted(map(encode, set(spec.placeholders)))
+    charts = tuple(
+        replace(
+            chart,
+            merged_digest=digest("with-placeholders", chart.merged_digest, versions),
+            inputs_digest=digest("with-placeholders", chart.inputs_digest, versions),
+        )
+        if chart.inputs_digest  # a chart that wasn't pulled has none
+        else chart
+        for chart in render.charts
+    )
+
     sources = {placeholder.source for placeholder in spec.placeholders if placeholder.text}
     notes = [
         Diagnostic.of(
@@ -107,7 +122,7 @@ def _note_placeholders(render: Render, spec: DeploySpec) -> Render:
         )
         for source in sorted(sources, key=str)
     ]
-    return replace(render, notes=(*render.notes, *notes))
+    return replace(render, charts=charts, notes=(*render.notes, *notes))
 
 
 async def add_output(

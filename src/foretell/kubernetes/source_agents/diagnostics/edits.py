@@ -6,6 +6,7 @@ deployment has more values, which may switch it on.
 """
 
 from collections.abc import Iterator, Mapping, Set
+from typing import Any
 
 from foretell.kubernetes.deployers.chart_versions import ClusterRead
 from foretell.kubernetes.source_agents.pairs import Render, SourcePair, SourcePairs
@@ -51,6 +52,8 @@ def diagnose_edits(
         # Such a value may turn the edit on for this target too, whose rules then have to see it.
         lacks_switch = switches or any(_list_hidden_values(pair.head_or_base))
         unchecked = pair.effects.unseen if lacks_switch else unseen
+        if not has_guessed_values and _has_no_effect(pair):
+            unchecked = frozenset()
         missing = _describe_missing_values(
             pair, unchecked, switches, has_guessed_values=has_guessed_values
         )
@@ -60,6 +63,28 @@ def diagnose_edits(
     if has_guessed_values and switches:
         detail = f"the render lacks values that your CI passes with `--set`: {_quote_all(switches)}"
         yield Diagnostic(Reason.NOTE, detail, is_preexisting=True)
+
+
+def _has_no_effect(pair: SourcePair) -> bool:
+    """Return whether the charts get the same inputs, whatever the values that the plan lacks."""
+    for render in pair:
+        spec = render.source.spec
+        if not isinstance(spec, DeploySpec) or render.source.pipeline:
+            return False
+        if any(note.reason is Reason.NOT_EVALUATED for note in render.notes):
+            return False  # a helmfile may pass other values with the real secrets
+        if not all(placeholder.text for placeholder in spec.placeholders):
+            return False  # its keys are unknown, so it may override a value that has moved
+        if any(problem.file in pair.changed_files for problem in render.problems):
+            return False  # such as an encrypted values file
+
+    old, new = (_list_post_renderers(render) for render in pair)
+    return pair.has_same_chart_inputs and old == new
+
+
+def _list_post_renderers(render: Render) -> list[Mapping[str, Any]]:
+    release = render.source.helm_release
+    return list(release.post_renderers) if release else []
 
 
 def _list_cluster_reads(pair: SourcePair) -> list[ClusterRead]:

@@ -38,7 +38,7 @@ def diagnose_hidden_values(pair: SourcePair, change: TargetChange) -> Iterator[D
 
     # A pull request could evade a blocking policy rule by taking a field from a hidden value.
     if change.has_mandatory_rules:
-        if change.compares_revisions:
+        if change.compares_revisions and not pair.has_same_chart_inputs:
             yield from _diagnose_new_cluster_queries(pair.base, head, pair.changed_files)
         if change.pairs.has_base:
             yield from _diagnose_new_placeholder_uses(head, change)
@@ -79,10 +79,12 @@ def _diagnose_chart_values(
     # `edits.py` has the rule for edited files.
     if base is None or not old_placeholders or pair.effects.changes_only_charts:
         return
-    if head.source.deployed_by in change.deployers_with_edits:
+    if head.source.deployed_by in change.deployers_with_edits or pair.has_same_chart_inputs:
         return
-    changes_templates = base.charts[0].templates_digest != head.charts[0].templates_digest
-    if changes_templates or base.values != head.values:
+    old, new = base.charts[0], head.charts[0]
+    changes_templates = old.templates_digest != new.templates_digest
+    # Only the charts' fingerprints distinguish an integer from a float.
+    if changes_templates or base.values != head.values or old.values != new.values:
         detail = compose(
             "no object changes with a placeholder for {}, but one may with the real value",
             new_placeholders[0].source,

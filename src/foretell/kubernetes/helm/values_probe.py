@@ -1,0 +1,69 @@
+"""Split a chart into its default values and its other files, to compare them separately.
+
+Helm's merge of a release's values with the defaults has rules for nulls, globals, `import-values`
+and disabled dependencies, and they differ between its versions. So Foretell doesn't imitate it. The
+*probe* is a copy of the chart with only the files that take part in that merge, and one template
+that prints a hash of the result.
+"""
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from foretell.frozen import Frozen, NoRepr
+from foretell.kubernetes.helm.files.archives import pack_chart, read_loaded_files
+from foretell.kubernetes.helm.files.data_files import select_readable_files
+from foretell.kubernetes.helm.files.metadata import (
+    METADATA_FILES,
+    find_chart_directory,
+    read_definitions,
+)
+from foretell.kubernetes.helm.files.values_schema import SCHEMA_FILE
+from foretell.model.digest import digest
+
+_DEFAULTS = "values.yaml"
+_PROBE_TEMPLATE = b"values: {{ mustToJson .Values | sha256sum | quote }}\n"
+
+
+class ChartParts(Frozen):
+    """A chart with its dependencies. No digest covers values.yaml, which `.Files` can't read.
+
+    Attributes:
+        probe: A packed chart that renders the same text if, and only if, `.Values` is the same.
+        app_versions: Each `appVersion`, which templates use like a default value.
+        code_digest: Covers the templates, and the other files that helm itself interprets.
+        data_digest: Covers the remaining files, which helm only offers to the templates.
+        read_data_digest: Covers those of them that a template may read.
+    """
+
+    probe: NoRepr[bytes]
+    app_versions: tuple[str, ...]
+    code_digest: str
+    data_digest: str
+    read_data_digest: str
+
+
+def split_chart(path: Path) -> ChartParts:
+    """Read a directory or a packed chart. Raises AgentRejected if it's invalid or too large."""
+    files = read_loaded_files(path)
+    names = {file: file.removeprefix(find_chart_directory(file)) for file in files}
+    merged = {file: files[file] for file in sorted(files) if names[file] in METADATA_FILES}
+    others = {file for file in files if names[file] != _DEFAULTS}
+    code = {file for file in others if _is_code(names[file])}
+    data = others - code
+
+    charts = read_definitions(files).values()
+    return ChartParts(
+        probe=pack_chart({**merged, "templates/values.yaml": _PROBE_TEMPLATE}),
+        app_versions=tuple(str(chart.get("appVersion")) for chart in charts),
+        code_digest=_digest_files(code, files),
+        data_digest=_digest_files(data, files),
+        read_data_digest=_digest_files(select_readable_files(data, files), files),
+    )
+
+
+def _is_code(name: str) -> bool:
+    return name in (*METADATA_FILES, SCHEMA_FILE) or name.startswith(("templates/", "crds/"))
+
+
+def _digest_files(paths: Iterable[str], files: Mapping[str, bytes]) -> str:
+    return digest("files", {path: files[path] for path in paths})
