@@ -18,6 +18,7 @@ from tests.support.forges.ci_jobs import Branches
 from tests.support.forges.github_events import Pull
 from tests.support.git import Files
 from tests.support.kubernetes.gitops import CANARY, manifest
+from tests.support.lfs import make_pointer
 from tests.support.server.database import execute
 from tests.support.server.hosted_repository import (
     NO_DELETES,
@@ -364,6 +365,20 @@ async def test_source_code_that_a_script_passes_as_data_is_named(shop: HostedRep
     assert check.conclusion == "success"
     (comment,) = shop.read_comments(pull)
     assert "Not read by any target: `hooks/settings.py`" in comment
+
+
+async def test_only_a_changed_pointer_of_git_lfs_fails_a_rule(shop: HostedRepository) -> None:
+    template = make_config_map("logo", '{{ .Files.Get "logo.txt" | b64enc }}')
+    logo = "charts/web/logo.txt"
+    shop.commit_to_main({"charts/web/templates/logo.yaml": template, logo: make_pointer("old")})
+    await shop.deploy()
+
+    other_edit = {"charts/web/templates/theme.yaml": make_config_map("theme", "blue")}
+    assert await shop.conclude(other_edit) == "neutral"
+
+    pull = await shop.open({logo: make_pointer("new")})
+    assert (await shop.wait_for_check(pull.sha)).conclusion == "failure"
+    assert f"{logo} is in Git LFS" in "".join(shop.read_comments(pull))
 
 
 async def add_cart(shop: HostedRepository) -> None:

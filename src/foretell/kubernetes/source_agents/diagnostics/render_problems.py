@@ -35,6 +35,7 @@ from foretell.kubernetes.source_agents.problem_changes import (
     only_repairs_yaml,
 )
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
+from foretell.kubernetes.sources.pointers import select_pointers
 from foretell.kubernetes.sources.problems import (
     FluxCheck,
     MissingObject,
@@ -99,9 +100,17 @@ def _diagnose_new_problem(
 def _is_error_of_change(problem: RenderProblem, pair: SourcePair, change: TargetChange) -> bool:
     if problem.missing_input and problem.file in pair.changed_files:
         return True  # the change deletes a file that is still needed
-    if not problem.is_error:
+    if not problem.is_error or _reads_new_pointer(pair):
         return False
     return not (_may_come_from_ci(problem, pair) or _uses_guessed_cluster_name(pair, change))
+
+
+def _reads_new_pointer(pair: SourcePair) -> bool:
+    """Return whether the head fails with a placeholder for Git LFS that the base doesn't have."""
+    if pair.head is None or pair.head.objects:
+        return False
+    old_files = {problem.file for problem in pair.base.problems} if pair.base else set()
+    return any(pointer.file not in old_files for pointer in select_pointers(pair.head.problems))
 
 
 def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
@@ -213,12 +222,14 @@ def _diagnose_remaining_problems(
             case _Remaining.MAY_HIDE_CHANGES:
                 prefix = "rendering fails with or without this change: " if problem.is_error else ""
                 is_untouched = _is_untouched(problem, pair, change)
+                # A mandatory policy rule needs all objects, even unchanged ones. But no plan can
+                # have the content of Git LFS, so that would block every change of the source.
+                is_needed = change.has_mandatory_rules and problem.reason is not Reason.GIT_LFS
                 yield Diagnostic.of(
                     _get_blameless_reason(problem),
                     compose("{}{}", prefix, problem.message),
                     subject,
-                    # A mandatory policy rule needs all objects, even unchanged ones.
-                    is_preexisting=is_untouched and not change.has_mandatory_rules,
+                    is_preexisting=is_untouched and not is_needed,
                 )
 
 
@@ -258,6 +269,9 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
 
     A wrong True can turn Unknown into "No changes".
     """
+    if problem.reason is Reason.GIT_LFS and problem.scope is ProblemScope.FILE:
+        # The pointer is unchanged, or else the problem would count as new.
+        return pair.has_same_spec or not problem.lacks_objects
     if problem.reason is Reason.UNKNOWN_FIELD or not pair.is_affected:
         # Only the spec matters: it contains the unknown field, or no input file has changed.
         return pair.has_same_spec
