@@ -28,7 +28,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Self
 
-from foretell.prose import Text, compose
+from foretell.prose import ObjectKey, Text, compose
 from foretell.reasons import Reason
 
 
@@ -193,6 +193,7 @@ class NotRenderable(AgentRejected):
 
     Attributes:
         diagnostic_reason: The code under which the report explains the Unknown result.
+        missing: The object that the source refers to, if no render has it.
     """
 
     diagnostic_reason = Reason.UNSUPPORTED
@@ -203,8 +204,10 @@ class NotRenderable(AgentRejected):
         diagnostic_reason: Reason | None = None,
         *,
         reason: str | None = None,
+        missing: ObjectKey | None = None,
     ) -> None:
         super().__init__(message, reason=reason)
+        self.missing = missing
         if diagnostic_reason is not None:
             self.diagnostic_reason = diagnostic_reason
 

@@ -17,7 +17,6 @@ from foretell.kubernetes.flux.fields import read_spec
 from foretell.kubernetes.helm.config import OciChoice
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
-from foretell.kubernetes.sources.problems import UndefinedObject
 from foretell.kubernetes.sources.specs import Artifact, GitPath, RemoteChart
 from foretell.prose import ObjectKey, compose
 from foretell.reasons import Reason
@@ -61,7 +60,7 @@ class ReferenceResolver(Frozen):
         message = compose("{} isn't defined in the planned files", key).advise(
             "If it should exist, commit its manifest in the cluster's directory"
         )
-        raise UndefinedObject.of(key, message, Reason.MISSING_SOURCE)
+        raise NotRenderable(message, Reason.MISSING_SOURCE, missing=key)
 
     def guess_top_directory(self, reference: Fields) -> GitPath:
         """Return the top of a source, taking an undefined GitRepository for the planned one."""

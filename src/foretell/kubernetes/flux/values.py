@@ -20,7 +20,7 @@ from foretell.kubernetes.flux.data import UNREADABLE_PREFIX, ObjectData, read_da
 from foretell.kubernetes.flux.resolver import ReferenceResolver
 from foretell.kubernetes.helm.values import check_value_count, merge_values
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.problems import MissingObject, RenderProblem, UndefinedObject
+from foretell.kubernetes.sources.problems import MissingObject, RenderProblem
 from foretell.kubernetes.sources.set_values import escape_value, set_values
 from foretell.kubernetes.sources.specs import Assignment, Placeholder, find_placeholders
 from foretell.model.digest import digest
@@ -109,9 +109,8 @@ def read_values(spec: Fields, resolver: ReferenceResolver) -> ReleaseValues:
             case _EntryType.UNREADABLE_FILE:
                 problem = _describe_unreadable(data, entry.key)
                 if reference.get_str("kind") != "Secret":  # a ConfigMap may hold all the settings
-                    if data.is_in_git:
-                        raise NotRenderable(problem.message, problem.reason)
-                    raise UndefinedObject.of(data.source, problem.message, problem.reason)
+                    missing = None if data.is_in_git else data.source
+                    raise NotRenderable(problem.message, problem.reason, missing=missing)
                 result.problems.append(problem)
                 result.placeholders.append(data.mark_omitted())
             case _EntryType.VALUES_FILE:

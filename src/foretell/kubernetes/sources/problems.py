@@ -153,19 +153,6 @@ class MissingObject(Frozen):
     key: ObjectKey | None = None
 
 
-class UndefinedObject(NotRenderable):
-    """A deployer can't be read, because no render has the object `key`."""
-
-    key: ObjectKey | None = None
-
-    @classmethod
-    def of(cls, key: ObjectKey, message: Text | str, reason: Reason) -> Self:
-        """Return the error for one object."""
-        error = cls(message, reason)
-        error.key = key
-        return error
-
-
 class SourceFailure(Frozen):
     """The reason why a source that may define a `MissingObject` can't be rendered."""
 
@@ -234,7 +221,7 @@ class RenderProblem:
     @classmethod
     def from_error(cls, error: NotRenderable) -> Self:
         """Return the problem of a source that may be valid, but that Foretell can't render."""
-        cause = MissingObject(error.key) if isinstance(error, UndefinedObject) else None
+        cause = MissingObject(error.missing) if error.missing else None
         return cls(error.text, error.diagnostic_reason, cause=cause)
 
     @property
