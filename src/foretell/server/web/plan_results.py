@@ -3,7 +3,7 @@
 The stored headlines and summaries are usually enough, so the number of queries doesn't depend on
 the number of plans. The exception is a requested plan that is worse than a newer one with other
 selectors. Only their full reports show whether the newer plan has replaced the bad targets, so
-those are read once, and the result is cached.
+those are read once, and the result is cached. Overrides can need the reports too.
 """
 
 import asyncio
@@ -35,12 +35,14 @@ class Result(Frozen):
     Attributes:
         conclusion: That of the check, or None while it's pending.
         plan: The plan that the headline is about, if any.
+        has_overrides: Whether a denial is overridden. Only `load_results` sets this.
     """
 
     headline: Headline
     conclusion: Conclusion | None
     plan: Plan | None = None
     is_expired: bool = False
+    has_overrides: bool = False
 
 
 Results = Mapping[PlanId, Result]
@@ -68,23 +70,31 @@ async def load_results(tx: Tx, plans: Sequence[Plan]) -> Results:
         summary = summaries.get(plan.id)
         headline = headlines.get(plan.id) or summarize_plan(plan.status, plan.reason, summary)
         conclusion = conclusions.get(plan.id) or _derive_conclusion(plan, summary, headline)
-        results[plan.id] = Result(headline, conclusion, plan)
+        has_overrides = bool(summary and summary.overridden)
+        results[plan.id] = Result(headline, conclusion, plan, has_overrides=has_overrides)
     return results
 
 
-async def load_overriders(tx: Tx, groups: Sequence[Sequence[Plan]]) -> tuple[str, ...]:
-    """Return the people without whose overrides the plans would fail.
+async def select_overridden(
+    tx: Tx, groups: Iterable[Sequence[Plan]], results: Results
+) -> list[Sequence[Plan]]:
+    """Return the groups of passing plans that would fail without their overrides.
 
-    Within a group, the newest plan that has a target decides it. Only a group with an overridden
-    denial has its reports read.
+    Within a group, the newest plan that has a target decides it. So the reports are read only if
+    all overrides are in older plans.
     """
-    summaries = await tx.get_summaries([plan.id for plans in groups for plan in plans])
-    overridden_ids = {id for id, summary in summaries.items() if summary.overridden}
+    selected = []
+    for plans in groups:
+        in_newest, *in_older = (results[plan.id].has_overrides for plan in plans)
+        if in_newest or (any(in_older) and await load_overriders(tx, [plans])):
+            selected.append(plans)
+    return selected
 
+
+async def load_overriders(tx: Tx, groups: Sequence[Sequence[Plan]]) -> tuple[str, ...]:
+    """Read the reports, and return the people without whose overrides the groups would fail."""
     overrides: list[Override] = []
     for plans in groups:
-        if overridden_ids.isdisjoint(plan.id for plan in plans):
-            continue
         reports = [report for plan in plans if (report := await tx.get_report(plan.id))]
         targets = ScopedReports(reports).merge().targets if reports else ()
         for verdict in (verdict for rollup in targets for verdict in rollup.verdicts):

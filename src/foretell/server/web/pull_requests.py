@@ -41,6 +41,7 @@ from foretell.server.web.plan_results import (
     convert_notice,
     load_overriders,
     load_results,
+    select_overridden,
 )
 
 
@@ -53,6 +54,7 @@ class RowStatus(StrEnum):
     NOT_POSTED = "Not posted"
     CANCELED = "Canceled"
     COMPUTING = "Computing"
+    OVERRIDDEN = "Overridden"  # only as a badge beside "Passed"
     PASSED = "Passed"
     SKIPPED = "Skipped"
 
@@ -74,6 +76,7 @@ _APPEARANCES = {
     RowStatus.NOT_POSTED: ("unknown", "isn't posted"),
     RowStatus.CANCELED: ("", "is canceled"),
     RowStatus.COMPUTING: ("computing", "is pending"),
+    RowStatus.OVERRIDDEN: ("unknown", "is overridden"),
     RowStatus.PASSED: ("", "passes"),
     RowStatus.SKIPPED: ("", "is skipped"),
 }
@@ -101,17 +104,16 @@ class PullRequestRow(Frozen):
         result: The worst one among all deployments.
         posting_problem: Why GitHub doesn't show the result, or None.
         unread_files: The changed files that none of the webhook's plans reads.
-        deciding_plans: The plans behind the result. Those in one list can replace each other's
-            targets, and are newest first.
-        overriders: If the check passes only because of overrides, the people who gave them. Lists
-            of pull requests don't load this.
+        overridden_plans: If the check passes only through overrides, their plans. Those in one list
+            can replace each other's targets, and are newest first.
+        overriders: The people who gave those overrides. Lists of pull requests don't load this.
     """
 
     pull: ListedPullRequest
     result: Result
     posting_problem: str | None
     unread_files: Sequence[ChangedFile]
-    deciding_plans: Sequence[Sequence[Plan]]
+    overridden_plans: Sequence[Sequence[Plan]] = ()
     overriders: Sequence[str] = ()
 
     @property
@@ -125,7 +127,9 @@ class PullRequestRow(Frozen):
 
     @property
     def badges(self) -> list[RowStatus]:
-        """The status, and "Not posted" if that applies too."""
+        """The status, and "Overridden" or "Not posted" if that applies too."""
+        if self.overridden_plans:
+            return [self.status, RowStatus.OVERRIDDEN]
         if self.posting_problem and self.status is not RowStatus.NOT_POSTED:
             return [self.status, RowStatus.NOT_POSTED]
         return [self.status]
@@ -153,11 +157,7 @@ class PullRequestRows:
         rows = await self.load(tx, pulls, now)
         if not rows:
             return None
-
-        row = rows[0]
-        if row.status is not RowStatus.PASSED:
-            return row
-        return replace(row, overriders=await load_overriders(tx, row.deciding_plans))
+        return replace(rows[0], overriders=await load_overriders(tx, rows[0].overridden_plans))
 
     async def load(
         self, tx: Tx, pulls: Sequence[ListedPullRequest], now: datetime
@@ -193,13 +193,9 @@ class PullRequestRows:
             is_passing = worst.conclusion is not None and worst.conclusion.is_passing
             if is_passing and not _passes_on_github(pull, groups, published[pull.head_ref]):
                 problem = problem or _DIFFERENT_ON_GITHUB
-            row = PullRequestRow(
-                pull,
-                worst,
-                posting_problem=problem,
-                unread_files=find_unread_files(webhook_plans),
-                deciding_plans=deciding,
-            )
+            row = PullRequestRow(pull, worst, problem, find_unread_files(webhook_plans))
+            if row.status is RowStatus.PASSED:
+                row = replace(row, overridden_plans=await select_overridden(tx, deciding, results))
             rows.append(row)
         return rows
 

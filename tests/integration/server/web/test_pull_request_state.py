@@ -79,6 +79,7 @@ async def test_an_override_passes_once_github_has_it(server: SteppedServer) -> N
     await server.drain()
     assert await read_states(server) == {"passes"}
     assert "1 passed" in await read_page(server.client, "/")
+    assert "Passed Overridden" in await read_page(server.client, "/")
     for page in (PULL_PAGE, *(await find_plan_pages(server)).values()):
         text = await read_page(server.client, page)
         assert "The check passes only through an override by root. Head commit" in text
@@ -95,10 +96,12 @@ async def test_an_override_is_named_only_while_the_check_needs_it(server: Steppe
     await server.request_plan(pull, "v2", ("staging",))
     await server.drain()
     assert "passes only through an override" in await read_page(server.client, PULL_PAGE)
+    assert "Passed Overridden" in await read_page(server.client, "/")
 
     await server.request_plan(pull, "v2", ("production",))
     await server.drain()
     assert "The check passes. Head commit" in await read_page(server.client, PULL_PAGE)
+    assert "Overridden" not in await read_page(server.client, "/")
 
 
 async def test_a_late_job_for_an_older_commit_is_not_overridden(server: SteppedServer) -> None:
