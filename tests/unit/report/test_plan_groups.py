@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from datetime import timedelta
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -102,6 +103,16 @@ def test_a_mark_survives_a_push_that_only_affects_other_groups() -> None:
         return view.target_digests[view.targets[target.id].group_row.group.review_digest][0]
 
     assert get_digest(1) == get_digest(2, make_cluster("us", make_update("Deployment/shop/us-web")))
+
+
+@pytest.mark.parametrize("attribute", ["namespace", "cluster", "api_version"])
+def test_a_mark_covers_no_other_object_of_the_same_name(attribute: str) -> None:
+    def list_digests(value: str) -> list[list[str]]:
+        changes: dict[str, Any] = {attribute: value}
+        change = replace(make_update(), **changes)
+        return list(make_view(make_cluster("eu", change)).target_digests.values())
+
+    assert list_digests("a") == list_digests("a") != list_digests("b")
 
 
 @pytest.mark.parametrize(

@@ -64,16 +64,19 @@ def digest_reviewed_target(
 
     Args:
         key_digest: A digest of the target's `GroupKey`, which many targets share.
-        changes: The target's own changes, because the key lacks their namespaces.
+        changes: The target's own changes, because the key doesn't fully identify their objects.
     """
     target = rollup.target
     identity = target.deployment, target.ref, target.cluster, target.is_base_config
-    namespaces = [change.namespace for _, change in sorted(changes, key=itemgetter(0))]
+    objects = [
+        (change.cluster, change.namespace, change.api_version)
+        for _, change in sorted(changes, key=itemgetter(0))
+    ]
 
     hides_content = has_incomplete_diff or _has_unlisted_changes(rollup)
     needs_hashes = hides_content or any(map(is_destructive, rollup.resources))
     hashes = _list_hashes(rollup) if needs_hashes else []
-    return digest("target1", key_digest, identity, namespaces, hashes)
+    return digest("target1", key_digest, identity, objects, hashes)
 
 
 def _has_unlisted_changes(rollup: TargetRollup) -> bool:
