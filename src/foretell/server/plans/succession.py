@@ -89,7 +89,7 @@ async def _find_pull_request(tx: Tx, plan: Plan, now: datetime) -> ListedPullReq
 
 def label_commit(pull: ListedPullRequest, plan: Plan) -> CommitLabel | None:
     """Return a label for a plan of this pull request, unless it's for the head commit."""
-    if is_same_commit(pull.get_commit(plan), pull.head):
+    if is_same_commit(pull.get_commit(plan), pull.head) or _is_ahead_of_webhook(pull, plan):
         return None
 
     # Until GitHub has replied, the request may be the first sign of a push.
@@ -97,6 +97,16 @@ def label_commit(pull: ListedPullRequest, plan: Plan) -> CommitLabel | None:
     is_rejected = delivery is not None and delivery.status is DeliveryStatus.SKIPPED
     may_be_newer = plan.request.is_unconfirmed and not is_rejected
     return CommitLabel.UNCONFIRMED if may_be_newer else CommitLabel.OLDER
+
+
+def _is_ahead_of_webhook(pull: ListedPullRequest, plan: Plan) -> bool:
+    """Return whether GitHub has confirmed the plan for a push whose event is late or lost."""
+    return (
+        pull.state is not None
+        and pull.state.pull_request.updated_at < plan.created_at
+        and plan.request.webhook.is_confirmed
+        and pull.get_commit(plan) == pull.reported_head
+    )
 
 
 def _list_later_requests(pull: ListedPullRequest, plan: Plan) -> list[Plan]:

@@ -4,11 +4,12 @@ from fastapi import Request
 
 from foretell.frozen import Frozen
 from foretell.model.delivery import DeliveryStatus
+from foretell.model.inputs.revision import is_same_commit
 from foretell.model.plan import Plan, PlanStatus
 from foretell.report.html.plan_view import PlanView
 from foretell.server.api.services import get_services
 from foretell.server.plans.delivery import get_delivery
-from foretell.server.plans.succession import label_commit, name_pull_request
+from foretell.server.plans.succession import name_pull_request
 from foretell.server.web.pull_requests import PullRequestRow, get_pull_request_rows
 
 
@@ -36,7 +37,7 @@ async def load_plan_state(request: Request, plan: Plan, view: PlanView) -> PlanS
     if row is None:
         return PlanState(verdict=_describe_verdict(view), posting_error=error)
     # Live updates wouldn't keep the pull request's state current.
-    if label_commit(row.pull, plan) or view.is_computing:
+    if view.is_computing or not is_same_commit(row.pull.get_commit(plan), row.pull.head):
         return PlanState(posting_error=error)
     return PlanState(row, posting_error=None if error == row.posting_problem else error)
 

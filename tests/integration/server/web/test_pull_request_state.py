@@ -116,6 +116,29 @@ async def test_a_late_job_for_an_older_commit_is_not_overridden(server: SteppedS
     assert "Override a plan of its head commit" in response.text
 
 
+async def test_a_push_whose_event_is_lost_can_be_overridden(server: SteppedServer) -> None:
+    await server.put_policy([("v1", ("web", "production"))])
+    await announce(server, Pull(), ("README.md",))
+    await server.drain()
+    pushed = Pull(sha=NEXT_SHA)
+    server.update_pull(pushed, BOTH)
+    plan_id = await server.request_plan(pushed, "v1", ("production",))
+    await server.drain()
+
+    text = await read_page(server.client, f"/w/team/web/plans/{plan_id}")
+    assert "older commit" not in text
+    assert "The check passes" not in text  # that's the earlier head's state
+
+    form = {"rule": "list", "reason": "intended"}
+    await server.call("POST", f"deployments/web/plan/{plan_id}/overrides", form)
+    await server.drain()
+    assert server.read_checks(NEXT_SHA) == {"foretell / web / production / r00": "neutral"}
+
+    await announce(server, Pull(sha="c" * 40), ("README.md",))
+    await server.drain()
+    assert "older commit" in await read_page(server.client, f"/w/team/web/plans/{plan_id}")
+
+
 async def test_a_pull_request_with_the_same_commit_fails_the_check(server: SteppedServer) -> None:
     await server.put_policy([(SHA, ("db", "production"))])
     await announce(server, Pull(labels=("plan",)), ("web/values.yaml",))
