@@ -76,3 +76,13 @@ async def test_an_edited_source_that_exceeds_a_limit_fails(shop: Shop, endless_b
 
     assert run.code == 1
     assert "kustomize did not finish within 2 s of CPU time" in run.messages
+
+
+async def test_the_repair_of_such_a_source_is_unknown(shop: Shop, endless_builds: Path):
+    repair = {"clusters/prod/kustomization.yaml": "resources: [flags.yaml]"}
+
+    run = await shop.plan(PLAIN_CLUSTERS, repair)
+
+    assert run.code == 0, run.comment
+    assert "before this change, kustomize did not" in run.get_diagnostic(Reason.LIMIT).detail
+    assert run.changes == []

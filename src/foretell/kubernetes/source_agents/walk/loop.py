@@ -85,7 +85,7 @@ async def walk_sources(
     Raises:
         AgentRejected: A side is too large.
         AgentUnavailable, MachineFailure: A render failed for a reason other than its source, or
-            an affected source exceeds a limit.
+            an affected source exceeds a limit in the head.
     """
     return await _finish(await _walk(roots, contexts, finder, dispatch, facts=facts))
 
@@ -266,9 +266,13 @@ async def _render_node(state: WalkState, tree: Tree, node: Node) -> Render:
         try:
             return await render_source(context, node.source)
         except LimitExceeded as error:
-            if not _has_unchanged_inputs(state, node):
+            if _has_unchanged_inputs(state, node):
+                when = "with or without this change"
+            elif tree is state.trees.base:  # the change may be the repair
+                when = "before this change"
+            else:
                 raise
-            problem = RenderProblem(f"with or without this change, {error.message}", Reason.LIMIT)
+            problem = RenderProblem(f"{when}, {error.message}", Reason.LIMIT)
             return Render(node.source, problems=(problem,))
 
 
