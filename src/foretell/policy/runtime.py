@@ -76,8 +76,15 @@ class EvaluationFailed(ForetellError):
 
 
 def summarize_errors(errors: Sequence[RegoError | str]) -> str:
-    """Join the first few errors into one message."""
-    return "; ".join(map(str, errors[:_MAX_REPORTED_ERRORS]))
+    """Join the first few errors into one message, and count the others.
+
+    >>> summarize_errors("abcdefg")
+    'a; b; c; d; e; and 2 more'
+    """
+    texts = list(map(str, errors[:_MAX_REPORTED_ERRORS]))
+    if count := len(errors) - len(texts):
+        texts.append(f"and {count} more")
+    return "; ".join(texts)
 
 
 def assign_file_names(sources: Iterable[str]) -> dict[str, str]:

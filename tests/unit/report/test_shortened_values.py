@@ -4,16 +4,23 @@ import json
 
 import pytest
 
+from foretell.frozen import replace
 from foretell.kubernetes.diff.comparison import compare
+from foretell.model.finding import Check, Finding, Severity
+from foretell.model.invocation import Status
 from foretell.model.results.change_summary import shorten_value
 from foretell.model.results.images import describe_image_change
+from foretell.model.status.changed_file import ChangedFile, Coverage
 from foretell.model.status.commit_report import CommitReport
 from foretell.report.changes.quoting import format_code, quote_change
+from foretell.report.html.files import render_plan_file
 from foretell.report.markdown.commit import format_commit_comment
 from foretell.report.markdown.escape import TEXT_LIMIT, to_single_line, truncate_lines
+from foretell.report.sections.target_tables import TARGET_COLUMNS
 from foretell.terraform.plan.result import make_plan_result
 from foretell.text.wording import abbreviate_hashes
 from tests.support.report.commits import invoke, make_plan
+from tests.support.report.golden_plans import make_invocation, make_result
 from tests.support.terraform import plan_samples
 
 LONG_PATH = "apps/" * 40
@@ -90,6 +97,28 @@ def test_failed_checks_beyond_the_first_are_counted() -> None:
     assert make_plan_result(plan_samples.plan(checks=checks)).notes[-1] == (
         "2 more checks have failed"
     )
+
+
+def test_a_finding_counts_the_edits_that_it_does_not_point_to() -> None:
+    finding = Finding(Severity.FAILS, Check.IMMUTABLE_FIELD, "Service/web", "", "it's immutable")
+    invocation = make_invocation(replace(make_result("manifest"), findings=(finding,)))
+    causes = tuple((finding.message, line) for line in range(1, 6))
+    report = replace(
+        CommitReport.from_plan(make_plan("web", invocation)),
+        files=(ChangedFile("a.yaml", Coverage.PLANNED, causes=causes),),
+    )
+
+    assert "`a.yaml:2` and 3 more lines" in format_commit_comment(report)
+    assert "a.yaml:2</code> and 3 more lines" in render_plan_file(report)
+
+
+@pytest.mark.parametrize(
+    ("message", "expected"),
+    [("x" * 200, "x" * 97 + "… (103 more characters)"), ("it fails:\n  no b", "it fails: no b")],
+)
+def test_a_row_shows_its_message_or_counts_the_rest(message: str, expected: str) -> None:
+    (target,) = make_plan("web", make_invocation(status=Status.ERRORED, message=message)).targets
+    assert [part.text for part in TARGET_COLUMNS[-1].cell(target).parts] == [expected]
 
 
 def test_a_sentence_counts_the_fields_that_it_does_not_name() -> None:

@@ -97,6 +97,7 @@ def _format_bullet(line: FindingLine, files_url: str) -> str:
         bullet += f" ({escape_inline(line.note)})"
     for path, line_number in line.causes:
         bullet += f" {_format_cause(path, line_number, files_url)}"
+    bullet += line.other_causes
 
     nested_lines = format_code_block(line.block, "hcl").split("\n") if line.block else []
     return "\n>   ".join([bullet, *nested_lines])

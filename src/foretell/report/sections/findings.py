@@ -63,7 +63,8 @@ class FindingLine(NamedTuple):
         note: Follows the text in parentheses, such as the name of the check.
         block: Code for the reader to paste.
         items: A list to show below the line.
-        causes: The path and line number of each edit that caused the finding.
+        causes: The path and line number of the first edits that caused the finding.
+        other_cause_count: The number of further such edits.
         claim: For a problem or a gap, the headline if this is the first one.
         fails_check: Whether it's a reason why the check fails.
         advice: A sentence with the fix, which follows the text and is never cut with it.
@@ -77,6 +78,7 @@ class FindingLine(NamedTuple):
     block: str = ""
     items: tuple[str, ...] = ()
     causes: tuple[tuple[str, int], ...] = ()
+    other_cause_count: int = 0
     link: DiffLink | None = None
     place: str = ""
     claim: Clause | None = None
@@ -99,6 +101,17 @@ class FindingLine(NamedTuple):
         count = format_count(len(names), noun)
         return self._replace(text=self.text + start + count + end, items=(first, *others))
 
+    def with_causes(self, causes: Sequence[tuple[str, int]]) -> FindingLine:
+        """Add the first few edits, and count the others."""
+        shown = tuple(causes[:_MAX_CAUSES])
+        return self._replace(causes=shown, other_cause_count=len(causes) - len(shown))
+
+    @property
+    def other_causes(self) -> str:
+        """The words that follow the causes, such as " and 3 more lines", or ""."""
+        count = self.other_cause_count
+        return f" and {format_count(count, 'more line')}" if count else ""
+
     @property
     def ending(self) -> str:
         """The advice with the punctuation that joins it to the text, or ""."""
@@ -112,7 +125,7 @@ class FindingLine(NamedTuple):
 
     def __str__(self) -> str:
         note = f" ({self.note})" if self.note else ""
-        causes = "".join(f" {path}:{line}" for path, line in self.causes)
+        causes = "".join(f" {path}:{line}" for path, line in self.causes) + self.other_causes
         return f"{self.label}{self.place}{self.text}{self.ending}{note}{causes}"
 
 
@@ -134,11 +147,11 @@ def list_finding_lines(
     for rollup in targets:
         pending_notes = {change.title: change.pending_note for change in rollup.resources}
         for finding in _list_alerting_findings(rollup):
-            causes = tuple(causes_by_message.get(finding.message, ())[:_MAX_CAUSES])
             line = _make_line(finding, _describe_check(finding, rollup))
             is_conditional = finding.check == Check.LOST_DATA and is_standalone(rollup)
             start = IF_IT_IS_DEPLOYED if is_conditional else ""
-            line = line._replace(text=start, causes=causes, fails_check=_blocks(finding, rollup))
+            line = line._replace(text=start, fails_check=_blocks(finding, rollup))
+            line = line.with_causes(causes_by_message.get(finding.message, ()))
             # A finding about lost data replaces the alert that would have the mark.
             pending_note = pending_notes.get(finding.object, "")
             line = line._replace(note=", ".join(filter(None, (line.note, pending_note))))

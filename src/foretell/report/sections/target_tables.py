@@ -27,11 +27,11 @@ from foretell.report.changes.target_status import (
     is_partly_unknown,
 )
 from foretell.report.sections.cells import Cell, CellPart, Column, Style, limit_parts
-from foretell.text.wording import format_count
+from foretell.text.wording import fit_text, format_count
 
 _MAX_NAMES_PER_ROW = 4
 """The maximum number of objects named in one row. The diffs below the table show all."""
-_MAX_MESSAGE_LENGTH = 100
+_MAX_MESSAGE_LENGTH = 120
 """The maximum length of a message in a row. The alerts above the table show more of it."""
 
 # One row for each target
@@ -69,9 +69,9 @@ def _make_target_details_cell(rollup: TargetRollup) -> Cell:
     if rollup.target.change:  # "new" or "removed"
         parts.append(CellPart(f"{rollup.target.change} target"))
 
-    message = explain_missing_result(rollup).partition("\n")[0] or describe_inputs(rollup)
+    message = explain_missing_result(rollup) or describe_inputs(rollup)
     if not parts and message:
-        parts = [CellPart(_shorten_message(message))]
+        parts = [CellPart(fit_text(" ".join(message.split()), _MAX_MESSAGE_LENGTH))]
     return Cell(parts)
 
 
@@ -151,9 +151,3 @@ def _list_problems(rollup: TargetRollup) -> list[CellPart]:
 def count_violations(rollup: TargetRollup) -> int:
     """Count the denials by policy rules. Findings of the built-in checks don't count."""
     return sum(count_denials(verdict) for verdict in rollup.verdicts if not verdict.is_finding)
-
-
-def _shorten_message(message: str) -> str:
-    if len(message) <= _MAX_MESSAGE_LENGTH:
-        return message
-    return f"{message[: _MAX_MESSAGE_LENGTH - 1].rstrip()}…"

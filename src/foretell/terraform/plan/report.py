@@ -35,7 +35,7 @@ from foretell.terraform.plan.result import make_resource_change
 from foretell.terraform.plan.value_diff.attributes import list_changed_paths
 from foretell.terraform.plan.value_diff.hcl import Line
 from foretell.terraform.plan.verdict import PlanVerdict
-from foretell.text.wording import join_names, pluralize
+from foretell.text.wording import describe_cut, join_names, pluralize
 
 _MAX_MARKDOWN_LENGTH: Final = 65_000
 """In characters. GitHub limits a comment to 65,536."""
@@ -132,12 +132,16 @@ def _format_diff_block(lines: Sequence[Line], limit: int) -> str:
     excess = len(format_code_block(truncate_lines(text, available), "diff")) - available
     truncated = truncate_lines(text, available - max(excess, 0))
 
+    shown_length = len(truncated)
     complete_changes, _, _ = truncated.rpartition("\n\n")
     if truncated != text and heading_ends and heading_ends[0] <= len(complete_changes):
         # Cutting inside a diff could show its removed lines without the added ones.
-        truncated = f"{complete_changes}\n\n…"
+        shown_length = len(complete_changes)
+        # Count lines too: outputs and the sections after them have no headings.
+        line_count = text[len(complete_changes) :].strip("\n").count("\n") + 1
+        truncated = f"{complete_changes}\n\n{describe_cut(line_count, 'line')}"
 
-    omitted_count = sum(end > len(truncated) for end in heading_ends)
+    omitted_count = sum(end > shown_length for end in heading_ends)
     subject = pluralize(omitted_count, "more change is", "more changes are")
     note = f"\n\n{subject} not shown." if omitted_count else ""
     return format_code_block(truncated, "diff") + note

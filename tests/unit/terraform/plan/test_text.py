@@ -626,6 +626,13 @@ def test_markdown_counts_one_omitted_change_in_the_singular() -> None:
     assert "1 more change is not shown." in text
 
 
+def test_markdown_counts_the_lines_of_omitted_outputs() -> None:
+    outputs = {f"o{n}": output("update", "old", "new") for n in range(200)}
+    parsed = plan(change("x.a", "create", None, {}), outputs=outputs)
+    text = format_markdown(redact(parsed), classify_plan(parsed), limit=2_000)
+    assert "\n… (203 more lines)\n" in text
+
+
 def test_escapes_control_characters() -> None:
     hostile = "\x1b[2J\u202e\x07\x9b\n# injected"
     entry = change(
