@@ -97,6 +97,28 @@ def test_a_command_that_reuses_values_has_the_keys_of_its_release(tmp_path: Path
     assert [command.sets(KEY) for command in select(tmp_path, workflow)] == [True, True, False]
 
 
+@pytest.mark.parametrize(
+    ("before", "options", "sets"),
+    [
+        ("true", "$ARGS", False),
+        ("helm lint chart --set queue.name=a", '"$@"', False),
+        ('ARGS="--set queue.name=a"', "$ARGS", True),
+        ("true", "${QUEUE:+--set queue.name=a}", True),
+    ],
+)
+def test_a_variable_holds_no_option_of_another_command(
+    tmp_path: Path, before: str, options: str, sets: bool
+) -> None:
+    workflow = run(
+        before,
+        "helm upgrade preview chart -f $VALUES \\",
+        "  --set queue.name=$QUEUE",
+        f"helm upgrade shop chart -f $VALUES {options}",
+    )
+
+    assert [command.sets(KEY) for command in select(tmp_path, workflow)] == [sets]
+
+
 @pytest.mark.parametrize("newline", ["\n", "\r\n"])
 def test_a_command_has_the_line_on_which_it_starts(tmp_path: Path, newline: str) -> None:
     workflow = """\

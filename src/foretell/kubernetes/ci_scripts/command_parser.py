@@ -9,7 +9,7 @@ gives the options `--values values-*.yaml` and `--set image.tag=*`.
 
 import posixpath
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from itertools import chain, dropwhile, islice
@@ -39,6 +39,8 @@ _USES_REAL_CLUSTER = re.compile(r"update-kubeconfig|get-(?:gke-)?credentials|(?:
 _HELM_VARIABLE = re.compile(r"\$[({]?HELM(?:_BIN)?\b(?::-helm)?[)}]?")
 _ANY_SET_OPTION = re.compile(r"""--set(?:-\w++)?[ =]++["']?([\w.-]++=)""")
 """Captures `image.tag=` in `--set-string "image.tag=1"`."""
+_WRITTEN_COMMAND = re.compile(r"\bhelm3? ++(?:upgrade|install|template|lint|diff)\b[^;&|$`]*+")
+"""Matches a command up to its end, or up to an expansion that `_VARIABLE` doesn't know."""
 _VARIABLE = re.compile(
     r"""
     \$?\{\{ .{0,200}? \}\}   # ${{ github.sha }}, or {{ .TAG }} in a Taskfile
@@ -140,7 +142,7 @@ def parse_helm_commands(path: str, text: str, *, substitute: bool = True) -> Ite
 
     text = _HELM_VARIABLE.sub("helm", _COMMENT_LINE.sub("", text.replace("\r\n", "\n")))
     text = text.replace(" `\n", " \\\n")  # PowerShell's line continuation
-    assignments = _ANY_SET_OPTION.findall(text)
+    assignments = _find_loose_assignments(text)
     jobs = []
     for scripts in list_jobs(path, text, substitute=substitute):
         parsed = (list_pipelines(_VARIABLE.sub(UNKNOWN_TEXT, script)) for script in scripts)
@@ -163,6 +165,19 @@ def parse_helm_commands(path: str, text: str, *, substitute: bool = True) -> Ite
                 )
                 if command:
                     yield replace(command, may_be_test=may_be_test, directory=directory)
+
+
+def _find_loose_assignments(text: str) -> list[str]:
+    """Return the `--set` options that a variable may hold: those that no command has as its own.
+
+    >>> _find_loose_assignments('ARGS="--set a=1"; helm upgrade web . --set b=2 $ARGS')
+    ['a=']
+    """
+    assignments = Counter(_ANY_SET_OPTION.findall(text))
+    for line in _split_lines(text):
+        for command in _WRITTEN_COMMAND.findall(_VARIABLE.sub(UNKNOWN_TEXT, line)):
+            assignments.subtract(_ANY_SET_OPTION.findall(command))
+    return list(+assignments)
 
 
 def add_lines(commands: Sequence[HelmCommand], text: str) -> list[HelmCommand]:
@@ -249,7 +264,7 @@ def _parse_command(
     """Return the helm command in these words, which may start with a wrapper such as `sudo`.
 
     Args:
-        assignments: The `--set` options of the whole file, which any variable may hold.
+        assignments: The file's `--set` options that any variable may hold.
         is_applied: Whether kubectl may apply the command's output.
         may_prune: Whether kubectl may also delete the objects that the output lacks.
     """
