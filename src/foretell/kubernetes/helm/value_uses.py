@@ -38,7 +38,7 @@ _PASSES_ON = re.compile(
 )
 _CHOOSES = re.compile(rb"%b(?:include|template|tpl|index|get|dig)\b|\.Files\b" % _WORD_START)
 _DECLARATION = re.compile(rb"\{\{-?\s*+(\$\w++) *+:=")
-_TESTS_PRESENCE = re.compile(rb"\{\{-?\s*+if [$.\w]++\s*+-?")
+_TESTS_PRESENCE = re.compile(rb"\{\{-?\s*+if (?:not |empty )?[$.\w]++\s*+-?")
 _DEPENDENCY_CONDITION = re.compile(rb"""\bcondition: *+["']?([\w.,-]++)""")
 """Captures `db.on,global.db` in `condition: db.on,global.db`."""
 HELPER_START = re.compile(rb'\{\{-?\s*+define\s++"([^"\n]{1,200}+)"')

@@ -395,6 +395,21 @@ def test_a_subchart_reads_values_under_its_name_or_aliases(
     assert set(map(".".join, switches)) == set(keys)
 
 
+@pytest.mark.parametrize(
+    ("test", "is_switch"), [("", False), ("not", False), ("empty", False), ("eq `a`", True)]
+)
+def test_a_test_for_presence_makes_no_printed_text_a_switch(
+    tmp_path: Path, test: str, is_switch: bool
+) -> None:
+    condition = f"{test} .Values.key".strip()
+    write_chart(
+        tmp_path, "templates/a.yaml", "{{ if " + condition + " }}{{ end }}{{ .Values.key }}"
+    )
+    chart = Chart("web", tmp_path, None, read_chart(tmp_path))
+
+    assert bool(read_switches(chart, [("key",)])) is is_switch
+
+
 @pytest.mark.parametrize("file", ["values.yaml", "charts/db/values.yaml"])
 def test_every_document_of_the_default_values_counts(tmp_path: Path, file: str) -> None:
     write_chart(tmp_path, file, "password: for-helm-3\n")
