@@ -124,6 +124,15 @@ async def test_without_a_list_the_note_names_the_command(shop: Shop) -> None:
     assert "your CI sets" not in result.text
 
 
+async def test_the_note_names_the_command_if_the_base_is_broken(shop: Shop) -> None:
+    shop.propose(CHART | listing() | ONLY_PREVIEW | {TEMPLATE: "{{ nope }}"}, READS_QUEUE)
+
+    result = await shop.plan_on_laptop("--no-validate")
+
+    assert result.code == 0
+    assert f"{PRODUCTION}:2 doesn't set" in result.get_diagnostic(Reason.PLACEHOLDER).detail
+
+
 async def test_the_same_change_can_list_the_placeholder(shop: Shop, database: str) -> None:
     edits = READS_QUEUE | listing(POLICY, placeholders=["queue.name", "unused"])
     branches = shop.propose(CHART | listing(POLICY) | workflows("queue.other"), edits)
@@ -161,18 +170,37 @@ async def test_a_new_placeholder_masks_no_value_from_a_rule(
     assert Reason.BORROWED_PLACEHOLDER not in result.reasons
 
 
-@pytest.mark.parametrize("ci", [{}, workflows(preview="tunnel.enabled")], ids=["no CI", "preview"])
+async def test_a_borrowed_switch_hides_no_lines_from_a_rule(shop: Shop) -> None:
+    lines = "  {{- if eq .Values.queue.name `jobs` }}\n  admin: root\n  {{- end }}\n"
+    edits = {TEMPLATE: READS_QUEUE[TEMPLATE] + lines} | listing(POLICY, placeholders=["queue.name"])
+
+    result = await shop.plan(CHART | listing(POLICY) | BOTH, edits, "--no-validate")
+
+    assert result.code == 3
+    assert "may render other lines" in result.get_diagnostic(Reason.PLACEHOLDER).detail
+
+
+@pytest.mark.parametrize(
+    ("ci", "tunnel", "name"),
+    [
+        ({}, "{enabled: false}", "tunnel.enabled"),
+        (workflows(preview="tunnel.enabled"), "{enabled: false}", "tunnel.enabled"),
+        ({}, "{}", "tunnel"),
+    ],
+    ids=["no CI", "preview", "only its map"],
+)
 async def test_a_change_can_supply_a_value_that_the_render_lacked(
-    shop: Shop, ci: dict[str, str]
+    shop: Shop, ci: dict[str, str], tunnel: str, name: str
 ) -> None:
     template = CONFIG_MAP + "  {{- if .Values.tunnel.enabled }}\n  tunnel: a\n  {{- end }}\n"
     files = CHART | listing(POLICY) | ci | {TEMPLATE: template}
 
-    result = await shop.plan(files, {VALUES: "tunnel: {enabled: false}"}, "--no-validate")
+    result = await shop.plan(files, {VALUES: f"tunnel: {tunnel}"}, "--no-validate")
 
     assert (result.code, result.risk) == (0, "review")
     assert result.document["headline"] == "The change supplies a value that the render lacked"
-    assert "supplies a value that the render lacked: tunnel.enabled" in result.comment
+    assert result.get_diagnostic(Reason.SUPPLIED_VALUE).detail.endswith(f"lacked: {name}")
+    assert f"supplies a value that the render lacked: {name}" in result.comment
     for claim in ("no visible effect", "values lack", "files lack", "no changes"):
         assert claim not in (result.comment + result.log).lower()
 

@@ -120,13 +120,13 @@ def _find_nil_values(
 
     from_ci = [key for key in ci_keys if key[: len(missing_map)] == missing_map]
     if from_ci:
-        return [MissingValue(key, ValueOrigin.CI) for key in from_ci]
+        return [MissingValue(key, ValueOrigin.CI, lacks_map=True) for key in from_ci]
 
     text = _read_line(files, template, line)
     is_declared = "required" in text or _is_in_a_values_file(files, path)
     origin = ValueOrigin.DECLARED if is_declared else ValueOrigin.UNKNOWN
     siblings = (other for other in _list_references(text, template) if other[:-1] == missing_map)
-    return [MissingValue(other, origin) for other in sorted({path, *siblings})]
+    return [MissingValue(other, origin, lacks_map=True) for other in sorted({path, *siblings})]
 
 
 def _is_in_a_values_file(files: Mapping[str, bytes], path: ValuePath) -> bool:

@@ -27,7 +27,7 @@ class Permission(Enum):
     """The reason why the head may have a placeholder, or `REFUSED`."""
 
     PREEXISTING = auto()
-    """The base needs it too, and the change takes the key out of no command."""
+    """The base needs it too, or may do so, and the change takes the key out of no command."""
     BORROWED = auto()
     """The target branch's entry borrows it from the pull request's."""
     SET_BY_CI = auto()
@@ -69,7 +69,10 @@ def judge_placeholders(pair: SourcePair) -> dict[MissingValue, Permission]:
     }
     if pair.base and pair.base.lacks_objects and not pair.base.charts:
         # The base's render has stopped early, so it may need the same values.
-        return {value: one for value, one in permissions.items() if one is not Permission.REFUSED}
+        return {
+            value: Permission.PREEXISTING if permission is Permission.REFUSED else permission
+            for value, permission in permissions.items()
+        }
     return permissions
 
 
@@ -81,10 +84,10 @@ def list_needed_values(render: Render | None) -> dict[ValuePath, MissingValue]:
     }
 
 
-def find_resolved_values(pair: SourcePair) -> dict[ValuePath, bool]:
-    """Return the values for which only the base has a placeholder, and whether the head sets each.
+def find_resolved_values(pair: SourcePair) -> dict[ValuePath, ValuePath | None]:
+    """Return the values for which only the base has a placeholder, and what the head sets instead.
 
-    If it doesn't, its chart no longer reads the value.
+    That's the value itself or its missing map, or None if the chart no longer reads the value.
     """
     head = pair.head
     if head is None or head.lacks_objects or not head.charts:
@@ -92,17 +95,24 @@ def find_resolved_values(pair: SourcePair) -> dict[ValuePath, bool]:
 
     causes = (problem.cause for problem in head.problems)
     placeholders = {cause.path for cause in causes if isinstance(cause, MissingValue)}
-    resolved = {}
-    for path in sorted(list_needed_values(pair.base).keys() - placeholders):
+    needed = list_needed_values(pair.base)
+    resolved: dict[ValuePath, ValuePath | None] = {}
+    for path in sorted(needed.keys() - placeholders):
         value = get_field(head.values[0], *path)
-        if value != format_placeholder(path):  # from the entry's `placeholders`
-            resolved[path] = value not in (None, "")
+        if value == format_placeholder(path):  # from the entry's `placeholders`
+            continue
+        if value not in (None, ""):
+            resolved[path] = path
+        elif needed[path].lacks_map and get_field(head.values[0], *path[:-1]) is not None:
+            resolved[path] = path[:-1]
+        else:
+            resolved[path] = None
     return resolved
 
 
 def list_supplied_values(pair: SourcePair) -> list[ValuePath]:
     """Return the values for which the base needs a placeholder, and that the head has in git."""
-    return [path for path, is_set in find_resolved_values(pair).items() if is_set]
+    return [path for path, supplied in find_resolved_values(pair).items() if supplied]
 
 
 def explain_refusals(pair: SourcePair) -> str | None:

@@ -87,6 +87,7 @@ class MissingValue(Frozen):
 
     Attributes:
         path: Such as `("image", "tag")`.
+        lacks_map: The chart reads it from a map that is missing too.
         is_needed: The chart fails without it. If false, probably only the other revision does.
         is_borrowed: It's one of `Release.borrowed_placeholders`, and no values file sets it.
         commands: The commands of this revision that may deploy the release.
@@ -95,6 +96,7 @@ class MissingValue(Frozen):
 
     path: tuple[str, ...]
     origin: ValueOrigin
+    lacks_map: bool = False
     is_needed: bool = True
     is_borrowed: bool = False
     commands: tuple[DeployCommand, ...] = ()

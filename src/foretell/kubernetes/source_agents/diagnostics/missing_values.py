@@ -27,19 +27,25 @@ def describe_missing_values(pair: SourcePair) -> dict[str, Diagnostic]:
     diagnostics: dict[str, Diagnostic] = {}
 
     borrowed = [str(value) for value in permissions if permissions[value] is Permission.BORROWED]
-    if borrowed:
-        diagnostic = describe_borrowed_keys(borrowed).with_subject(subject)
-        diagnostics |= dict.fromkeys(borrowed, diagnostic)
+    if borrowed and pair.head:
+        diagnostic = describe_borrowed_keys(borrowed)
+        switches = {key for chart in pair.head.charts for key in chart.missing_switches}
+        if hiding := sorted(switches.intersection(borrowed)):
+            # The real value may render lines that no policy rule has seen.
+            cause = f"the real value of {join_with_and(hiding)} may render other lines"
+            diagnostic = Diagnostic.of(Reason.PLACEHOLDER, f"{diagnostic.detail}, but {cause}")
+        diagnostics |= dict.fromkeys(borrowed, diagnostic.with_subject(subject))
 
-    resolved = {".".join(path): is_set for path, is_set in find_resolved_values(pair).items()}
-    if supplied := [key for key, is_set in resolved.items() if is_set]:
-        noun = "a value" if len(supplied) == 1 else "values"
-        detail = f"this change supplies {noun} that the render lacked: {join_with_and(supplied)}"
+    resolved = {".".join(path): new_path for path, new_path in find_resolved_values(pair).items()}
+    if supplied := {key: ".".join(path) for key, path in resolved.items() if path}:
+        names = sorted(set(supplied.values()))
+        noun = "a value" if len(names) == 1 else "values"
+        detail = f"this change supplies {noun} that the render lacked: {join_with_and(names)}"
         diagnostics |= dict.fromkeys(
             supplied, Diagnostic.of(Reason.SUPPLIED_VALUE, detail, subject)
         )
 
-    dropped = [key for key, is_set in resolved.items() if not is_set]
+    dropped = [key for key in resolved if key not in supplied]
     if pair.head and pair.head.lacks_objects:  # it's unknown whether its values lack them too
         dropped = [key for key in sorted(old.keys() - new) if old[key].origin is not ValueOrigin.CI]
     if dropped:
