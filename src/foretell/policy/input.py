@@ -20,7 +20,7 @@ from foretell.frozen import replace
 from foretell.model.finding import sort_findings
 from foretell.model.inputs.context import DispatchContext
 from foretell.model.plan import JsonObject
-from foretell.model.results.change import Action, ResourceChange
+from foretell.model.results.change import Action, Effect, ResourceChange
 from foretell.model.results.impact import get_impact
 from foretell.model.results.result import ChangeValues, KindResult
 from foretell.model.rule_input import KindDocument, build_rule_input
@@ -69,7 +69,7 @@ def _list_changes_as_rendered(result: KindResult) -> Iterator[JsonObject]:
     pairs = list(zip(result.resources, result.unmasked.changes, strict=True))
     pairs += [(variant.change, variant.values) for variant in result.unmasked.variants]
     for change, values in pairs:
-        if values.has_implicit_namespace:
+        if values.has_implicit_namespace and not _is_only_random(change, values):
             after = [_remove_namespace(manifest) for manifest in values.after]
             yield _format_change(change, replace(values, after=after))
 
@@ -101,8 +101,13 @@ def _parse_result(result: KindResult) -> KindDocument:
             proposed = [obj for obj in proposed if obj not in values.after]
             proposed += _make_hidden_values_unknown(values).after
 
-    changes = tuple(_format_change(change, values) for change, values in pairs)
+    changes = tuple(_format_change(*pair) for pair in pairs if not _is_only_random(*pair))
     return KindDocument(current, proposed, result.has_changes, changes)
+
+
+def _is_only_random(change: ResourceChange, values: ChangeValues) -> bool:
+    """Return whether an unchanged object is listed only to tell reviewers of its random values."""
+    return values.is_repeated and change.effect is Effect.NONE and not values.hidden_keys
 
 
 def _make_hidden_values_unknown(values: ChangeValues) -> ChangeValues:

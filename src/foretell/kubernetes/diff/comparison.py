@@ -179,7 +179,8 @@ def _collect_changes(
         changes.append(raise_impact(diff.change, reported.fields))
         deployed = _make_change_values(diff.original, diff.change) if diff.original else reported
         is_implicit = diff.identity in sides.implicit_namespaces
-        change_values.append(replace(deployed, has_implicit_namespace=is_implicit))
+        deployed = replace(deployed, has_implicit_namespace=is_implicit)
+        change_values.append(replace(deployed, is_repeated=diff.identity in sides.repeated))
 
     # A Secret with hidden values may change although it has no diff.
     hidden_secrets = [

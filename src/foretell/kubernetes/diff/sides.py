@@ -35,6 +35,8 @@ class PreparedObjects(Frozen):
             modify them: both can share the dict of an unchanged object.
         uncertain: The objects that may or may not change. Each has a reason that completes the
             sentence "it ...", such as "is missing from some renders".
+        repeated: The objects whose random values are the same in the base and the head, as they
+            are if a chart's inputs are equal. They can't hide a change.
         old_identities, new_identities: Each object's identity as it was first rendered. For
             example, `test-<random>` maps to `test-k2jf8`.
         variants: Definitions that the head can deploy, but that differ from those in `new`.
@@ -47,6 +49,7 @@ class PreparedObjects(Frozen):
     secrets: Secrets
     warnings: tuple[Diagnostic, ...]
     uncertain: dict[Identity, str]
+    repeated: frozenset[Identity]
     old_identities: dict[Identity, Identity]
     new_identities: dict[Identity, Identity]
     variants: tuple[Definition, ...]
@@ -106,7 +109,8 @@ def read_sides(
     counted = (
         key for key, value in head.renders[0].items() if marked_head.renders[0][key] != value
     )
-    for identity in sorted(unstable.intermittent_objects.union(unstable.random_paths, counted)):
+    varying = unstable.intermittent_objects.union(unstable.random_paths, counted)
+    for identity in sorted(varying):
         if identity in uncertain or not is_equal(old.get(identity), new.get(identity)):
             variants += head.list_definitions(identity)
 
@@ -117,11 +121,17 @@ def read_sides(
         secrets=secrets,
         warnings=tuple(warnings),
         uncertain=uncertain,
+        repeated=frozenset(key for key in varying if _is_repeated(key, base, head)),
         old_identities=base.original_identities,
         new_identities=head.original_identities,
         variants=tuple(variants),
         implicit_namespaces=_find_implicit_namespaces(head, head_variants, options),
     )
+
+
+def _is_repeated(identity: Identity, base: _RenderedRevision, head: _RenderedRevision) -> bool:
+    old, new = ([render.get(identity) for render in side.renders] for side in (base, head))
+    return is_equal(old, new)
 
 
 def _mark_revision(revision: _RenderedRevision, secrets: Secrets) -> _RenderedRevision:

@@ -73,6 +73,7 @@ class ChangeValues:
     Attributes:
         has_implicit_namespace: The namespace in `after` is a default, which the render lacks.
         hidden_keys: The keys of a Secret's `data` for which `after` has only Argo CD's mask.
+        is_repeated: The object has random values, but both revisions have the same renders of it.
     """
 
     name: str
@@ -82,6 +83,7 @@ class ChangeValues:
     fields: tuple[FieldChange, ...] = ()
     has_implicit_namespace: bool = False
     hidden_keys: tuple[str, ...] = ()
+    is_repeated: bool = False
 
 
 @dataclass(frozen=True, slots=True, repr=False)

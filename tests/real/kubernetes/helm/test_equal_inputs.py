@@ -9,7 +9,7 @@ from foretell.kubernetes.source_agents.helm_agent import HelmAgent
 from foretell.model.diagnostic import is_unknown
 from foretell.model.results.result import Done
 from foretell.reasons import Reason
-from tests.support.everyday.lists import write_inventory
+from tests.support.everyday.lists import freeze, write_inventory
 from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import URL
 from tests.support.kubernetes.gitops import Planner, list_reasons, manifest
@@ -111,7 +111,7 @@ async def test_different_inputs_stay_unknown(planner: Planner, files: Files, edi
 
 async def test_a_moved_value_passes_a_mandatory_rule(shop: Shop) -> None:
     entry = {"environments": ["production"], "valuesFiles": ["production.yaml"]}
-    files = CHART | write_inventory({"web": entry}, POLICY)
+    files = CHART | write_inventory({"web": entry}, freeze())
     files[TEMPLATE] = write_template("{{ now | unixEpoch | quote }}\n  b: n{{ .Values.size }}")
 
     run = await shop.plan(files, MOVE)
