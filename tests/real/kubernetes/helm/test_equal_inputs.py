@@ -75,6 +75,7 @@ DIFFERENT: dict[str, tuple[Files, Files]] = {
     ),
     "a file that is read": ({TEMPLATE: hide('.Files.Get "production.yaml"')}, MOVE),
     "a computed path": ({TEMPLATE: hide('.Files.Get (print "production" ".yaml")')}, MOVE),
+    "an index": ({TEMPLATE: hide('(index . "Files").Get "production.yaml"')}, MOVE),
     "a file that a value reads": (
         {
             TEMPLATE: hide("tpl .Values.db.a ."),
@@ -107,6 +108,18 @@ async def test_equal_inputs_are_no_change(planner: Planner, files: Files, edits:
 async def test_different_inputs_stay_unknown(planner: Planner, files: Files, edits: Files) -> None:
     done = await plan_chart(planner, files, edits)
     assert Reason.UNSEEN_CHANGE in dict(list_reasons(done))
+
+
+async def test_a_file_that_another_file_reads_is_an_input(planner: Planner) -> None:
+    files = {
+        TEMPLATE: write_template('{{ uuidv4 }}\n  b: {{ tpl (.Files.Get "config/main") . }}'),
+        "web/config/main": '{{ .Files.Get "parts/a" }}',
+        "web/parts/a": "old",
+    }
+
+    done = await plan_chart(planner, files, {"web/parts/a": "new"})
+
+    assert "+  b: new" in done.results[0].diff
 
 
 async def test_a_moved_value_passes_a_mandatory_rule(shop: Shop) -> None:

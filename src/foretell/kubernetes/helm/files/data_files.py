@@ -9,6 +9,7 @@ _DATA_FILE = re.compile(
     r"(?!templates/|crds/|charts/|(?:Chart|requirements|values)\.yaml\Z|values\.schema\.json\Z)"
     r".*\.(?:ya?ml|json)"
 )
+_USE_OF_FILES = re.compile(rb'\.Files|"Files"')
 _GLOB_OF_TOP_DIRECTORY = re.compile(rb"""Files\.Glob\s++["`]\*""")
 READ_OF_ANY_PATH = re.compile(rb'\bFiles\b(?!\.\w{1,20}+ (?:\(printf )?"\w[\w.-]{0,100}+[/"])')
 """Matches `.Files.Get .Values.path`, but not `.Files.Get (printf "config/%s" $name)`."""
@@ -43,18 +44,25 @@ def find_unused_data_files(files: Mapping[str, bytes]) -> set[str]:
 def select_readable_files(paths: Set[str], files: Mapping[str, bytes]) -> set[str]:
     """Return those of a chart's files that a template may read with `.Files`."""
     text = _join_readers(files)
-    if b".Files" not in text:
+    if not _USE_OF_FILES.search(text):
         return set()
-    if READ_OF_ANY_PATH.search(text):
+
+    def is_named(path: str) -> bool:
+        return _is_mentioned(path.removeprefix(find_chart_directory(path)), text)
+
+    # With `tpl`, a file that a template reads can read further files.
+    others = (path for path in files if not _is_reader(path) and _USE_OF_FILES.search(files[path]))
+    if READ_OF_ANY_PATH.search(text) or any(map(is_named, others)):
         return set(paths)
-    return {
-        path for path in paths if _is_mentioned(path.removeprefix(find_chart_directory(path)), text)
-    }
+    return set(filter(is_named, paths))
+
+
+def _is_reader(path: str) -> bool:
+    return "templates/" in path or path == "values.yaml"
 
 
 def _join_readers(files: Mapping[str, bytes]) -> bytes:
-    readers = (path for path in files if "templates/" in path or path == "values.yaml")
-    return b"\n".join(files[path] for path in readers)
+    return b"\n".join(files[path] for path in filter(_is_reader, files))
 
 
 def _is_comment(line: bytes) -> bool:
