@@ -11,7 +11,7 @@ from pathlib import Path
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.helm.files.archives import pack_chart, read_loaded_files
-from foretell.kubernetes.helm.files.data_files import select_readable_files
+from foretell.kubernetes.helm.files.data_files import is_data_file, select_readable_files
 from foretell.kubernetes.helm.files.metadata import (
     METADATA_FILES,
     find_chart_directory,
@@ -30,8 +30,9 @@ class ChartParts(Frozen):
     Attributes:
         probe: A packed chart that renders the same text if, and only if, `.Values` is the same.
         app_versions: Each `appVersion`, which templates use like a default value.
-        code_digest: Covers the templates, and the other files that helm itself interprets.
-        data_digest: Covers the remaining files, which helm only offers to the templates.
+        code_digest: Covers all files but docs and possible values files. A template can read a
+            file without naming it, as in `toJson .`.
+        data_digest: Covers the files that helm only offers to the templates.
         read_data_digest: Covers those of them that a template may read.
     """
 
@@ -48,14 +49,14 @@ def split_chart(path: Path) -> ChartParts:
     names = {file: file.removeprefix(find_chart_directory(file)) for file in files}
     merged = {file: files[file] for file in sorted(files) if names[file] in METADATA_FILES}
     others = {file for file in files if names[file] != _DEFAULTS}
-    code = {file for file in others if _is_code(names[file])}
-    data = others - code
+    data = {file for file in others if not _is_code(names[file])}
+    inert = {file for file in data if is_data_file(names[file]) or file.endswith(".md")}
 
     charts = read_definitions(files).values()
     return ChartParts(
         probe=pack_chart({**merged, "templates/values.yaml": _PROBE_TEMPLATE}),
         app_versions=tuple(str(chart.get("appVersion")) for chart in charts),
-        code_digest=_digest_files(code, files),
+        code_digest=_digest_files(others - inert, files),
         data_digest=_digest_files(data, files),
         read_data_digest=_digest_files(select_readable_files(data, files), files),
     )

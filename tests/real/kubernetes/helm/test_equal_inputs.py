@@ -110,16 +110,23 @@ async def test_different_inputs_stay_unknown(planner: Planner, files: Files, edi
     assert Reason.UNSEEN_CHANGE in dict(list_reasons(done))
 
 
-async def test_a_file_that_another_file_reads_is_an_input(planner: Planner) -> None:
+@pytest.mark.parametrize(
+    ("read", "path"),
+    [('tpl (.Files.Get "config/main") .', "web/a.json"), ("toJson . | sha256sum", "web/a.conf")],
+    ids=["by another file", "with the whole context"],
+)
+async def test_a_file_that_is_read_without_its_name_is_an_input(
+    planner: Planner, read: str, path: str
+) -> None:
     files = {
-        TEMPLATE: write_template('{{ uuidv4 }}\n  b: {{ tpl (.Files.Get "config/main") . }}'),
-        "web/config/main": '{{ .Files.Get "parts/a" }}',
-        "web/parts/a": "old",
+        TEMPLATE: write_template("{{ uuidv4 }}\n  b: {{ " + read + " }}"),
+        "web/config/main": '{{ .Files.Get "a.json" }}',
+        path: "old",
     }
 
-    done = await plan_chart(planner, files, {"web/parts/a": "new"})
+    done = await plan_chart(planner, files, {path: "new"})
 
-    assert "+  b: new" in done.results[0].diff
+    assert "+  b: " in done.results[0].diff
 
 
 async def test_a_moved_value_passes_a_mandatory_rule(shop: Shop) -> None:
