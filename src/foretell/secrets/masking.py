@@ -346,6 +346,9 @@ class _SecretLocator:
     def find_known_secrets(self, text: str) -> list[Span]:
         """Return the spans of collected secrets and of matches of the configured patterns."""
         spans = list(self._index.find_spans(text))
+        if "e+" in text:  # Helm prints a large number with an exponent
+            floats = (match for match in _LARGE_NUMBER.finditer(text) if "e+" in match[0])
+            spans += (match.span() for match in floats if self.is_secret_number(float(match[0])))
         for pattern in self.patterns:
             spans += (match.span() for match in pattern.finditer(text) if match[0])
         return spans

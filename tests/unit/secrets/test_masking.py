@@ -885,3 +885,12 @@ def test_a_changed_list_element_never_looks_unchanged(old, new, note_count: int)
     _, annotated = mask_pair(secrets, old, new)
 
     assert str(annotated).count("changed") == note_count
+
+
+def test_a_secret_number_is_masked_as_helm_prints_it_within_a_text() -> None:
+    secrets = Secrets()
+    secrets.collect({"password": 739182641234, "size": 202701081234})
+
+    masked = secrets.mask_text("user:7.39182641234e+11 needs 2.02701081234e+11 bytes")
+
+    assert masked == "user:*** needs 2.02701081234e+11 bytes"
