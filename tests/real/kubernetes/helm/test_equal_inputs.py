@@ -126,7 +126,7 @@ async def test_a_file_that_is_read_without_its_name_is_an_input(
 
     done = await plan_chart(planner, files, {path: "new"})
 
-    assert "+  b: " in done.results[0].diff
+    assert "+  b: " in str(done.results[0].diff)
 
 
 async def test_a_moved_value_passes_a_mandatory_rule(shop: Shop) -> None:
