@@ -18,8 +18,10 @@ from foretell.system.agent_settings import AgentSettings
 
 MIN_EVICTION_AGE: Final = timedelta(hours=1)
 """An entry is deleted to make room only after it has been unused for this long."""
+CHART_GLOB: Final = "[0-9a-f]" * 64 + "*"
+"""The entries of `charts` are named after a SHA-256. Anything else there is the user's."""
 _MIRROR_GLOB: Final = "checkouts/mirrors/*.git"
-_ENTRY_GLOBS: Final = (_MIRROR_GLOB, "checkouts/trees/*/[!.]*", "charts/[!.]*")
+_ENTRY_GLOBS: Final = (_MIRROR_GLOB, "checkouts/trees/*/[!.]*", f"charts/{CHART_GLOB}")
 """Names that start with a dot are seals and unfinished entries."""
 _SIZES_FILE: Final = "sizes.json"
 _MIN_FILE_BYTES: Final = 4096

@@ -16,6 +16,7 @@ from foretell.system.cache import CacheLimit
 from foretell.system.cache_entries import check_entries_once
 from foretell.system.cache_errors import explain_write_errors
 from foretell.system.git import Checkouts
+from foretell.system.settings.agents import make_settings
 from foretell.system.tree import make_private_directory
 from foretell.text.urls import Url
 from tests.support.cache_damage import DAMAGES, damage_files
@@ -240,6 +241,22 @@ def test_an_old_chart_is_pruned_with_its_seal(cache: Path) -> None:
     store_chart(CHART, cache)
     assert cache_entries.is_whole(used)
     assert not list(cache.glob(f"*{unused.name}*"))
+
+
+async def test_only_the_charts_of_the_cache_are_deleted(cache: Path) -> None:
+    charts = cache / "charts"
+    write_files(charts, {"web/Chart.yaml": "1", "db-1.0.0.tgz": "1"})
+    for path in charts.iterdir():
+        os.utime(path, (0, 0))
+
+    await CacheLimit(cache, 1).evict_if_full()
+    store_chart(CHART, charts)
+    assert {"web", "db-1.0.0.tgz"} <= {path.name for path in charts.iterdir()}
+
+
+def test_a_repository_is_refused_as_the_cache(repository: GitRepository) -> None:
+    with pytest.raises(ValueError, match="top of a git repository"):
+        make_settings(cache_dir=repository.directory)
 
 
 @pytest.fixture

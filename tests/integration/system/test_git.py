@@ -512,7 +512,7 @@ async def test_a_full_cache_deletes_its_oldest_unused_entries_or_refuses_more(
         )
         return tree.root
 
-    chart, mirror = cache / "charts" / "web.tgz", cache / "checkouts" / "mirrors" / "shop.git"
+    chart, mirror = cache / "charts" / f"{'0' * 64}.tgz", cache / "checkouts/mirrors/shop.git"
     for file in (chart, mirror / "pack"):
         file.parent.mkdir(parents=True)
         file.write_bytes(bytes(100_000))

@@ -23,6 +23,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.helm.chart_info import ChartInfo, read_chart
 from foretell.kubernetes.helm.files.archives import ChartReader
 from foretell.system import cache_entries
+from foretell.system.cache import CHART_GLOB
 from foretell.system.cache_errors import explain_write_errors
 from foretell.system.isolation.scratch import make_staging_dir
 from foretell.system.tree import safe_join
@@ -102,10 +103,9 @@ def unpack_artifact(archive: Path) -> Path:
 
 def _prune_charts(cache: Path) -> None:
     """Delete the cached charts that were unused for longer than `_CACHE_TTL`."""
-    for path in cache.iterdir():
+    for path in cache.glob(CHART_GLOB):
         with suppress(OSError):  # another process deleted it first
-            is_expired = time.time() - path.stat().st_mtime > _CACHE_TTL.total_seconds()
-            if is_expired and not cache_entries.is_seal(path):
+            if time.time() - path.stat().st_mtime > _CACHE_TTL.total_seconds():
                 cache_entries.remove(path)
 
 

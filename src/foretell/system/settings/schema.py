@@ -150,6 +150,13 @@ class InstallationSettings(_SettingsGroup):
     """The lowest level to log. With `debug`, the log lists each run of a tool, with its duration
     and purpose."""
 
+    @field_validator("cache_dir")
+    @classmethod
+    def _check_cache_dir(cls, value: Path) -> Path:
+        if os.path.lexists(value / ".git"):
+            raise ValueError("it's the top of a git repository: choose a directory of its own")
+        return value
+
 
 class ServerSettings(_SettingsGroup):
     """The host, port and URL of a server, and access with OpenID Connect."""
