@@ -69,6 +69,25 @@ async def test_an_edit_inside_of_a_submodule_changes_it(
     assert (await compare(with_submodules)).files == expected
 
 
+@pytest.mark.parametrize(
+    "home",
+    [
+        {".config/git/ignore": ".DS_Store"},
+        {".gitconfig": "[core]\nexcludesFile = ~/ignore", "ignore": ".DS_Store"},
+    ],
+)
+async def test_a_globally_ignored_file_is_no_edit_of_a_submodule(
+    with_submodules: GitRepository, home: Files, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_files(tmp_path / "home", home)
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    for name in ("XDG_CONFIG_HOME", "GIT_CONFIG_GLOBAL"):
+        monkeypatch.delenv(name, raising=False)
+
+    write_files(with_submodules.directory, {"vendor/.DS_Store": "1", "vendor/inner/.DS_Store": "1"})
+    assert not (await compare(with_submodules)).files
+
+
 @pytest.mark.parametrize("path", ["vendor", "vendor/inner"])
 async def test_a_new_commit_of_a_submodule_changes_it(
     with_submodules: GitRepository, path: str

@@ -64,6 +64,7 @@ _SAFE_CONFIG: Final = {
     "submodule.recurse": "false",
     "advice.detachedHead": "false",
 }
+_CONFIG_LOCATIONS: Final = ("HOME", "XDG_CONFIG_HOME", "GIT_CONFIG_GLOBAL")
 REMOTE: Final = "foretell"
 """The name by which git arguments refer to the `Remote`, as in `fetch foretell`."""
 _PROXY_REFUSAL: Final = re.compile(
@@ -122,6 +123,17 @@ async def run_git(
         raise AgentUnavailable(error.message.removesuffix(hint) + hint) from error
     except (ProcessError, InvalidRequest) as error:
         raise AgentRejected(error.text) from error
+
+
+async def find_global_ignore_file(directory: Path) -> str:
+    """Return the user's `core.excludesFile` for a repository. `run_git` doesn't know that file."""
+    env = {name: os.environ[name] for name in _CONFIG_LOCATIONS if name in os.environ}
+    default = f"{env.get('XDG_CONFIG_HOME') or os.path.expanduser('~/.config')}/git/ignore"
+    query = ("config", "--type=path", "--default", default, "core.excludesFile")
+    completed = await run(
+        ["git", "-C", str(directory), *query], limits=replace(LIMITS, network=False), env=env
+    )
+    return os.fsdecode(completed.stdout).removesuffix("\n")
 
 
 class Remote(Frozen):

@@ -3,7 +3,8 @@
 The results differ from the output of Foretell's own `git status` in two ways:
 
 - Git runs without the user's configuration, which usually has the filter of Git LFS. It can then
-  take a downloaded file for an edit of its pointer. Such a file counts as unmodified.
+  take a downloaded file for an edit of its pointer. Such a file counts as unmodified. Nor is a
+  submodule edited by a file that the user ignores globally, such as `.DS_Store`.
 - The cache directory may be inside the work tree. Its files are no edits.
 """
 
@@ -15,6 +16,7 @@ from pathlib import Path
 from typing import NamedTuple, Self
 
 from foretell.frozen import Frozen, replace
+from foretell.system.git.command import find_global_ignore_file
 from foretell.system.git.local import LocalRepository
 from foretell.system.isolation.process import EMPTY_ENV
 from foretell.text.lfs import format_lfs_pointer
@@ -77,7 +79,7 @@ class WorkTree(Frozen):
         return [edit.path for edit in edits]
 
     async def _read_status(
-        self, ignored_in_submodules: str, paths: Sequence[str] = ()
+        self, ignored_in_submodules: str, paths: Sequence[str] = (), options: Sequence[str] = ()
     ) -> list[Edit]:
         pathspecs = [f":(literal){path}" for path in paths]
         root, cache_dir = self.root.resolve(), self.cache_dir.resolve()
@@ -85,6 +87,7 @@ class WorkTree(Frozen):
             pathspecs.append(f":(exclude,literal){cache_dir.relative_to(root)}")
 
         output = await LocalRepository.at(root, self.env).read(
+            *options,
             "status",
             *("--porcelain=v2", "--untracked-files=all", "--no-renames", "-z"),
             f"--ignore-submodules={ignored_in_submodules}",
@@ -99,7 +102,8 @@ class WorkTree(Frozen):
     async def _is_real(self, edit: Edit) -> bool:
         path = self.root / edit.path
         if edit.is_only_dirty:
-            return bool(await replace(self, root=path)._read_status("none"))
+            options = ("-c", f"core.excludesFile={await find_global_ignore_file(path)}")
+            return bool(await replace(self, root=path)._read_status("none", options=options))
         if edit.committed_id:
             return not await asyncio.to_thread(_is_content_of_pointer, path, edit.committed_id)
         return True
