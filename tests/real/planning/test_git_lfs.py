@@ -101,6 +101,12 @@ REQUIRED = {
     "parsed chart file": CHART_FILE._replace(
         files=CHART | {"web/templates/a.yaml": DATA % '.Files.Get "files/a.txt" | mustFromJson'}
     ),
+    "parsed file parameter": OPTIONAL["file parameter"]._replace(
+        files={
+            **OPTIONAL["file parameter"].files,
+            "web/templates/data.yaml": DATA % ".Values.a | mustFromJson",
+        }
+    ),
     "Jsonnet library": OPTIONAL["Jsonnet data"]._replace(
         files={"web/web.jsonnet": JSONNET % "a: import 'a.txt'"},
         edit={"web/web.jsonnet": JSONNET % "a: import 'a.txt', b: 'c'"},
@@ -175,6 +181,16 @@ async def test_adding_removing_or_converting_a_pointer_invents_no_change(
 async def test_a_new_use_of_an_unchanged_pointer_is_no_error(shop: Shop) -> None:
     layout = REQUIRED["parsed chart file"]
     assert_unknown(await plan(shop, layout._replace(files=CHART), OLD, layout.files))
+
+
+@pytest.mark.parametrize("encoder", ["trim", "b64enc"])
+async def test_enabling_a_template_that_reads_an_unchanged_pointer_is_unknown(
+    shop: Shop, encoder: str
+) -> None:
+    data = DATA % f'.Files.Get "files/a.txt" | {encoder}'
+    template = {"web/templates/data.yaml": "{{ if .Values.enabled }}\n" + data + "{{ end }}"}
+    layout = CHART_FILE._replace(files=CHART | template)
+    assert_unknown(await plan(shop, layout, OLD, {"web/values.yaml": "enabled: true"}))
 
 
 async def test_an_unchanged_pointer_does_not_excuse_an_error(shop: Shop) -> None:

@@ -20,6 +20,7 @@ from foretell.kubernetes.argocd.source import resolve_source, resolve_without_do
 from foretell.kubernetes.inputs import Inputs
 from foretell.kubernetes.sources.inspection import SourceInspector
 from foretell.kubernetes.sources.objects import RenderResult
+from foretell.kubernetes.sources.pointers import blame_placeholders
 from foretell.kubernetes.sources.renderer import Renderer
 from foretell.kubernetes.sources.rendering import RenderContext, check_render_size
 from foretell.kubernetes.sources.specs import ApplicationSet, ArgoSource, GoTemplateJob, RemoteChart
@@ -81,7 +82,8 @@ class ApplicationRenderer(Renderer[ArgoSource]):
 
         output = RenderResult(resolved.documents, problems=resolved.problems)
         for tool_source in resolved.tool_sources:
-            rendered = await context.render(tool_source)
+            with blame_placeholders(resolved.problems):
+                rendered = await context.render(tool_source)
             # Other fields, such as those about random values, come from the last render. Only a
             # directory of Jsonnet files has several renders, and Jsonnet is never random.
             output = replace(

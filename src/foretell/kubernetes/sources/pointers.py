@@ -1,5 +1,6 @@
 """Record the files of Git LFS that a render does without: see `kubernetes/lfs.py`."""
 
+import base64
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
@@ -9,6 +10,9 @@ from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.text.lfs import PLACEHOLDER, is_lfs_pointer
+
+_PLACEHOLDER_STARTS = (PLACEHOLDER[:24].decode(), base64.b64encode(PLACEHOLDER[:24]).decode())
+"""A template may trim the placeholder, and a Secret encodes it."""
 
 
 class FailedWithPlaceholder(AgentRejected):
@@ -50,6 +54,11 @@ def select_pointers(problems: Iterable[RenderProblem]) -> list[RenderProblem]:
         for problem in problems
         if problem.reason is Reason.GIT_LFS and not problem.lacks_objects
     ]
+
+
+def count_placeholders(texts: Iterable[str]) -> int:
+    """Return how often the texts of objects have the placeholder."""
+    return sum(text.count(start) for text in texts for start in _PLACEHOLDER_STARTS)
 
 
 @contextmanager

@@ -35,7 +35,7 @@ from foretell.kubernetes.source_agents.problem_changes import (
     only_repairs_yaml,
 )
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES
-from foretell.kubernetes.sources.pointers import select_pointers
+from foretell.kubernetes.sources.pointers import count_placeholders, select_pointers
 from foretell.kubernetes.sources.problems import (
     FluxCheck,
     MissingObject,
@@ -271,7 +271,7 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
     """
     if problem.reason is Reason.GIT_LFS and problem.scope is ProblemScope.FILE:
         # The pointer is unchanged, or else the problem would count as new.
-        return pair.has_same_spec or not problem.lacks_objects
+        return pair.has_same_spec if problem.lacks_objects else not _embeds_more_pointers(pair)
     if problem.reason is Reason.UNKNOWN_FIELD or not pair.is_affected:
         # Only the spec matters: it contains the unknown field, or no input file has changed.
         return pair.has_same_spec
@@ -295,6 +295,15 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
         manifests = {file for file in files if posixpath.basename(file) not in KUSTOMIZATION_FILES}
         return pair.changed_files <= manifests
     return False
+
+
+def _embeds_more_pointers(pair: SourcePair) -> bool:
+    """Return whether the change deploys content of Git LFS, as by enabling a template."""
+    old, new = (
+        count_placeholders(obj.text for obj in render.objects) if render else 0
+        for render in (pair.base, pair.head)
+    )
+    return new > old
 
 
 def _changes_only_other_sources(pair: SourcePair, index: int) -> bool:
