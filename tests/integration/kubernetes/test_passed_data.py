@@ -38,6 +38,8 @@ def select(directory: Path, files: Files) -> set[str]:
         f'{CREATE} --from-literal=a="$(cat {SETTINGS})"',
         f'{CREATE} --from-literal=a="$(< {SETTINGS})"',
         f"{CREATE} --from-literal=a=$(base64 -w0 {SETTINGS})",
+        f'for f in hooks/*.py; do {CREATE} --from-file="$f"; done',
+        f"for f in main.py; do ls $f; done\nfor f in a {SETTINGS}\ndo {CREATE} --from-file ${{f}}",
         f"cd hooks && {CREATE} --from-file=settings.py",
         f"(cd src; make)\n{CREATE} --from-file={SETTINGS}",
         f"k create secret generic a --from-file={SETTINGS}",

@@ -35,6 +35,12 @@ _RENDERS_CHART = re.compile(r"\bhelm3?\b.* template ")
 _TOOL_VARIABLE = re.compile(r"\$[({]?(HELM|KUBECTL)(?:_BIN)?\b(?::-\w++)?[)}]?")
 _EXPRESSION = re.compile(r"\$?\{\{.{0,200}?\}\}|<<[\w. -]++>>")
 """Matches the templates of CI systems. Unlike a shell's variables, they would break the parser."""
+_LOOP_OR_VARIABLE = re.compile(
+    r"""\b for [ ] (?P<counter>\w++) [ ] in [ ] (?P<words> [\w./* -]{0,400}+ (?=[;\r\n]) )?
+      | (?<=[ ="]) \$ \{? (?P<variable>\w++) \}?+ (?![^\s";)])  # only as a whole path
+    """,
+    re.VERBOSE,
+)
 _PATH_SEPARATOR = re.compile(r"[=,]|\A-f(?=.)")
 _MANIFEST_OPTIONS = ("-f", "--filename", "-Rf")
 _RECURSIVE_OPTIONS = frozenset({"-R", "-Rf", "--recursive", "--recursive=true"})
@@ -74,8 +80,24 @@ def _parse_jobs(caller: str, text: str) -> Iterator[list[Pipeline]]:
     from foretell.kubernetes.ci_scripts.shell import list_pipelines  # loads the grammar
 
     for scripts in list_jobs(caller, text, substitute=True):
-        parsed = (list_pipelines(_EXPRESSION.sub(UNKNOWN_TEXT, script)) for script in scripts)
-        yield list(chain(*parsed))
+        plain = (_expand_loops(_EXPRESSION.sub(UNKNOWN_TEXT, script)) for script in scripts)
+        yield list(chain(*map(list_pipelines, plain)))
+
+
+def _expand_loops(script: str) -> str:
+    """Replace the variable of a `for` loop with the list of its words.
+
+    >>> _expand_loops('for f in a.py b/*.py; do cat "$f" $f.bak; done')
+    'for f in a.py b/*.py; do cat "a.py,b/*.py" $f.bak; done'
+    """
+    lists: dict[str, str] = {}
+
+    def expand(match: re.Match[str]) -> str:
+        if match["counter"]:
+            lists[match["counter"]] = ",".join((match["words"] or "").split())
+        return lists.get(match["variable"]) or match[0]
+
+    return _LOOP_OR_VARIABLE.sub(expand, script)
 
 
 def _deploys(pipeline: Pipeline) -> bool:
