@@ -309,3 +309,16 @@ async def test_a_flux_variable_of_plain_words_inside_a_secret_is_masked(shop: Sh
 
     assert_absent("canary", output)
     assert "GATE: (sensitive value, changed)" in output
+
+
+async def test_a_hashed_parameter_is_masked_although_it_has_escapes(shop: Shop) -> None:
+    def write(gate: str) -> dict[str, str]:
+        secret = make_secret({"gate": 'htpasswd "admin" .Values.gate'})
+        files = ROUTES["argo-cd"]({"web": App({"gate": "none"}, files=secret)})
+        inline = f'"parameters": {json.dumps([{"name": "gate", "value": gate}])}, "valueFiles"'
+        return {path: text.replace('"valueFiles"', inline) for path, text in files.items()}
+
+    run = await shop.plan(write(r"one canary\, two"), write(r"red\canary, blue"), "--no-validate")
+
+    assert_absent("canary", run.text)
+    assert "value: (sensitive value, changed)" in run.comment

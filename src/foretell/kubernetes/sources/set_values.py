@@ -91,6 +91,11 @@ def escape_value(text: str) -> str:
     return re.sub(r"[\\,{]", r"\\\g<0>", text)
 
 
+def unescape(text: str) -> str:
+    """Return a key or value of `--set` without the backslashes that escape its characters."""
+    return _ESCAPE.sub(r"\1", text)
+
+
 def _parse_assignments(text: str) -> Iterator[tuple[list[str | int], str | list[str]]]:
     position = 0
     while position < len(text):
@@ -105,7 +110,7 @@ def _parse_path(text: str, position: int) -> tuple[list[str | int], int]:
     while len(path) <= MAX_KEY_DEPTH:
         key = _KEY.match(text, position)
         assert key, "it matches empty text"
-        path.append(_unescape(key[0]))
+        path.append(unescape(key[0]))
         position = key.end()
         while index := _INDEX.match(text, position):
             path.append(int(index[1]))
@@ -124,23 +129,19 @@ def _parse_value(text: str, position: int) -> tuple[str | list[str], int]:
     if not text.startswith("{", position):
         scalar = _SCALAR.match(text, position)
         assert scalar, "it matches empty text"
-        return _unescape(scalar[0]), scalar.end() + len(",")
+        return unescape(scalar[0]), scalar.end() + len(",")
 
     items = []
     position += len("{")
     while item := _LIST_ITEM.match(text, position):
         value, delimiter = item.groups()
-        items.append(_unescape(value))
+        items.append(unescape(value))
         position = item.end()
         if delimiter == "}":
             if text.startswith(",", position):
                 position += 1
             return items, position
     raise ValueError("a list must end with }")
-
-
-def _unescape(text: str) -> str:
-    return _ESCAPE.sub(r"\1", text)
 
 
 def _convert(text: str) -> str | int | bool | None:

@@ -20,6 +20,7 @@ from foretell.kubernetes.source_agents.compare.target import ComparedTarget
 from foretell.kubernetes.source_agents.pairs import Render, SourcePairs, list_objects
 from foretell.kubernetes.source_agents.readers import is_deployer
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.kubernetes.sources.set_values import unescape
 from foretell.kubernetes.sources.specs import DeploySpec
 from foretell.model.inputs.inventory import CompareSettings
 from foretell.secrets.hashed_inputs import find_changed_strings, remove_rendered
@@ -28,6 +29,7 @@ from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames, get_name_patterns
 from foretell.secrets.secret_manifests import is_secret_manifest
 from foretell.system.isolation.sandbox import Isolation
+from foretell.text.nested import find_strings
 
 
 async def find_shared_secrets(
@@ -119,7 +121,16 @@ async def find_hashed_inputs(
         # The report names these files, so `values-production.yaml` shows `production`.
         files = [file for pair in pairs.affected for file in pair.changed_files]
         changed = await isolation.run(remove_rendered, sorted(changed), [*objects, files])
-    return frozenset(credentials | changed)
+    secrets = credentials | changed
+    return frozenset(secrets | _find_escaped_forms(secrets, pairs))
+
+
+def _find_escaped_forms(secrets: set[str], pairs: SourcePairs) -> set[str]:
+    r"""Return the secrets as they're written for `--set`, such as `a\,b` in an Application."""
+    if not secrets:
+        return set()
+    objects = _list_unique(obj for obj in list_objects(pairs.renders) if "\\" in obj.text)
+    return {text for text in find_strings(objects) if unescape(text).strip() in secrets}
 
 
 def _get_variables(render: Render | None) -> list[Mapping[str, object]]:
