@@ -41,6 +41,7 @@ async def test_equal_overlays_each_name_their_own_path(shop: Shop) -> None:
     for own, other in (("staging", "prod"), ("prod", "staging")):
         assert f"could not build over/{own}" in errors[own]
         assert f"over/{other}" not in errors[own]
+    assert "could not build over/&lt;env&gt;" in run.comment
 
 
 async def test_equal_charts_each_name_their_own_path(shop: Shop) -> None:

@@ -95,7 +95,11 @@ def _list_occurrences(
         for diagnostic in _select_diagnostics(rollup)
     ]
     errors = [one for one in occurrences if one.diagnostic.reason in _ERRORS]
-    merged = merge_patterns((one.observation, _make_pattern(one, destinations)) for one in errors)
+    has_one_release = len({_name_release(one, destinations) for one in errors}) == 1
+    merged = merge_patterns(
+        (one.observation, _make_pattern(one, destinations, keeps_release=has_one_release))
+        for one in errors
+    )
     return [
         one._replace(observation=merged.get(one.observation, one.observation))
         for one in occurrences
@@ -109,11 +113,18 @@ def _observe(diagnostic: Diagnostic) -> str:
     return diagnostic.brief or text.styled
 
 
-def _make_pattern(occurrence: _Occurrence, destinations: Destinations) -> str:
+def _name_release(occurrence: _Occurrence, destinations: Destinations) -> str:
+    about = occurrence.diagnostic.about
+    return about.name if about else destinations.name_application(occurrence.rollup)
+
+
+def _make_pattern(
+    occurrence: _Occurrence, destinations: Destinations, *, keeps_release: bool
+) -> str:
     """Replace the names of the release and its destination in an error."""
-    diagnostic, rollup, observation = occurrence
-    release = diagnostic.about.name if diagnostic.about else destinations.name_application(rollup)
-    placeholders = {release: "<release>"} | destinations.list_placeholders(rollup)
+    _, rollup, observation = occurrence
+    placeholders = {} if keeps_release else {_name_release(occurrence, destinations): "<release>"}
+    placeholders |= destinations.list_placeholders(rollup)
     return make_error_pattern(observation, placeholders)
 
 
