@@ -31,7 +31,7 @@ _PASSES_DATA = re.compile(
     """,
     re.VERBOSE,
 )
-_RENDERS_CHART = re.compile(r"\bhelm3?\b.* template ")
+_RENDERS_CHART = re.compile(r"\bhelm3?\b(?: \S++){0,12}? template ")
 _TOOL_VARIABLE = re.compile(r"\$[({]?(HELM|KUBECTL)(?:_BIN)?\b(?::-\w++)?[)}]?")
 _EXPRESSION = re.compile(r"\$?\{\{.{0,200}?\}\}|<<[\w. -]++>>")
 """Matches the templates of CI systems. Unlike a shell's variables, they would break the parser."""
