@@ -39,6 +39,7 @@ nav:
   - Get started:
       - README.md
       - guides/install.md
+      - guides/upgrade.md
       - tutorial.md
       - guides/troubleshooting.md
   - Guides:
