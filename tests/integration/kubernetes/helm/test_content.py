@@ -275,8 +275,10 @@ async def test_credentials_are_passed_to_helm_without_a_file_on_the_disk(tmp_pat
 
 
 def test_a_large_values_file_is_read(tmp_path: Path) -> None:
-    write_chart(tmp_path, "values.yaml", json.dumps({"a": [0] * 25_000}))
-    read_values_file(Chart("web", tmp_path, tmp_path, read_chart(tmp_path)), "values.yaml")
+    values = {"a": [0] * 25_000}
+    write_chart(tmp_path, "values.yaml", json.dumps(values))
+    chart = Chart("web", tmp_path, tmp_path, read_chart(tmp_path))
+    assert read_values_file(chart, "values.yaml").values == values
 
 
 def test_too_many_values_exceed_a_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
