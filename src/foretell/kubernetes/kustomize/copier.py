@@ -52,7 +52,7 @@ from foretell.kubernetes.sources.steps import StepContext
 from foretell.model.digest import digest
 from foretell.prose import compose
 from foretell.system.reads import Reads
-from foretell.text.lfs import MAX_POINTER_BYTES, PLACEHOLDER
+from foretell.text.lfs import PLACEHOLDER
 from foretell.text.yaml import check_key_case, dump
 
 _MAX_KUSTOMIZATIONS = 1000
@@ -331,7 +331,10 @@ class KustomizationCopier:
             path = self._directory.resolve(reference)
             if path.is_dir():
                 return self._copy_base(reference)
-            return None if self._skip_pointer(path) else self._copy_file(reference)
+            content = self._reader.read_stored(path)
+            if self._reader.skip_pointer(path, content, is_standalone=False):
+                return None
+            return self._add_copy(path, content)
 
         # `github.com/org/repo/app.yaml` may also be a local file, which kustomize tries first.
         is_http = reference.lower().startswith(("http://", "https://"))
@@ -355,12 +358,6 @@ class KustomizationCopier:
             self._build.problems.append(RenderProblem.from_error(error))
             return True
         return False
-
-    def _skip_pointer(self, path: Path) -> bool:
-        """Return whether a manifest is in Git LFS, and record a problem if so."""
-        if path.stat().st_size > MAX_POINTER_BYTES:
-            return False
-        return self._reader.skip_pointer(path, path.read_bytes(), is_standalone=False)
 
     def _copy_base(self, reference: str) -> str:
         build = self._build
@@ -433,15 +430,19 @@ class KustomizationCopier:
             return "unavailable"
 
         path = self._directory.resolve(reference)
+        if lfs_stand_in is None:
+            return self._add_copy(path, self._reader.read(path))
+        content = self._reader.read_data(path)
+        return self._add_copy(path, lfs_stand_in if content == PLACEHOLDER else content)
+
+    def _add_copy(self, path: Path, content: bytes) -> str:
+        """Add a file of the repository to the build, and return its name there."""
         original = self._reader.relative_path(path)
         # Use a flat name, because creating the directories can take longer than the build.
         prefix = "remote" if self._is_remote else "file"
         name = f"{prefix}-{sha256(os.fsencode(original)).hexdigest()[:32]}"
         self._build.file_names[name] = original
-        if lfs_stand_in is None:
-            return self._add_file(name, self._reader.read(path), path)
-        content = self._reader.read_data(path)
-        return self._add_file(name, lfs_stand_in if content == PLACEHOLDER else content, path)
+        return self._add_file(name, content, path)
 
     def _copy_keyed_file(self, entry: str) -> str:
         """Copy a generator's `[KEY=]PATH`. Always set the key, whose default is the file name."""
