@@ -152,7 +152,7 @@ async def test_a_chart_is_pulled_from_a_private_registry(
     url = push_chart(remote, archive)
     digest = next(path for path in remote.pages if "manifests/sha256" in path).rpartition("/")[2]
     remote.authorization = f"Basic {b64encode(f'reader:{CANARY}'.encode()).decode()}"
-    unused = tools.settings.cache_dir / "charts/unused.tgz"
+    unused = tools.settings.cache_dir / "charts" / f"{'0' * 64}.tgz"
     unused.parent.mkdir(parents=True)
     unused.touch()
     os.utime(unused, (0, 0))
