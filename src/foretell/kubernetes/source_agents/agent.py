@@ -251,9 +251,9 @@ class SourceAgent[C: BaseModel](KubernetesAgent[C]):
         contexts: Sides[RenderContext],
         finder: InputFinder | None,
     ) -> tuple[Walk, list[Diagnostic]]:
-        """Like `_walk`, but a listed chart fails if its head has a placeholder that is refused.
+        """Like `_walk`, but make a listed chart fail if it needs a placeholder that isn't allowed.
 
-        That shows only after both revisions are rendered. The second walk reuses their renders.
+        Deciding that takes the renders of both revisions. The second walk reuses them.
         """
         dispatch = sides.dispatch
         if keys := dispatch.side.guesses.borrowed_placeholders:

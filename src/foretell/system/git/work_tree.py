@@ -1,11 +1,11 @@
 """List the uncommitted edits of a work tree, as `git status` does for its user.
 
-The results differ from the output of Foretell's own `git status` in two ways:
+Foretell runs git without the user's configuration, so three things would look like edits. They are
+left out:
 
-- Git runs without the user's configuration, which usually has the filter of Git LFS. It can then
-  take a downloaded file for an edit of its pointer. Such a file counts as unmodified. Nor is a
-  submodule edited by a file that the user ignores globally, such as `.DS_Store`.
-- The cache directory may be inside the work tree. Its files are no edits.
+- A downloaded file of Git LFS that matches its pointer.
+- A file in a submodule that the user ignores globally, such as `.DS_Store`.
+- Foretell's cache, if its directory is inside the work tree.
 """
 
 import asyncio
