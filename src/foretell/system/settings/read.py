@@ -20,7 +20,7 @@ from foretell.text.yaml import YamlLimits, load_documents
 _log = logging.getLogger(__name__)
 
 PREFIX: Final = "FORETELL_"
-_CLI_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment", "limit_factor")
+_OTHER_ENV_VARS: Final = ("config", "url", "token", "workspace", "deployment", "limit_factor")
 """`FORETELL_` variables that other modules read themselves."""
 _MIN_SIMILARITY: Final = 65
 """How similar (0 to 100) an unknown name must be to a setting for a "did you mean" hint.
@@ -116,7 +116,7 @@ def _parse_list(name: str, text: str) -> Any:
 
 
 def _warn_about_typos(environ: Mapping[str, str]) -> None:
-    names = [*make_settings_model().model_fields, *_CLI_ENV_VARS]
+    names = [*make_settings_model().model_fields, *_OTHER_ENV_VARS]
     for variable in environ:
         name = variable.removeprefix(PREFIX).lower()
         if not variable.startswith(PREFIX) or name in names:
