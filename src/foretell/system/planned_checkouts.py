@@ -18,7 +18,7 @@ from foretell.system.git.checkouts import FULL_SHA, Checkouts
 from foretell.system.git.local import LocalRepository
 from foretell.system.git.merge import merge_commits
 from foretell.system.git.work_tree import WorkTree
-from foretell.system.memory_cache import ContentCache
+from foretell.system.memory_cache import ContentCache, await_both_sides
 from foretell.system.reads import Changes, compare_directories
 from foretell.system.tree import list_submodules
 from foretell.text.urls import UrlOrPath
@@ -69,7 +69,7 @@ class PlannedCheckouts:
 
     async def compare(self, base: Checkout, head: Checkout) -> Changes:
         """Return the differences between two checkouts."""
-        base_dir, head_dir = await asyncio.gather(self.check_out(base), self.check_out(head))
+        base_dir, head_dir = await await_both_sides(self.check_out(base), self.check_out(head))
 
         async def find_changes() -> Changes:
             files = await self._list_changed_files(base, head, base_dir, head_dir)

@@ -1,9 +1,11 @@
 """What a step reads in a checkout, and what differs between two revisions."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
 
+from foretell.errors import AgentRejected
 from foretell.model.inputs.context import Checkout
 from foretell.system.planned_checkouts import PlannedCheckouts
 from foretell.system.reads import Reads
@@ -69,6 +71,20 @@ async def test_commits_differ_in_files_directories_and_submodules(
     assert changes.paths - changes.files == {"apps/old", "new"}
     assert changes.directories == {"", "apps", "apps/old", "new"}
     assert await checkouts.compare(*revisions) is changes
+
+
+async def test_the_error_of_two_failed_checkouts_does_not_depend_on_their_speed(
+    checkouts: PlannedCheckouts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail(checkout: Checkout) -> Path:
+        for _ in range(10 if checkout.revision == "head" else 0):
+            await asyncio.sleep(0)
+        raise AgentRejected(checkout.revision)
+
+    monkeypatch.setattr(checkouts, "check_out", fail)
+
+    with pytest.raises(AgentRejected, match="head"):
+        await checkouts.compare(Checkout("shop", "base"), Checkout("shop", "head"))
 
 
 async def test_a_copy_of_the_work_tree_is_compared_by_content(
