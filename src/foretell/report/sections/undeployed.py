@@ -15,6 +15,7 @@ from foretell.report.changes.target_status import UNDEPLOYED
 from foretell.report.diffs.diff_groups import DiffGroup, group_diffs
 from foretell.report.sections.commit_diffs import title_diffs
 from foretell.report.sections.findings import FindingLine
+from foretell.text.wording import join_names
 
 
 def list_undeployed_notes(
@@ -34,8 +35,9 @@ def list_undeployed_notes(
                 FindingLine(Severity.NOTE, "Note", f"{where}: {UNDEPLOYED}: {group.title}")
             )
         else:
-            causes = [diagnostic.detail for diagnostic in list_open_diagnostics(first)]
-            text = ": ".join([where, "Pre-existing problem", *causes[:1]])
+            causes = dict.fromkeys(one.detail for one in list_open_diagnostics(first))
+            parts = [where, "Pre-existing problem", join_names(list(causes), limit=1)]
+            text = ": ".join(filter(None, parts))
             lines.append(FindingLine(Severity.NOTE, "Note", text))
     return lines
 
