@@ -9,10 +9,15 @@ from tests.support.everyday.plans import Shop
 from tests.support.everyday.routes import App, write_flux
 
 ENDLESS = "endless-build"
-INVENTORY = """\
+CLUSTERS = "clusters/prod: [prod], clusters/staging: [staging]"
+INVENTORY = f"""\
 discovery:
-  apps: {paths: {clusters/prod: [prod], clusters/staging: [staging]}}
-  overrides: {"*": {jobAgentConfig: {timeout: 2s}}}
+  apps:
+    paths: {{{CLUSTERS}}}
+  overrides:
+    "*":
+      jobAgentConfig:
+        timeout: 2s
 """
 FLAGS = (
     "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: flags, namespace: shop}\ndata: {a: old}\n"
@@ -86,3 +91,22 @@ async def test_the_repair_of_such_a_source_is_unknown(shop: Shop, endless_builds
     assert run.code == 0, run.comment
     assert "before this change, kustomize did not" in run.get_diagnostic(Reason.LIMIT).detail
     assert run.changes == []
+
+
+@pytest.mark.parametrize(("edited", "code"), [("values-staging.yaml", 0), ("values.yaml", 1)])
+async def test_only_a_file_that_a_chart_reads_is_an_edited_input(
+    shop: Shop, edited: str, code: int
+):
+    entry = "chart: {environments: [prod], valuesFiles: []}"
+    inventory = INVENTORY.replace(CLUSTERS, entry).replace("2s", "1s")
+    files = {
+        "foretell.yaml": f"{inventory}  exclude: [chart/values-staging.yaml]",
+        "chart/Chart.yaml": "apiVersion: v2\nname: web\nversion: 1.0.0",
+        "chart/templates/loop.yaml": "{{ range until 99999 }}" * 2 + "{{ end }}" * 2,
+        f"chart/{edited}": "size: 1",
+    }
+
+    run = await shop.plan(files, {f"chart/{edited}": "size: 2"})
+
+    assert run.code == code, run.comment
+    assert ("did not finish" in run.messages) == bool(code)

@@ -242,7 +242,8 @@ def _group_by_render(state: WalkState) -> list[list[Node]]:
     finished = {_make_render_key(node): node for node in state.nodes if node.render}
     groups: dict[_RenderKey | Node, list[Node]] = {}
     for node in state.pending:
-        if state.reasons[node.fingerprint].reads_change or state.renders_all:
+        may_differ = state.reasons[node.fingerprint] in (RenderReason.AFFECTED, RenderReason.LOADED)
+        if may_differ or state.renders_all:
             groups[node] = [node]
             continue
 
@@ -266,18 +267,16 @@ async def _render_node(state: WalkState, tree: Tree, node: Node) -> Render:
         try:
             return await render_source(context, node.source)
         except LimitExceeded as error:
-            if _has_unchanged_inputs(state, node):
-                when = "with or without this change"
-            elif tree is state.trees.base:  # the change may be the repair
-                when = "before this change"
-            else:
+            is_edited = reason is RenderReason.AFFECTED or node in state.unpaired
+            if is_edited and tree is state.trees.head:
                 raise
-            problem = RenderProblem(f"{when}, {error.message}", Reason.LIMIT)
-            return Render(node.source, problems=(problem,))
-
-
-def _has_unchanged_inputs(state: WalkState, node: Node) -> bool:
-    return not (state.reasons[node.fingerprint].reads_change or node in state.unpaired)
+            if is_edited:  # the change may be the repair
+                message = f"before this change, {error.message}"
+            elif reason is RenderReason.LOADED:  # the other side's render may still differ
+                message = error.message
+            else:
+                message = f"with or without this change, {error.message}"
+            return Render(node.source, problems=(RenderProblem(message, Reason.LIMIT),))
 
 
 async def _with_render(tree: Tree, node: Node, render: Render) -> Node:

@@ -68,10 +68,6 @@ class RenderReason(StrEnum):
     SCHEMA = "it may install the CRD of a changed object"
 
     @property
-    def reads_change(self) -> bool:
-        return self in (RenderReason.AFFECTED, RenderReason.LOADED)
-
-    @property
     def is_for_checks(self) -> bool:
         return self.uses_budget or self is RenderReason.POLICIES
 
