@@ -238,10 +238,10 @@ class Reason(StrEnum):
         _HIDDEN,
         "an edit may be hidden",
     )
-    """You changed an input, and the rendered objects stay the same. But the render has a random
+    """You changed an input, and the rendered objects show no effect. But the render has a random
     field, a placeholder or an unevaluated function, which may hide the effect.
 
-    `the values of the chart web change, but the rendered objects don't`
+    `the values of the chart web change, but no effect on its objects is visible`
 
     Review the templates that use the changed input."""
     UNSEEN_EDIT = "unseen-edit", _HIDDEN, "an edited template queries the cluster"

@@ -153,7 +153,7 @@ def _note_assumed_version(
 
 def _diagnose_random_fields(chart: ChartVersion, release: ReleaseObjects) -> Diagnostic:
     detail = compose(
-        "the values of the chart {} change, but the rendered objects don't", chart.name
+        "the values of the chart {} change, but no effect on its objects is visible", chart.name
     ) + compose(". A changed value may be part of a field that differs on each render")
     return Diagnostic.of(Reason.UNSEEN_CHANGE, detail, release.deployer)
 
