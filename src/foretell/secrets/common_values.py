@@ -17,6 +17,8 @@ MIN_SECRET_LENGTH: Final = 6
 
 # Most words are shorter than this, and so are default passwords such as `postgres`.
 _LONG_VALUE_LENGTH: Final = 12
+# Ports, sizes and timeouts are mostly shorter than this.
+_LONG_PIN_LENGTH: Final = 8
 # Numbers, dates, IP addresses and cron schedules: `10.0.0.12` or `*/5 * * * *`, but not `0x1f`.
 _NUMERIC: Final = re.compile(r"[\d\s.,:*/+TZ-]+")
 # Too many digits to occur by chance: `1234-5678-9012-3456`, but not a 12-digit AWS account ID.
@@ -34,12 +36,12 @@ _WORD_ENDING: Final = re.compile(
 def is_common_value(text: str, *, is_password: bool = False) -> bool:
     """Return whether the text is too common to mask everywhere: short, a number or a plain word.
 
-    `is_password` means that it's stored under a key such as `password`. Then a number or word
-    is common only if it has fewer than 12 characters.
+    `is_password` means that it's stored under a key such as `password`. Then a word is common only
+    if it has fewer than 12 characters, and a whole number only if it has fewer than 8 digits.
     """
     if len(text) < MIN_SECRET_LENGTH or is_ref_or_setting(text):
         return True
-    if is_password and len(text) >= _LONG_VALUE_LENGTH:
+    if is_password and len(text) >= (_LONG_PIN_LENGTH if text.isdigit() else _LONG_VALUE_LENGTH):
         return False
     if _NUMERIC.fullmatch(text):
         return not _LONG_NUMBER.fullmatch(text)
