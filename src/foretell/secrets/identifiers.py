@@ -104,6 +104,12 @@ def is_public_identifier(text: str) -> bool:
     return _PLAIN_IDENTIFIER.fullmatch(text) is not None and not find_tokens(text)
 
 
+def is_public_host_or_image(text: str) -> bool:
+    """Like `is_public_identifier`, but only for hosts, and images that start with a registry."""
+    hosts = (part.partition("/")[0] for part in text.split(","))
+    return all(map(_HOST_WITH_COMMON_TLD.fullmatch, hosts)) and is_public_identifier(text)
+
+
 def is_host(text: str) -> bool:
     """Return whether the text has the syntax of a host name, even if it looks random."""
     return _HOST.fullmatch(text) is not None

@@ -138,7 +138,7 @@ def find_transformed_secrets(old_values: Any, new_values: Any) -> set[str]:
     new = set(list_settings(new_values))
     changed_by_key = defaultdict[str, set[Setting]](set)
     for setting in old ^ new:
-        if not _parse_embedded(setting.value):  # otherwise, its parts are listed too
+        if not parse_embedded(setting.value):  # otherwise, its parts are listed too
             changed_by_key[setting.key].add(setting)
 
     secrets: set[str] = set()
@@ -247,7 +247,7 @@ def list_settings(
             yield from list_settings(child, str(child_key), kind, depth, is_for_secret=is_secret)
     elif type(value) in (str, int):
         text = str(value)
-        embedded = _parse_embedded(text) if depth < _MAX_EMBEDDING_DEPTH else []
+        embedded = parse_embedded(text) if depth < _MAX_EMBEDDING_DEPTH else []
         yield Setting(key, text.strip(), is_for_secret, is_number=type(value) is int)
         yield from list_settings(embedded, key, kind, depth + 1, is_for_secret=is_for_secret)
 
@@ -265,14 +265,14 @@ def _writes_to_secret(parent: dict[str, Any], key: str, kind: str) -> bool:
     return kind != "ConfigMap" and path.startswith(("/data", "/stringData"))
 
 
-def _parse_embedded(text: str) -> list[Any]:
+def parse_embedded(text: str) -> list[Any]:
     """Return the maps and lists in a text. If it isn't YAML, read it line by line."""
     if "\n" not in text and not text.startswith(("[", "{")):
         return []
 
     with suppress(InvalidRequest):
         values = [document.value for document in load_documents(text, source="")]
-        if all(isinstance(value, dict | list) for value in values):
+        if values and all(isinstance(value, dict | list) for value in values):
             return values
 
     lines: list[Any] = []

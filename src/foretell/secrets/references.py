@@ -56,11 +56,25 @@ _REFERENCE_FORMATS: Final = {
     "mask": r"\*+|\(sensitive value[^()]*\)",
 }
 _REFERENCE: Final = re.compile("|".join(_REFERENCE_FORMATS.values()))
+_EXPLICIT_PREFIXES: Final = ("$", "{{", "<", "@", "arn:", "https:", "op:", "ref+", "secretref:")
+# Bank-Vaults' `vault:secret/data/db#password`, but not `vault:hunter2`.
+_BANK_VAULTS: Final = re.compile(r"(?:>>)?vault:[\w.-]++/[\w./-]++(?>#[\w.-]++){0,2}+")
 
 
 def is_ref_or_setting(text: str) -> bool:
     """Return whether the text is empty, a reference (`${TOKEN}`), a setting (`true`) or a mask."""
     return not text or _REFERENCE.fullmatch(text) is not None
+
+
+def is_explicit_reference(text: str) -> bool:
+    """Return whether the text has a reference's own syntax. A bare path or a setting doesn't.
+
+    >>> is_explicit_reference("vault:kv/db#key"), is_explicit_reference("kv/db/key")
+    (True, False)
+    """
+    if _BANK_VAULTS.fullmatch(text):
+        return True
+    return text.startswith(_EXPLICIT_PREFIXES) and is_ref_or_setting(text)
 
 
 def is_vault_reference(text: str, *, has_default_path: bool = False) -> bool:

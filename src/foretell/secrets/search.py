@@ -35,6 +35,10 @@ _ESCAPED_IN_URLS: Final = {
 }
 _NEVER_ESCAPED: Final = re.compile(r"[A-Za-z0-9._~-]*+")  # `plum7-harbor`, but not `a&b`
 _PHRASE_END: Final = re.compile(r'["\n\x00]')
+_LINE_MARK: Final = "\0line\0"
+_LINE: Final = re.compile(r"[^\r\n]++")
+# Also `a` and `b` in `key: "a\nb"`, where YAML or JSON has escaped the line break.
+_ESCAPED_LINE: Final = re.compile(r'\\[rn]|((?:[^\r\n"\\]|\\[^rn])++)')
 _BASE64_ALPHABET = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/-_=")
 _TO_URL_SAFE_BASE64 = str.maketrans("+/", "-_")
 
@@ -68,6 +72,16 @@ class PatternSet:
         return [self._patterns[index] for index in indexes] if indexes else []
 
 
+def mark_whole_line(line: str) -> str:
+    """Return a secret that only matches a whole line, since it's too short to mask inside one."""
+    return f"{_LINE_MARK}{line}"
+
+
+def get_whole_line(secret: str) -> str | None:
+    """Undo `mark_whole_line`. Return None for any other secret."""
+    return secret.removeprefix(_LINE_MARK) if secret.startswith(_LINE_MARK) else None
+
+
 class SecretIndex:
     """Finds copies of the given secrets, and of each long line of a multiline secret.
 
@@ -77,6 +91,9 @@ class SecretIndex:
     """
 
     def __init__(self, secrets: Collection[str]) -> None:
+        self._lines = set(filter(None, map(get_whole_line, secrets)))
+        secrets = [secret for secret in secrets if get_whole_line(secret) is None]
+
         self._literal = {form for secret in secrets for form in _list_plain_forms(secret)}
         self._literal |= {form for secret in secrets for form in _list_hex_forms(secret)}
         self._base64 = {form for secret in secrets for form in _list_base64_forms(secret)}
@@ -97,6 +114,8 @@ class SecretIndex:
 
         If the search exceeds its budget, the whole text counts as secret.
         """
+        if self._lines:
+            yield from self._find_lines(text)
         if self._prefilter and not self._prefilter.find_matching(text):
             return
 
@@ -114,6 +133,20 @@ class SecretIndex:
             elif candidate in self._base64 and end > last_base64_end:
                 base64_start, last_base64_end = _extend_to_base64_bounds(text, (start, end))
                 yield base64_start, last_base64_end
+
+    def _find_lines(self, text: str) -> Iterator[Span]:
+        """Yield the spans of the secret lines in a multiline text, without their indentation."""
+        spans: list[Span] = []
+        if "\n" in text:
+            spans += (match.span() for match in _LINE.finditer(text))
+        if "\\n" in text:
+            spans += (match.span(1) for match in _ESCAPED_LINE.finditer(text) if match[1])
+
+        for start, end in spans:
+            line = text[start:end].strip()
+            if line in self._lines:
+                offset = text.index(line, start)
+                yield offset, offset + len(line)
 
     def _list_candidates(self, text: str) -> Iterator[tuple[int, str]]:
         """Yield (offset, substring) for each substring with the prefix and length of a secret."""

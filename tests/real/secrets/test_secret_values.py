@@ -273,8 +273,14 @@ async def test_plain_words_are_masked_if_a_secret_changes_and_no_other_object_ha
     shop: Shop, deployer: str
 ) -> None:
     def write(gate: str, door: str, greeting: str) -> dict[str, str]:
-        values = {"gate": gate, "door": door, "greeting": greeting}
-        secret = make_secret({key: f'htpasswd "admin" .Values.{key}' for key in ("gate", "door")})
+        hashed = {
+            "gate": gate,
+            "door": door,
+            "path": f"/my/{door}",
+            "lines": f"ab\ncanar\n{door[-2:]}",
+        }
+        values = hashed | {"greeting": greeting}
+        secret = make_secret({key: f'htpasswd "admin" .Values.{key}' for key in hashed})
         app = App(values, files=secret | {"templates/proxy.yaml": CHECKSUM})
         files = ROUTES[deployer]({"web": app})
         inline = f'"valuesObject": {json.dumps(values)}, "valueFiles"'
