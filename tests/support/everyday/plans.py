@@ -148,6 +148,9 @@ class Shop:
     async def plan_on_laptop(self, *options: str) -> Run:
         return await self._plan("--base", "main", "--head", "HEAD", *options)
 
+    async def plan_work_tree(self, *options: str) -> Run:
+        return await self._plan("--base", "main", *options)
+
     async def plan_pull_request(self, branches: Branches, *options: str) -> Run:
         github, event = make_github(branches.head), self.directory / "event.json"
         write_event(event, branches.head)

@@ -40,6 +40,8 @@ def is_repaired(pair: SourcePair) -> bool:
 
     has_failed = False
     for problem in list_removed_problems(pair):
+        if problem.reason is Reason.GIT_LFS:
+            return False  # the base may render with the file's real content
         if problem.has_placeholder:
             continue
         if problem.is_undeployable:
