@@ -62,6 +62,7 @@ class ChartVersion:
             git, this includes its own values.yaml.
         templates_digest: Covers the templates and the files that they may read.
         reads_files: A template uses `.Files`.
+        reads_app_version: A template, or a value for `tpl`, may read `.Chart.AppVersion`.
         cluster_reads: Cluster data that the templates use and the plan lacks.
         cluster_queries: A digest of each use of `lookup` or `.Capabilities` in the chart.
         value_queries: The same for the release's values, which `tpl` can evaluate.
@@ -77,6 +78,7 @@ class ChartVersion:
         directory: The chart's path, if it's in the planned revision.
         values_files: Likewise, the paths of the release's values files.
         outputs: For the path of each template in `directory`, a digest of its objects.
+        pointer_readers: The templates that have an object, and may read a file in Git LFS.
         assumed_names: The "namespace" and "release name" of the render, if CI may pass others.
         assumed_version: `.Chart.Version`, if it has a stand-in for a suffix that Flux adds.
         is_never_pruned: CI only applies the output of `helm template`, which deletes no object.
@@ -100,6 +102,7 @@ class ChartVersion:
     # Templates, and their use of the cluster:
     templates_digest: str = field(default="", compare=False)
     reads_files: bool = field(default=False, compare=False)
+    reads_app_version: bool = field(default=False, compare=False)
     cluster_reads: tuple[ClusterRead, ...] = field(default=(), compare=False)
     cluster_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
     value_queries: tuple[str, ...] = field(default=(), repr=False, compare=False)
@@ -117,6 +120,7 @@ class ChartVersion:
     directory: str | None = field(default=None, compare=False)
     values_files: tuple[str, ...] = field(default=(), repr=False, compare=False)
     outputs: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    pointer_readers: frozenset[str] = field(default=frozenset(), compare=False)
     assumed_names: Mapping[str, str] = field(default_factory=dict, compare=False)
     assumed_version: str | None = field(default=None, compare=False)
     is_never_pruned: bool = field(default=False, compare=False)

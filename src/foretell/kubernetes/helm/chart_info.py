@@ -47,6 +47,7 @@ class ChartInfo(Frozen):
         extra_documents: The documents after the first in any values.yaml, which only Helm 4 reads.
         defaults_fingerprint: Covers all these values, and each `appVersion`.
         defaults_digest: Covers only the values.
+        app_versions: The `appVersion` of the chart and of each dependency.
         vendored_names: `NAME` and `NAME-VERSION` of everything in `charts/`.
         asked_apis: The arguments of `.Capabilities.APIVersions.Has`, or None if a template may
             check for any API.
@@ -69,6 +70,7 @@ class ChartInfo(Frozen):
     extra_documents: tuple[dict[str, Any], ...]
     defaults_fingerprint: ValuesFingerprint
     defaults_digest: str
+    app_versions: tuple[str, ...]
 
     dependencies: tuple[Dependency, ...]
     vendored_names: frozenset[str]
@@ -139,6 +141,7 @@ def read_chart(path: Path, reader: ChartReader | None = None) -> ChartInfo:
         extra_documents=tuple(extra_documents),
         defaults_fingerprint=fingerprint_values([*defaults, *app_versions]),
         defaults_digest=digest("defaults", defaults),
+        app_versions=tuple(str(entry["appVersion"]) for entry in app_versions),
         dependencies=read_dependencies(files),
         vendored_names=vendored_names,
         features=frozenset(features),

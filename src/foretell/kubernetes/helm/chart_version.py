@@ -71,6 +71,7 @@ def describe_chart(inputs: HelmInputs) -> ChartVersion:
         values=fingerprint_values([inputs.values, dict.fromkeys(map(format_key, inputs.integers))]),
         defaults=info.defaults_fingerprint,
         defaults_digest=info.defaults_digest,
+        reads_app_version=bool(inputs.list_read_app_versions()),
         tells_install_from_upgrade=inputs.tells_install_from_upgrade(),
     )
 

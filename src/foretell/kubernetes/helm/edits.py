@@ -49,11 +49,13 @@ class ChartFile(Frozen):
     Attributes:
         chart: The directory of the nearest Chart.yaml, which may be that of a dependency.
         cluster_reads: The queries in the text of a template, in either revision.
+        edits_app_version: It's a Chart.yaml with another `appVersion`, and isn't vendored.
     """
 
     role: FileRole
     chart: str = ""
     cluster_reads: tuple[ClusterRead, ...] = ()
+    edits_app_version: bool = False
 
 
 def classify_chart_files(roots: Sides[Path], paths: Iterable[str]) -> dict[str, ChartFile]:
@@ -65,8 +67,12 @@ def classify_chart_files(roots: Sides[Path], paths: Iterable[str]) -> dict[str, 
             continue
 
         role = _choose_role(posixpath.relpath(path, chart or "."))
+        edits_app_version = False
         if _is_vendored_update(roots, chart):
             role = FileRole.PACKAGING
+        elif path == join(chart, "Chart.yaml"):
+            versions = {_read_field(root, chart, "appVersion") for root in roots}
+            edits_app_version = len(versions - {None}) > 1
 
         reads = []
         if role is FileRole.TEMPLATE:
@@ -74,7 +80,7 @@ def classify_chart_files(roots: Sides[Path], paths: Iterable[str]) -> dict[str, 
             reads = [read for read, feature in CLUSTER_READS.items() if feature.is_used_in(code)]
             if HELPER_START.search(code):
                 role = FileRole.HELPER
-        files[path] = ChartFile(role, chart, tuple(reads))
+        files[path] = ChartFile(role, chart, tuple(reads), edits_app_version)
     return files
 
 
@@ -101,7 +107,7 @@ def _is_chart(roots: Sides[Path], directory: str) -> bool:
 
 def _is_vendored_update(roots: Sides[Path], chart: str) -> bool:
     """Return whether a chart is an unpacked copy, of which the change has another version."""
-    versions = {_read_version(root, chart) for root in roots}
+    versions = {_read_field(root, chart, "version") for root in roots}
     grandparent, parent = posixpath.split(posixpath.dirname(chart))
     is_subchart = parent == "charts" and _is_chart(roots, grandparent) and None not in versions
     # Kustomize unpacks the charts that it downloads into `charts/NAME-VERSION/NAME`.
@@ -109,11 +115,12 @@ def _is_vendored_update(roots: Sides[Path], chart: str) -> bool:
     return len(versions) > 1 and (is_subchart or is_download)
 
 
-def _read_version(root: Path, chart: str) -> str | None:
+def _read_field(root: Path, chart: str, key: str) -> str | None:
+    """Return a field of Chart.yaml as text, or None if the file is missing or invalid."""
     content = _read(root, join(chart, "Chart.yaml"))
     with suppress(AgentRejected):
         if content is not None:
-            return str(parse_chart_file({"Chart.yaml": content}, "Chart.yaml").get("version"))
+            return str(parse_chart_file({"Chart.yaml": content}, "Chart.yaml").get(key))
     return None
 
 

@@ -106,7 +106,13 @@ class HelmInputs(Frozen):
 
     def reads_chart_version(self) -> bool:
         """Return whether the chart, or a value for `tpl`, may read `.Chart.Version`."""
-        feature = TemplateFeature.CHART_VERSION
+        return self._uses(TemplateFeature.CHART_VERSION)
+
+    def list_read_app_versions(self) -> tuple[str, ...]:
+        """Return each `appVersion`, or none if no template or value for `tpl` may read one."""
+        return self.chart.info.app_versions if self._uses(TemplateFeature.APP_VERSION) else ()
+
+    def _uses(self, feature: TemplateFeature) -> bool:
         return feature in self.chart.info.features or feature.is_used_in(
             values_to_search_text(self.values)
         )

@@ -11,12 +11,8 @@ from pathlib import Path
 
 from foretell.frozen import Frozen, NoRepr
 from foretell.kubernetes.helm.files.archives import pack_chart, read_loaded_files
-from foretell.kubernetes.helm.files.data_files import is_data_file, select_readable_files
-from foretell.kubernetes.helm.files.metadata import (
-    METADATA_FILES,
-    find_chart_directory,
-    read_definitions,
-)
+from foretell.kubernetes.helm.files.data_files import select_readable_files
+from foretell.kubernetes.helm.files.metadata import METADATA_FILES, find_chart_directory
 from foretell.kubernetes.helm.files.values_schema import SCHEMA_FILE
 from foretell.model.digest import digest
 
@@ -29,15 +25,12 @@ class ChartParts(Frozen):
 
     Attributes:
         probe: A packed chart that renders the same text if, and only if, `.Values` is the same.
-        app_versions: Each `appVersion`, which templates use like a default value.
-        code_digest: Covers all files but docs and possible values files. A template can read a
-            file without naming it, as in `toJson .`.
+        code_digest: Covers the files that helm parses.
         data_digest: Covers the files that helm only offers to the templates.
         read_data_digest: Covers those of them that a template may read.
     """
 
     probe: NoRepr[bytes]
-    app_versions: tuple[str, ...]
     code_digest: str
     data_digest: str
     read_data_digest: str
@@ -50,13 +43,10 @@ def split_chart(path: Path) -> ChartParts:
     merged = {file: files[file] for file in sorted(files) if names[file] in METADATA_FILES}
     others = {file for file in files if names[file] != _DEFAULTS}
     data = {file for file in others if not _is_code(names[file])}
-    inert = {file for file in data if is_data_file(names[file]) or file.endswith(".md")}
 
-    charts = read_definitions(files).values()
     return ChartParts(
         probe=pack_chart({**merged, "templates/values.yaml": _PROBE_TEMPLATE}),
-        app_versions=tuple(str(chart.get("appVersion")) for chart in charts),
-        code_digest=_digest_files(others - inert, files),
+        code_digest=_digest_files(others - data, files),
         data_digest=_digest_files(data, files),
         read_data_digest=_digest_files(select_readable_files(data, files), files),
     )

@@ -6,7 +6,9 @@ this module compares the inputs:
 
 1. A cheap estimate of the merged values finds an earlier release that may have the same ones.
 2. If their files differ, helm merges the values of both: see `helm/values_probe.py`.
-3. If all other inputs are equal too, the later release takes the output of the earlier one.
+3. If the other inputs are equal too, and so is the stable text of both outputs, the later release
+   takes the output of the earlier one. The outputs reveal a file that a template reads without
+   naming it, as in `toJson . | sha256sum`.
 
 Each release is rendered first, so its own errors are always reported.
 """
@@ -16,6 +18,8 @@ from functools import partial
 from typing import Any
 
 from foretell.frozen import Frozen, NoRepr, replace
+from foretell.kubernetes.deployers.source_comments import split_crds_directory
+from foretell.kubernetes.diff.randomness.stable_text import digest_stable_text
 from foretell.kubernetes.helm.cache import store_archive
 from foretell.kubernetes.helm.client import get_helm
 from foretell.kubernetes.helm.render import ChartError, HelmOutput
@@ -34,7 +38,7 @@ class IdentifiedOutput(Frozen):
 
     Attributes:
         merged_digest: Covers the merged values with their types, and the data files in use.
-        inputs_digest: Also covers the templates and the release's settings.
+        inputs_digest: Also covers the templates, the release's settings and the stable output.
     """
 
     output: HelmOutput
@@ -72,10 +76,11 @@ async def identify_output(
         "values",
         await _identify_merge(context, layers, estimate),
         inputs.integers,
-        parts.app_versions,
+        inputs.list_read_app_versions(),
         _digest_read_files(parts, inputs),
     )
-    inputs_digest = digest("inputs", merged_digest, parts.code_digest, inputs.settings)
+    stable = _digest_stable_output(output.text, output.second_render)
+    inputs_digest = digest("inputs", merged_digest, parts.code_digest, inputs.settings, stable)
     first_output = await _find_first_output(context, inputs, inputs_digest)
     return IdentifiedOutput(first_output or output, merged_digest, inputs_digest)
 
@@ -88,13 +93,20 @@ def _identify_fixed_output(inputs: HelmInputs, output: HelmOutput) -> Identified
         info.all_dependency_defaults,
         info.extra_documents,
     )
-    merged_digest = digest("values", encode(values), inputs.integers)
+    merged_digest = digest(
+        "values", encode(values), inputs.integers, inputs.list_read_app_versions()
+    )
     # The fingerprint only guesses which files the templates read.
     data = info.content_digest if info.fingerprint.reads_files else None
     code = encode(info.fingerprint), info.version, data
     return IdentifiedOutput(
         output, merged_digest, digest("inputs", merged_digest, code, inputs.settings)
     )
+
+
+def _digest_stable_output(first_render: str, second_render: str) -> str:
+    first, second = (split_crds_directory(text)[0] for text in (first_render, second_render))
+    return digest_stable_text([("", first)], [("", second)])[""]
 
 
 async def _identify_merge(context: RenderContext, layers: _Layers, estimate: str) -> str:

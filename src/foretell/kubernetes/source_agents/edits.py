@@ -38,10 +38,10 @@ from foretell.text.paths import join
 
 _CODE = (FileRole.TEMPLATE, FileRole.HELPER)
 _INPUTS = (*_CODE, FileRole.VALUES)
-_VERSION_LABEL = re.compile(
-    r"(?m)^( +app\.kubernetes\.io/version: | +(?:helm\.sh/)?chart: \S{1,63}?-(?=v?\d+\.\d)).*"
-)
-"""Matches a label. The group is the text before its version."""
+_CHART_LABEL_START = r" +(?:helm\.sh/)?chart: \S{1,63}?-(?=v?\d+\.\d)"
+_CHART_LABEL = re.compile(rf"(?m)^({_CHART_LABEL_START}).*")
+_VERSION_LABEL = re.compile(rf"(?m)^( +app\.kubernetes\.io/version: |{_CHART_LABEL_START}).*")
+"""Matches a label of the chart's or the app's version. The group is the text before the version."""
 _CHECKSUM = re.compile(r"(?m)^( +checksum/[\w.-]+: ).*")
 
 
@@ -111,6 +111,15 @@ class EditTracer(Frozen):
         code = {path for path, file in inputs.items() if file.role in _CODE}
         candidates = sorted((inputs.keys() - shown) | code)
         edited = await self._run(select_edited, candidates) if candidates else set()
+
+        # A template uses `appVersion` like a default value.
+        bumped = {path for path, file in files.items() if file.edits_app_version}
+        if bumped and any(chart.reads_app_version for chart in pair.head.charts):
+            edited = edited | bumped
+            base, head = (_blank_versions(render, _CHART_LABEL) for render in pair)
+            if SourcePair(base, head).changes_objects:
+                shown |= bumped
+
         unseen = frozenset(edited - shown)
         # A subchart with a new version may be the team's own, and not a vendored copy.
         updates_code = any("/templates/" in path for path in packaging)
@@ -174,13 +183,13 @@ def _omit_relabeled(base: Render, head: Render, files: Mapping[str, ChartFile]) 
     return frozenset(files.keys() - (templates & equal))
 
 
-def _blank_versions(render: Render) -> Render:
+def _blank_versions(render: Render, label: re.Pattern[str] = _VERSION_LABEL) -> Render:
     """Remove the values of version labels from the texts, and of checksums that may cover one."""
     configs = (obj for obj in render.objects if obj.kind in ("ConfigMap", "Secret"))
-    has_labeled_config = any(_VERSION_LABEL.search(obj.text) for obj in configs)
+    has_labeled_config = any(label.search(obj.text) for obj in configs)
 
     def blank(obj: RenderedObject) -> RenderedObject:
-        text = _VERSION_LABEL.sub(r"\1", obj.text)
+        text = label.sub(r"\1", obj.text)
         return replace(obj, text=_CHECKSUM.sub(r"\1", text) if has_labeled_config else text)
 
     first, second = (list(map(blank, one)) for one in (render.objects, render.second_render))

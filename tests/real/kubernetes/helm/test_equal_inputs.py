@@ -45,21 +45,18 @@ CHART = {
     PRODUCTION: "size: 3",
 }
 MOVE = {DEFAULTS: "size: 3", PRODUCTION: "{}"}
+NEW_APP_VERSION = {"web/Chart.yaml": write_chart().replace("{", '{"appVersion": "2", ', 1)}
 DB_SIZE = {PRODUCTION: "db: {size: 3}"}
 IMPORT = {"import-values": [{"child": "export", "parent": "imported"}]}
 REGO = 'package keep\ndeny contains "deleted" if input.manifest.changes[_].action == "delete"'
 POLICY = {"name": "keep", "rules": [{"planValidationOpa": {"name": "keep", "rego": REGO}}]}
-COINS = "".join(
-    "{{ if randInt 0 2 }}\n" + manifest("ConfigMap", f"coin-{number}") + "{{ end }}\n"
-    for number in range(20)
-)
 
 EQUAL: dict[str, tuple[Files, Files]] = {
     "a global": ({PRODUCTION: "global: {a: 1}"}, MOVE | {DEFAULTS: "global: {a: 1}"}),
     "a dependency's value": (DB_SIZE, {PRODUCTION: "{}", DB_DEFAULTS: "size: 3"}),
     "a null": ({DEFAULTS: "{size: 3, a: 1}", PRODUCTION: "a: null"}, MOVE),
-    "random objects": ({TEMPLATE: COINS}, MOVE),
     "values.yaml is no file": ({TEMPLATE: hide('.Files.Get "values.yaml"')}, MOVE),
+    "an appVersion that isn't read": ({}, MOVE | NEW_APP_VERSION),
     "a new version": ({}, MOVE | {"web/Chart.yaml": write_chart().replace("1.0.0", "1.0.1", 1)}),
 }
 DIFFERENT: dict[str, tuple[Files, Files]] = {
@@ -83,10 +80,7 @@ DIFFERENT: dict[str, tuple[Files, Files]] = {
         },
         MOVE,
     ),
-    "an appVersion": (
-        {},
-        MOVE | {"web/Chart.yaml": write_chart().replace("{", '{"appVersion": "2", ', 1)},
-    ),
+    "an appVersion": ({TEMPLATE: hide(".Chart.AppVersion")}, MOVE | NEW_APP_VERSION),
 }
 
 
@@ -112,7 +106,7 @@ async def test_different_inputs_stay_unknown(planner: Planner, files: Files, edi
 
 @pytest.mark.parametrize(
     ("read", "path"),
-    [('tpl (.Files.Get "config/main") .', "web/a.json"), ("toJson . | sha256sum", "web/a.conf")],
+    [('tpl (.Files.Get "config/main") .', "web/a.json"), ("toJson . | sha256sum", "web/a.json")],
     ids=["by another file", "with the whole context"],
 )
 async def test_a_file_that_is_read_without_its_name_is_an_input(
@@ -174,6 +168,35 @@ async def test_a_hidden_value_is_equal_only_if_its_source_is(shop: Shop, secret:
     is_same = secret == "a"
     assert (run.code == 0, "Unknown" not in run.comment) == (is_same, is_same), run.comment
     assert (Reason.UNSEEN_CHANGE in run.reasons) is not is_same
+
+
+PINNED = '{{ if eq .Values.key "on" }}{{ .Chart.AppVersion }}{{ end }}'
+
+
+@pytest.mark.parametrize(
+    ("template", "version", "is_blocked"),
+    [
+        (write_template(f"v{PINNED}"), "1.0.0", True),
+        (write_template(f"v{PINNED}\n  chart: web-{{{{ .Chart.Version }}}}"), "1.0.1", True),
+        (write_template("v{{ .Values.key }}"), "1.0.0", False),
+        (
+            write_template("v\n  app.kubernetes.io/version: v{{ .Chart.AppVersion }}"),
+            "1.0.1",
+            False,
+        ),
+    ],
+    ids=["behind a secret", "beside a chart label", "never read", "shown in a label"],
+)
+async def test_an_app_version_is_treated_like_a_value(
+    shop: Shop, template: str, version: str, is_blocked: bool
+) -> None:
+    files = CHART | write_inventory({"cluster": ["prod"]}, POLICY) | write_cluster()
+    chart = NEW_APP_VERSION["web/Chart.yaml"].replace("1.0.0", version, 1)
+
+    run = await shop.plan(files | {TEMPLATE: template}, {"web/Chart.yaml": chart}, "--no-validate")
+
+    assert (Reason.MISSING_VALUES in run.reasons) is is_blocked, run.comment
+    assert (run.code != 0, "no visible effect" in run.text.lower()) == (is_blocked, is_blocked)
 
 
 async def test_a_value_that_changes_its_type_is_not_equal(planner: Planner) -> None:

@@ -46,6 +46,7 @@ class TemplateFeature(Enum):
     RELEASE_REVISION = auto()
     INSTALL_OR_UPGRADE = auto()
     CHART_VERSION = auto()
+    APP_VERSION = auto()
 
     def is_used_in(self, text: bytes) -> bool:
         """Return whether the feature's pattern matches anywhere in the text."""
@@ -96,6 +97,9 @@ _PATTERNS = {
     # `.Chart` as a whole includes the version, and so does the root context in `toJson $`.
     TemplateFeature.CHART_VERSION: re.compile(
         rb"[.\"`]Chart\b(?!\.(?:Name|AppVersion)\b)|\bto\w{4,10} +\$[ )}]|\$ *\| *to[A-Z]"
+    ),
+    TemplateFeature.APP_VERSION: re.compile(
+        rb"AppVersion\b|\bto\w{4,10} ++(?:\$|\$?\.Chart)[ )}]|(?:\$|\.Chart) *+\| *+to[A-Z]"
     ),
 }
 _OFTEN_IN_PROSE = frozenset(
