@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from foretell.inventory.load import find_inventory_files
+from foretell.inventory.load.source_file import LIMITS
 from foretell.model.inputs.inventory import Inventory
 from foretell.text.yaml import dump, load_documents
 
@@ -30,7 +31,7 @@ def _merge_documents(paths: Sequence[Path]) -> dict[str, Any]:
     """Merge the documents as the loader does: join their top-level lists, and merge their maps."""
     merged: dict[str, Any] = {}
     for file in find_inventory_files(paths):
-        for document in load_documents(file.read_bytes(), source=str(file)):
+        for document in load_documents(file.read_bytes(), source=str(file), limits=LIMITS):
             for key, value in document.value.items():
                 if isinstance(value, list):
                     merged[key] = [*merged.get(key, []), *value]

@@ -13,7 +13,9 @@ from foretell.text.yaml import YamlLimits, load_documents
 KeyPath = tuple[str | int, ...]
 """The keys and indexes that lead from the top of a file to a value."""
 
-LIMITS = YamlLimits(characters=16 * 1024 * 1024, documents=1, depth=60, alias_nodes=100_000)
+LIMITS = YamlLimits(
+    characters=16 * 1024 * 1024, documents=1, depth=60, alias_nodes=100_000, keeps_floats=True
+)
 """An inventory of 10,000 resources has about 4 MB."""
 
 
@@ -22,7 +24,7 @@ class SourceFile:
     r"""A file's text and its parsed value.
 
     The YAML is parsed as Helm and Kubernetes parse it, so a number such as `1e3` means the same
-    here as in a chart's values file.
+    here as in a chart's values file. `2.0` stays a float, as a chart would get `2` as an integer.
 
     >>> source = parse_source_file("a.yaml", "resources:\n- kind: 1\n", default={})
     >>> problem = source.make_problem(("resources", 0, "kind"), "expected a string")

@@ -266,7 +266,8 @@ class DocumentBuilder:
         if type(value) is float:
             if not math.isfinite(value):
                 raise ParseError(line, ".inf and .nan need quotes, because JSON has no such number")
-            value = to_json_number(value)
+            if not self._limits.keeps_floats:
+                value = to_json_number(value)
 
         parent = self._stack[-1]
         parent.size += size

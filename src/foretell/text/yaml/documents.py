@@ -17,12 +17,14 @@ class YamlLimits(Frozen):
         characters: For the whole stream. The API server refuses single objects over 3 MB.
         depth: Levels of nested mappings and lists. Known CRDs have up to 60.
         alias_nodes: The number of values that the aliases of one document may expand to.
+        keeps_floats: Whether `2.0` stays a float. Kubernetes reads it as an integer.
     """
 
     characters: int = 32 * 1024 * 1024
     documents: int = 200_000
     depth: int = 200
     alias_nodes: int = 200_000
+    keeps_floats: bool = False
 
 
 class DuplicateKey(NamedTuple):

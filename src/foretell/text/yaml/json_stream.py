@@ -37,7 +37,7 @@ def parse_json_stream(text: str, limits: YamlLimits) -> Iterator[ParsedDocument]
     if prefix is None:
         return
 
-    decoder = _Decoder()
+    decoder = _Decoder(keeps_floats=limits.keeps_floats)
     start = prefix.end()
     line = text.count("\n", 0, start)
     is_first = True
@@ -82,11 +82,11 @@ class _ObjectWithDuplicates(dict[str, Any]):
 class _Decoder(json.JSONDecoder):
     """Reads numbers as Go does, and records whether any object had a repeated key or `"<<"`."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, keeps_floats: bool) -> None:
         super().__init__(
             object_pairs_hook=self._build_object,
             parse_int=_parse_integer,
-            parse_float=lambda number: to_json_number(float(number)),
+            parse_float=float if keeps_floats else lambda number: to_json_number(float(number)),
             parse_constant=_reject_constant,
         )
         self.has_seen_duplicates = False

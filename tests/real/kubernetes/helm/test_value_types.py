@@ -72,6 +72,16 @@ def test_the_integers_of_a_list_arrive_as_with_set(
     assert render_types(shop.capsys) == expected
 
 
+@pytest.mark.parametrize("prefix", ["", "# Not JSON\n"], ids=["JSON", "YAML"])
+def test_a_whole_float_of_a_list_stays_a_float(shop: Shop, prefix: str) -> None:
+    files = {name: prefix + text for name, text in list_chart({"ratio": 2.0, "size": 2}).items()}
+    shop.propose(TYPES_CHART | files, {})
+
+    types = render_types(shop.capsys)
+
+    assert (types["/ratio"], types["/size"]) == ("float64 2", "int64 2")
+
+
 def test_the_values_of_a_helmfile_arrive_as_with_helmfile(shop: Shop) -> None:
     entries = [{"name": name, "value": value} for name, value in SET_VALUES]
     release = {
