@@ -87,6 +87,73 @@ async def test_other_changes_make_a_key_necessary(
     assert f"{PRODUCTION}:2 doesn't set `queue.name`" in result.messages
 
 
+MATRIX = """\
+jobs:
+  deploy:
+    strategy:
+      matrix:
+        include: [{env: prod}, {env: preview, extra: --set queue.name=canary-Zq81}]
+    steps:
+      - run: helm upgrade web chart -f chart/values-${{ matrix.env }}.yaml ${{ matrix.extra }}
+"""
+CONDITION = """\
+steps:
+  - run: |
+      if [ "$ENV" = preview ]; then ARGS="--set queue.name=canary-Zq81"; fi
+      helm upgrade web chart -f $VALUES $ARGS
+"""
+GITLAB = """\
+.deploy: {script: [helm upgrade web chart -f $VALUES $ARGS]}
+review: {extends: .deploy, variables: {ARGS: --set queue.name=canary-Zq81}}
+production: {extends: .deploy}
+"""
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [(PRODUCTION, MATRIX), (PRODUCTION, CONDITION), (".gitlab-ci.yml", GITLAB)],
+    ids=["matrix", "condition", "template"],
+)
+async def test_an_uncertain_option_allows_no_new_placeholder(
+    shop: Shop, path: str, text: str
+) -> None:
+    shop.propose(CHART | listing() | {path: text}, READS_QUEUE)
+
+    result = await shop.plan_on_laptop("--no-validate")
+
+    assert result.code == 1
+    for words in (path, "may not set `queue.name`", "`placeholders`", "nil pointer"):
+        assert words in result.messages
+    assert_absent("canary-Zq81", result.text)
+
+
+@pytest.mark.parametrize(
+    ("files", "edits"),
+    [
+        ({}, READS_QUEUE),
+        (listing() | READS_QUEUE, {TEMPLATE: READS_QUEUE[TEMPLATE].replace("red", "blue")}),
+        (
+            listing()
+            | {
+                PRODUCTION: "env: {ARGS: --set queue.name=a}\n"
+                + MATRIX.replace("matrix.extra", "env.ARGS")
+            },
+            READS_QUEUE,
+        ),
+    ],
+    ids=["no list", "the base needs it too", "certain"],
+)
+async def test_an_option_in_a_variable_can_allow_a_placeholder(
+    shop: Shop, files: dict[str, str], edits: dict[str, str]
+) -> None:
+    shop.propose(CHART | {PRODUCTION: MATRIX} | files, edits)
+
+    result = await shop.plan_on_laptop("--no-validate")
+
+    assert result.code == 0
+    assert "your CI sets: queue.name" in result.get_diagnostic(Reason.PLACEHOLDER).detail
+
+
 async def test_a_new_chart_needs_a_command_or_a_listed_placeholder(shop: Shop) -> None:
     shop.propose({"README.md": ""}, CHART | listing() | REQUIRES_QUEUE)
 

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from foretell.kubernetes.ci_scripts.ci_commands import find_ci_settings, read_ci_commands
+from foretell.kubernetes.ci_scripts.command_parser import parse_helm_commands
 from foretell.kubernetes.source_agents.needed_values import Permission, judge_placeholder
 from foretell.kubernetes.sources.problems import DeployCommand, MissingValue, ValueOrigin
 from foretell.kubernetes.sources.specs import GitPath, Release
@@ -117,6 +118,135 @@ def test_a_variable_holds_no_option_of_another_command(
     )
 
     assert [command.sets(KEY) for command in select(tmp_path, workflow)] == [sets]
+
+
+SET = "--set queue.name=a"
+HELM = "helm upgrade shop chart -f $VALUES"
+
+
+def list_certainties(path: str, text: str) -> list[bool]:
+    """Return for each command whether it certainly sets the key, which all of them may set."""
+    commands = list(parse_helm_commands(path, text))
+    assert all(KEY in command.list_set_keys() for command in commands)
+    return [KEY not in command.uncertain_keys for command in commands]
+
+
+@pytest.mark.parametrize(
+    ("script", "is_certain"),
+    [
+        ("HELM SET $A", True),
+        ('A="SET"; HELM $A', True),
+        ("export A='SET'\nHELM ${A} --wait", True),
+        ('A=(--wait)\nA+=(\n  --set "queue.name=$Q"\n)\nHELM "${A[@]}"', True),
+        ('B="SET"; A="$B --wait"; HELM $A', True),
+        ('A="SET"; if x; then A="$A --wait"; A+=" --debug"; fi; HELM $A', True),
+        ('if x; then A="SET"; HELM $A; fi', True),
+        ('up() {\n  local a=(SET)\n  HELM "${a[@]}"\n}', True),
+        ('A="SET"; for x in a b; do HELM $A; done', True),
+        ('A="SET"; echo "é ${{ github.sha }}"; sh -c "HELM $A"', True),
+        ('A="SET"; HELM $B', False),
+        ('HELM $A; A="SET"', False),
+        ('A="SET" HELM $A', False),
+        ('A="SET"; A=""; HELM $A', False),
+        ('A="SET"; unset A; HELM $A', False),
+        ('A="SET"; if x; then A=--wait; fi; HELM $A', False),
+        ('A="SET"; x && A=""; HELM $A', False),
+        ('A="SET"; for x in a b; do HELM $A; A=""; done', False),
+        ('reset() { A=""; }; A="SET"; reset; HELM $A', False),
+        ('preview() { A="SET"; }; HELM $A', False),
+        ('if x; then A="SET"; fi; HELM $A', False),
+        ('if x; then A="SET"; else HELM $A; fi', False),
+        ('case $E in a) A="SET";; b) HELM $A;; esac', False),
+        ('x && A="SET"; HELM $A', False),
+        ('x && A="SET" || HELM $A', False),
+        ('x || A+=(SET); HELM "${A[@]}"', False),
+        ('(A="SET"); HELM $A', False),
+        ("HELM ${X:+SET}", False),
+        ('A="${X:+SET${Y}}"; HELM $A', False),
+        ("A=$(x && echo SET); HELM $A", False),
+        ("HELM ${{ x && 'SET' || '' }}", False),
+        ("A=\"${{ x && 'SET' || '' }}\"; HELM $A", False),
+    ],
+)
+def test_a_script_sets_a_key_for_certain(script: str, is_certain: bool) -> None:
+    script = script.replace("HELM", HELM).replace("SET", SET)
+
+    assert list_certainties("up.sh", script) == [is_certain]
+    assert list_certainties(WORKFLOW, run(*script.splitlines())) == [is_certain]
+
+
+@pytest.mark.parametrize(
+    ("text", "certainties"),
+    [
+        ("env: {A: SET}\njobs: {a: {steps: [run: HELM $A]}}", [True]),
+        ("jobs: {a: {env: {A: SET}, steps: [run: 'HELM ${{ env.A }}']}}", [True]),
+        ("runs: {steps: [{env: {A: SET}, run: HELM $A}, run: HELM $A]}", [True, False]),
+        ("jobs: {a: {env: {A: SET}}, b: {steps: [run: HELM $A]}}", [False]),
+        ("env: {A: SET}\njobs: {a: {env: {A: ''}, steps: [run: HELM $A]}}", [False]),
+        ("env: {A: \"${{ x && 'SET' || '' }}\"}\nsteps: [run: HELM $A]", [False]),
+        ("env: {A: SET}\nsteps: [run: echo A= >> $GITHUB_ENV, run: HELM $A]", [False]),
+        ("steps: [run: A='SET', run: HELM $A]", [False]),
+    ],
+)
+def test_a_workflow_sets_a_key_for_certain(text: str, certainties: list[bool]) -> None:
+    assert list_certainties(WORKFLOW, text.replace("HELM", HELM).replace("SET", SET)) == certainties
+
+
+@pytest.mark.parametrize(
+    ("jobs", "is_certain"),
+    [
+        ("", True),
+        ("b: {extends: a}", True),
+        ("b: {extends: [.up, .set]}\n.set: {variables: {A: {value: SET}}}", True),
+        ("b: {extends: .up}\nvariables: {A: SET}", True),
+        ("b: {extends: .up, before_script: [A='SET']}", True),
+        ("b: {extends: .up, script: [make]}", True),
+        ("b: {extends: .up}", False),
+        ("b: {<<: *up}", False),
+        ("b: {script: !reference [.up, script]}", False),
+        ("b: {extends: a, variables: {A: ''}}", False),
+        ("b: {extends: a, rules: [{if: $X, variables: {A: ''}}]}", False),
+        ("b: {extends: a, parallel: {matrix: [A: [x, y]]}}", False),
+        ("b: {extends: .up, inherit: {variables: false}}\nvariables: {A: SET}", False),
+        ("include: [local: production.yml]", False),
+    ],
+)
+def test_a_template_sets_a_key_if_all_its_jobs_do(jobs: str, is_certain: bool) -> None:
+    text = ".up: &up {script: [HELM $A]}\na: {extends: .up, variables: {A: SET}}\n" + jobs
+    text = text.replace("HELM", HELM).replace("SET", SET)
+
+    assert set(list_certainties(".gitlab-ci.yml", text)) == {is_certain}
+
+
+@pytest.mark.parametrize(
+    ("assignments", "is_certain"),
+    [
+        ("A := SET", True),
+        ("A = --wait\nA += --debug \\\n  SET", True),
+        ("B = $(if $(X),$(shell date),b)\nA = SET $(B)", True),
+        ("A = $(if $(X),SET)", False),
+        ("A ?= SET", False),
+        ("ifdef PREVIEW\nA += SET\nendif", False),
+        ("preview: A = SET", False),
+        ("A = SET\nup: A = --wait", False),
+    ],
+)
+def test_a_makefile_sets_a_key_for_certain(assignments: str, is_certain: bool) -> None:
+    text = f"{assignments.replace('SET', SET)}\nup:\n\thelm upgrade shop chart $(A)\n"
+
+    assert list_certainties("Makefile", text) == [is_certain]
+
+
+def test_reused_values_are_as_certain_as_their_command(tmp_path: Path) -> None:
+    workflow = run(f"{HELM} ${{X:+{SET}}}", "helm upgrade shop chart --reuse-values")
+
+    assert [command.uncertain_keys for command in select(tmp_path, workflow)] == [(KEY,), (KEY,)]
+
+
+def test_commands_with_the_same_words_have_their_own_lines(tmp_path: Path) -> None:
+    commands = select(tmp_path, run(f'A="{SET}"', f"{HELM} $A", f"{HELM} $B"))
+
+    assert [(one.line, one.uncertain_keys) for one in commands] == [(4, ()), (5, (KEY,))]
 
 
 @pytest.mark.parametrize("newline", ["\n", "\r\n"])

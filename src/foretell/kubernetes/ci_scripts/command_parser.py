@@ -15,7 +15,12 @@ from fnmatch import fnmatchcase
 from itertools import chain, dropwhile, islice
 
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.kubernetes.ci_scripts.shell_variables import convert_make_variables, expand_variables
+from foretell.kubernetes.ci_scripts.set_options import SET_OPTION, read_assignments, write_options
+from foretell.kubernetes.ci_scripts.shell_variables import (
+    convert_make_variables,
+    expand_variables,
+    list_make_assignments,
+)
 from foretell.kubernetes.ci_scripts.workflow_steps import list_workflow_jobs
 from foretell.text.paths import join
 
@@ -37,8 +42,6 @@ _STARTS_TEST_CLUSTER = re.compile(
 )
 _USES_REAL_CLUSTER = re.compile(r"update-kubeconfig|get-(?:gke-)?credentials|(?:set|use)-context")
 _HELM_VARIABLE = re.compile(r"\$[({]?HELM(?:_BIN)?\b(?::-helm)?[)}]?")
-_ANY_SET_OPTION = re.compile(r"""--set(?:-\w++)?[ =]++["']?([\w.-]++=)""")
-"""Captures `image.tag=` in `--set-string "image.tag=1"`."""
 _WRITTEN_COMMAND = re.compile(r"\bhelm3? ++(?:upgrade|install|template|lint|diff)\b[^;&|$`]*+")
 """Matches a command up to its end, or up to an expansion that `_VARIABLE` doesn't know."""
 _VARIABLE = re.compile(
@@ -85,6 +88,7 @@ class HelmCommand(Frozen):
         may_be_test: Its job starts a temporary cluster, or its values are named for tests.
         is_in_task_file: It's in a Makefile or the like, so it may only be for local use.
         has_unknown_options: A variable may hold further options.
+        uncertain_keys: Those of its `--set` keys that a variable may hold, or may not.
         never_prunes: It's `helm template`, whose output kubectl applies without `--prune`.
         reuses_values: It keeps the values of the release's previous revision.
         directory: Its probable working directory, after the `cd` commands before it.
@@ -98,6 +102,7 @@ class HelmCommand(Frozen):
     may_be_test: bool = False
     is_in_task_file: bool = False
     has_unknown_options: bool = False
+    uncertain_keys: frozenset[tuple[str, ...]] = frozenset()
     never_prunes: bool = False
     reuses_values: bool = False
     directory: str = ""
@@ -124,14 +129,18 @@ class HelmCommand(Frozen):
         return fnmatchcase(posixpath.basename(directory_or_name), name)
 
     def list_set_keys(self) -> Iterator[tuple[str, ...]]:
-        """Yield the path of each value that the command sets, such as `("image", "tag")`."""
-        for assignment in self.list_assignments():
-            if key := _SET_KEY.match(assignment):
-                yield tuple(key[0].split("."))
+        """Yield the path of each value that the command may set, such as `("image", "tag")`."""
+        return _parse_keys(self.list_assignments())
 
     def list_assignments(self) -> list[str]:
         """Return the `KEY=VALUE` of each `--set` and its variants. They may have secrets."""
         return [entry for option in _SET_OPTIONS for entry in self.options.get(option, ())]
+
+
+def _parse_keys(assignments: Sequence[str]) -> Iterator[tuple[str, ...]]:
+    for assignment in assignments:
+        if key := _SET_KEY.match(assignment):
+            yield tuple(key[0].split("."))
 
 
 def parse_helm_commands(path: str, text: str, *, substitute: bool = True) -> Iterator[HelmCommand]:
@@ -173,10 +182,10 @@ def _find_loose_assignments(text: str) -> list[str]:
     >>> _find_loose_assignments('ARGS="--set a=1"; helm upgrade web . --set b=2 $ARGS')
     ['a=']
     """
-    assignments = Counter(_ANY_SET_OPTION.findall(text))
+    assignments = Counter(SET_OPTION.findall(text))
     for line in _split_lines(text):
         for command in _WRITTEN_COMMAND.findall(_VARIABLE.sub(UNKNOWN_TEXT, line)):
-            assignments.subtract(_ANY_SET_OPTION.findall(command))
+            assignments.subtract(SET_OPTION.findall(command))
     return list(+assignments)
 
 
@@ -190,12 +199,15 @@ def add_lines(commands: Sequence[HelmCommand], text: str) -> list[HelmCommand]:
     [2, 3]
     """
     candidates = list(islice(_parse_each_line(text), _MAX_LOCATED_COMMANDS)) if commands else []
-    located = []
+    located: list[HelmCommand] = []
+    taken = Counter[int | None]()
     for command in commands:
         matches = [other for other in candidates if _may_expand_to(other, command)]
-        exact = (other for other in matches if other.options == command.options)
-        best = next(chain(exact, matches), None)
-        located.append(replace(command, line=best.line if best else None))
+        exact = [other for other in matches if other.options == command.options]
+        # Commands that differ only in their variables take the matching lines in order.
+        line = min((other.line for other in exact or matches), key=taken.__getitem__, default=None)
+        taken[line] += 1
+        located.append(replace(command, line=line))
     return located
 
 
@@ -225,7 +237,7 @@ def _may_expand_to(written: HelmCommand, command: HelmCommand) -> bool:
 def list_jobs(path: str, text: str, *, substitute: bool) -> Iterator[list[str]]:
     """Yield the scripts of each job. A shell script is one job for each value of a variable."""
     is_yaml = path.endswith((".yaml", ".yml"))
-    if is_yaml and (jobs := list_workflow_jobs(text, substitute=substitute)):
+    if is_yaml and (jobs := list_workflow_jobs(path, text, substitute=substitute)):
         yield from jobs
         return
 
@@ -233,12 +245,18 @@ def list_jobs(path: str, text: str, *, substitute: bool) -> Iterator[list[str]]:
     if is_makefile:
         text = convert_make_variables(text).replace("$$", "$")
     helm_lines = " ".join(line for line in _split_lines(text) if "helm" in line)
+    has_options = substitute and "--set" in text
+    variables = read_assignments(list_make_assignments(text)) if has_options and is_makefile else {}
+
+    def complete(script: str) -> str:
+        return write_options(script, variables) if has_options else script
+
     for variant in expand_variables(text, helm_lines) if substitute else [text]:
         if is_yaml or is_makefile or path.lower().endswith("justfile"):
             for job in _JOB_START.split(variant):
-                yield [_LINE_PREFIX.sub("", line) for line in _split_lines(job)]
+                yield [complete(_LINE_PREFIX.sub("", line)) for line in _split_lines(job)]
         else:
-            yield [variant]
+            yield [complete(variant)]
 
 
 def _split_lines(text: str) -> list[str]:
@@ -286,9 +304,7 @@ def _parse_command(
     if not may_deploy:
         return None
 
-    if UNKNOWN_TEXT in others:
-        options["--set"] += assignments
-    return HelmCommand(
+    command = HelmCommand(
         release,
         chart,
         dict(options),
@@ -296,6 +312,12 @@ def _parse_command(
         never_prunes=verb == "template" and not may_prune,
         reuses_values=not _REUSE_VALUES.isdisjoint(words),
     )
+    if UNKNOWN_TEXT not in others:
+        return command
+
+    uncertain_keys = frozenset(_parse_keys(assignments)).difference(command.list_set_keys())
+    options["--set"] = list(dict.fromkeys([*options["--set"], *assignments]))
+    return replace(command, options=dict(options), uncertain_keys=uncertain_keys)
 
 
 def list_path_patterns(text: str) -> set[str]:

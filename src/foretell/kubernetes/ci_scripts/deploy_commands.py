@@ -90,14 +90,21 @@ def _narrow(
 def _describe(commands: Sequence[HelmCommand]) -> Iterator[DeployCommand]:
     """Yield each command with its keys. `--reuse-values` adds those of the same release."""
     keys_by_release = defaultdict[tuple[str, ...], set[tuple[str, ...]]](set)
+    certain_by_release = defaultdict[tuple[str, ...], set[tuple[str, ...]]](set)
     for command in commands:
-        keys_by_release[_identify_release(command)].update(command.list_set_keys())
+        keys = set(command.list_set_keys())
+        keys_by_release[_identify_release(command)] |= keys
+        certain_by_release[_identify_release(command)] |= keys - command.uncertain_keys
 
     for command in commands:
         keys = set(command.list_set_keys())
+        certain_keys = keys - command.uncertain_keys
         if command.reuses_values:
             keys = keys_by_release[_identify_release(command)]
-        yield DeployCommand(command.file, command.line, tuple(sorted(keys)))
+            certain_keys = certain_by_release[_identify_release(command)]
+        yield DeployCommand(
+            command.file, command.line, tuple(sorted(keys)), tuple(sorted(keys - certain_keys))
+        )
 
 
 def _identify_release(command: HelmCommand) -> tuple[str, ...]:

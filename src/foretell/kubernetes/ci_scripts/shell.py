@@ -57,7 +57,7 @@ def list_pipelines(script: str, depth: int = 0) -> list[Pipeline]:
     >>> [pipeline.commands for pipeline in list_pipelines("echo hi; ls 'a b' $(pwd) # c")]
     [[['pwd']], [['ls', 'a b', '*']]]
     """
-    root = _parse(script) if depth < _MAX_DEPTH else None
+    root = parse_script(script) if depth < _MAX_DEPTH else None
     lines = script.replace("\\\n", "").splitlines()
     if (root is None or root.has_error) and len(lines) > 1:
         return [pipeline for line in lines for pipeline in list_pipelines(line, depth)]
@@ -66,7 +66,8 @@ def list_pipelines(script: str, depth: int = 0) -> list[Pipeline]:
     return _Reader(script, depth).read(root)
 
 
-def _parse(script: str) -> Node | None:
+def parse_script(script: str) -> Node | None:
+    """Return a script's syntax tree, or None if it exceeds the limits."""
     operator_count = sum(map(script.count, "|({[<`"))
     headers = _HEREDOC_HEADER.findall(script.replace("\\\n", ""))
     if operator_count > _MAX_OPERATORS or sum(map(len, headers)) > _MAX_HEREDOC_HEADERS:

@@ -12,10 +12,16 @@ _ASSIGNMENT = re.compile(
     r"""(?m)^([ \t]*+)(?:export |readonly )?(\w++)=("?)([\w./$][\w./${}-]*+|'\w[\w./-]*+')\3\r?$"""
 )
 _MAKE_OPERATOR = re.compile(r"(?m)^(\w++) *+:{0,2}= *+")
+_MAKE_ASSIGNMENT = re.compile(
+    r"( *+(?:[\w%.-]++: ++)?)(?:export |override )?(\w++) *+([+?]|:{0,2})=(.*+)"
+)
+"""The first group marks an assignment in a conditional, or for one target."""
 _MAKE_REFERENCE = re.compile(r"(?<!\$)\$\((\w++)\)")
+_MAKE_FUNCTION = re.compile(r"\$\([^()]*+\)")
 _MAKE_CONDITIONAL = re.compile(r" *+ifn?(?:eq|def)\b")
 _REFERENCE = re.compile(r"\$(\w++|\{\w++\})")
 _BARE_NAME = re.compile(r"(?<![\w${/.-])\w++")
+_MAX_NESTING = 8
 _MAX_LENGTH = 200
 _MAX_ALTERNATIVES = 8
 _MAX_REFERENCES = 2000
@@ -29,8 +35,27 @@ def convert_make_variables(makefile: str) -> str:
         depth += bool(_MAKE_CONDITIONAL.match(line)) - line.lstrip().startswith("endif")
         # Indent as in a shell's `if`, so that `_read_assignments` treats it as conditional.
         indent = "  " if depth else ""
-        lines.append(_MAKE_OPERATOR.sub(rf"{indent}\1=", line))
+        line = _MAKE_OPERATOR.sub(r"\1=", line)
+        lines.append(indent + line if _MAKE_ASSIGNMENT.fullmatch(line) else line)
     return "\n".join(lines)
+
+
+def list_make_assignments(makefile: str) -> str:
+    r"""Return a shell script with the assignments of a result of `convert_make_variables`.
+
+    >>> list_make_assignments("A=--set a=1\nup: A += b").splitlines()
+    ['A="--set a=1"', 'true && A+="b"']
+    """
+    statements = []
+    for line in makefile.replace("\\\n", " ").split("\n"):
+        if match := _MAKE_ASSIGNMENT.fullmatch(line):
+            prefix, name, operator, value = match.groups()
+            condition = "true && " if prefix or operator == "?" else ""
+            value = value.partition("#")[0].replace('"', "").strip()
+            for _ in range(_MAX_NESTING):  # Make's functions aren't valid shell syntax
+                value = _MAKE_FUNCTION.sub("*", value)
+            statements.append(f'{condition}{name}{"+" * (operator == "+")}="{value}"')
+    return "\n".join(statements)
 
 
 def expand_variables(script: str, commands: str) -> list[str]:

@@ -13,8 +13,18 @@ are recognized by their words.
 import re
 import shlex
 from collections.abc import Iterator, Mapping
+from typing import Any
 
 from foretell.errors import ForetellError
+from foretell.kubernetes.ci_scripts.gitlab_jobs import find_job_uses
+from foretell.kubernetes.ci_scripts.set_options import (
+    Uses,
+    Variables,
+    insert_options,
+    list_overwritten,
+    read_variables,
+    write_options,
+)
 from foretell.text.nested import find_scalars, find_strings, get_field, get_map, get_maps
 from foretell.text.paths import is_yaml_or_json_name
 from foretell.text.yaml import load_documents
@@ -37,7 +47,7 @@ _OTHER_TASK = re.compile(
 )
 
 
-def list_workflow_jobs(text: str, *, substitute: bool) -> list[list[str]] | None:
+def list_workflow_jobs(path: str, text: str, *, substitute: bool) -> list[list[str]] | None:
     """Return the scripts of each job, or None if the YAML can't be read."""
     try:
         workflows = [document.value for document in load_documents(text, source="workflow")]
@@ -45,6 +55,12 @@ def list_workflow_jobs(text: str, *, substitute: bool) -> list[list[str]] | None
         return None
     if sum(map(len, find_strings(workflows))) > _MAX_GROWTH * len(text):
         return None
+
+    if substitute and "--set" in text:
+        workflows = [
+            _write_options(workflow, {}, find_job_uses(get_map(workflow), path))
+            for workflow in workflows
+        ]
 
     jobs = []
     for workflow in workflows:
@@ -55,6 +71,31 @@ def list_workflow_jobs(text: str, *, substitute: bool) -> list[list[str]] | None
             else:  # a job of GitLab, or an input whose default may hold a command
                 jobs.append(list(_find_scripts({key: section})))
     return jobs
+
+
+def _write_options(value: Any, variables: Variables, known: Mapping[str, Uses]) -> Any:
+    """Return a part of a workflow, with the `--set` options of variables written into its scripts.
+
+    Args:
+        variables: Those of the enclosing workflow, job and step.
+        known: The uses in the scripts of GitLab's jobs.
+    """
+    if isinstance(value, str):
+        return (
+            insert_options(value, known[value])
+            if value in known
+            else write_options(value, variables)
+        )
+    if isinstance(value, list):
+        return [_write_options(child, variables, known) for child in value]
+    if not isinstance(value, dict):
+        return value
+
+    variables = read_variables(get_map(value, "environment") | get_map(value, "env"), variables)
+    exports = [text for text in find_strings(value.get("steps")) if "_ENV" in text]
+    # With `$GITHUB_ENV` or `$BASH_ENV`, a step overrides a variable for later steps.
+    variables = read_variables(dict.fromkeys(list_overwritten("\n".join(exports))), variables)
+    return {key: _write_options(child, variables, known) for key, child in value.items()}
 
 
 def _find_scripts(value: object) -> Iterator[str]:

@@ -215,12 +215,20 @@ class PlaceholderSearch:
             if not is_needed and path in self._possibly_needless:
                 kept = others
 
-            lacking = [
-                command
-                for command in self._commands
-                if is_needed and await self._lacks(command, path, others, last_error)
-            ]
-            value = replace(value, is_needed=is_needed, lacking_commands=tuple(lacking))
+            lacking, uncertain = [], []
+            for command in self._commands if is_needed else ():
+                if await self._lacks(command, path, others, last_error):
+                    lacking.append(command)
+                elif command.uncertain_keys:
+                    certain = command.without_uncertain_keys()
+                    if await self._lacks(certain, path, others, last_error):
+                        uncertain.append(command)
+            value = replace(
+                value,
+                is_needed=is_needed,
+                lacking_commands=tuple(lacking),
+                uncertain_commands=tuple(uncertain),
+            )
             problems.append(replace(problem, cause=value))
         return tuple(problems)
 

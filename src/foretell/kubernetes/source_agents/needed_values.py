@@ -10,7 +10,7 @@ Both commands may deploy the target, and helm fails for the second. So the place
 and the render error stands. `judge_placeholder` has the rule.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 
 from foretell.frozen import replace
@@ -32,7 +32,12 @@ class Permission(Enum):
     """The target branch's entry borrows it from the pull request's."""
     SET_BY_CI = auto()
     """At least one command may deploy the target, and all such commands set the key."""
+    MAY_BE_SET_BY_CI = auto()
+    """Likewise, but a command's option is uncertain. That's only enough without a list."""
     REFUSED = auto()
+
+
+_REFUSED_WITH_LIST = (Permission.REFUSED, Permission.MAY_BE_SET_BY_CI)
 
 
 def judge_placeholder(old: MissingValue | None, new: MissingValue) -> Permission:
@@ -45,7 +50,7 @@ def judge_placeholder(old: MissingValue | None, new: MissingValue) -> Permission
     if new.is_borrowed:
         return Permission.BORROWED
     if new.commands and not new.lacking_commands:
-        return Permission.SET_BY_CI
+        return Permission.MAY_BE_SET_BY_CI if new.uncertain_commands else Permission.SET_BY_CI
     return Permission.REFUSED
 
 
@@ -69,9 +74,12 @@ def judge_placeholders(pair: SourcePair) -> dict[MissingValue, Permission]:
     }
     if pair.base and pair.base.lacks_objects and not pair.base.charts:
         # The base's render has stopped early, so it may need the same values.
+        lenient = {
+            Permission.REFUSED: Permission.PREEXISTING,
+            Permission.MAY_BE_SET_BY_CI: Permission.SET_BY_CI,
+        }
         return {
-            value: Permission.PREEXISTING if permission is Permission.REFUSED else permission
-            for value, permission in permissions.items()
+            value: lenient.get(permission, permission) for value, permission in permissions.items()
         }
     return permissions
 
@@ -118,12 +126,14 @@ def list_supplied_values(pair: SourcePair) -> list[ValuePath]:
 def explain_refusals(pair: SourcePair) -> str | None:
     """Return the render error that a refused placeholder has hidden, with its cause and fix."""
     permissions = judge_placeholders(pair)
-    refused = [value for value in permissions if permissions[value] is Permission.REFUSED]
+    refused = [value for value in permissions if permissions[value] in _REFUSED_WITH_LIST]
     if not (refused and pair.head):
         return None
 
     error = next(problem.message for problem in pair.head.problems if problem.cause == refused[0])
-    causes = "; ".join(describe_lacking_commands(refused))
+    causes = "; ".join(
+        [*describe_lacking_commands(refused), *_describe_uncertain_commands(refused)]
+    )
     if not refused[0].commands:
         causes = f"no helm command for this release sets {_join_keys(refused)}"
     advice = "Set the value there or in a values file" if refused[0].commands else "Set the value"
@@ -131,19 +141,34 @@ def explain_refusals(pair: SourcePair) -> str | None:
         advice += ", because `placeholders` can't have a switch"
     else:
         advice += ". If your deployment has it already, add its key to the entry's `placeholders`"
-    return f"{causes}, so the chart fails. {advice}. The error is: {error}"
+    is_certain = any(permissions[value] is Permission.REFUSED for value in refused)
+    result = "so the chart fails" if is_certain else "and the chart fails without it"
+    return f"{causes}, {result}. {advice}. The error is: {error}"
 
 
 def describe_lacking_commands(values: Sequence[MissingValue]) -> Iterator[str]:
     """Yield a clause for each group of values that the same commands don't set."""
+    return _describe_commands(
+        {value: value.lacking_commands for value in values}, "doesn't", "don't"
+    )
+
+
+def _describe_uncertain_commands(values: Sequence[MissingValue]) -> Iterator[str]:
+    commands_by_value = {value: value.uncertain_commands for value in values}
+    return _describe_commands(commands_by_value, "may not", "may not")
+
+
+def _describe_commands(
+    commands_by_value: Mapping[MissingValue, tuple[DeployCommand, ...]], singular: str, plural: str
+) -> Iterator[str]:
     values_by_commands: dict[tuple[DeployCommand, ...], list[MissingValue]] = {}
-    for value in values:
-        if value.lacking_commands:
-            values_by_commands.setdefault(value.lacking_commands, []).append(value)
+    for value, commands in commands_by_value.items():
+        if commands:
+            values_by_commands.setdefault(commands, []).append(value)
 
     for commands, lacked in values_by_commands.items():
         locations = list(dict.fromkeys(map(str, commands)))
-        noun, verb = ("command", "doesn't") if len(commands) == 1 else ("commands", "don't")
+        noun, verb = ("command", singular) if len(commands) == 1 else ("commands", plural)
         yield f"the helm {noun} in {join_names(locations)} {verb} set {_join_keys(lacked)}"
 
 

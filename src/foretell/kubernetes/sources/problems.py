@@ -68,11 +68,17 @@ class ValueOrigin(StrEnum):
 
 
 class DeployCommand(Frozen):
-    """A helm command in CI that may deploy a release, and the keys that it passes with `--set`."""
+    """A helm command in CI that may deploy a release.
+
+    Attributes:
+        keys: The keys that it may pass with `--set`.
+        uncertain_keys: Those of them that it may also lack, depending on a variable.
+    """
 
     file: str
     line: int | None
     keys: tuple[tuple[str, ...], ...]
+    uncertain_keys: tuple[tuple[str, ...], ...] = ()
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line}" if self.line else self.file
@@ -80,6 +86,10 @@ class DeployCommand(Frozen):
     def sets(self, path: tuple[str, ...]) -> bool:
         """Return whether it sets a value, a map that may have it, or something inside it."""
         return any(key[: len(path)] == path[: len(key)] for key in self.keys)
+
+    def without_uncertain_keys(self) -> DeployCommand:
+        keys = tuple(sorted(set(self.keys).difference(self.uncertain_keys)))
+        return DeployCommand(self.file, self.line, keys)
 
 
 class MissingValue(Frozen):
@@ -92,6 +102,7 @@ class MissingValue(Frozen):
         is_borrowed: It's one of `Release.borrowed_placeholders`, and no values file sets it.
         commands: The commands of this revision that may deploy the release.
         lacking_commands: Those of them for which the chart fails without this value.
+        uncertain_commands: The others for which it fails unless they set their uncertain keys.
     """
 
     path: tuple[str, ...]
@@ -101,6 +112,7 @@ class MissingValue(Frozen):
     is_borrowed: bool = False
     commands: tuple[DeployCommand, ...] = ()
     lacking_commands: tuple[DeployCommand, ...] = ()
+    uncertain_commands: tuple[DeployCommand, ...] = ()
 
     def __str__(self) -> str:
         return ".".join(self.path)

@@ -121,7 +121,8 @@ def _may_come_from_ci(problem: RenderProblem, pair: SourcePair) -> bool:
     likely a typo.
     """
     if isinstance(problem.cause, MissingValue):
-        if judge_placeholders(pair).get(problem.cause) is Permission.SET_BY_CI:
+        permission = judge_placeholders(pair).get(problem.cause)
+        if permission in (Permission.SET_BY_CI, Permission.MAY_BE_SET_BY_CI):
             return True
         if problem.cause.origin is ValueOrigin.UNKNOWN:
             return False
