@@ -167,15 +167,30 @@ async def test_a_render_that_needs_an_unchanged_pointer_is_unknown(shop: Shop, n
         ("generator", "new", NEW),
         ("generator", OLD, "old"),
         ("chart file", "new", NEW),
+        ("parsed file parameter", OLD, "1"),
+        ("parsed chart file", OLD, "1"),
     ],
 )
 async def test_adding_removing_or_converting_a_pointer_invents_no_change(
     shop: Shop, name: str, old: str | None, new: str | None
 ) -> None:
-    run = await plan(shop, OPTIONAL[name], old, {OPTIONAL[name].pointer: new})
+    layout = (OPTIONAL | REQUIRED)[name]
+    run = await plan(shop, layout, old, {layout.pointer: new})
     assert_unknown(run)
     assert not list_changes(run)
     assert name == "manifest" or "may be deleted" not in run.text
+
+
+async def test_an_uncommitted_edit_of_a_downloaded_file_repairs_nothing(shop: Shop) -> None:
+    layout = REQUIRED["parsed file parameter"]
+    branches = shop.propose(layout.make_files(OLD), {"README.md": "Shop"})
+    (branches.directory / layout.pointer).write_text("1")
+
+    run = await shop.plan_work_tree("--no-validate")
+
+    assert_unknown(run)
+    assert not list_changes(run)
+    assert Reason.REPAIRED not in run.reasons
 
 
 async def test_a_new_use_of_an_unchanged_pointer_is_no_error(shop: Shop) -> None:
@@ -183,14 +198,40 @@ async def test_a_new_use_of_an_unchanged_pointer_is_no_error(shop: Shop) -> None
     assert_unknown(await plan(shop, layout._replace(files=CHART), OLD, layout.files))
 
 
-@pytest.mark.parametrize("encoder", ["trim", "b64enc"])
+async def enable_template(shop: Shop, name: str, expression: str) -> Run:
+    """Plan a change that enables one template, in a chart whose helpers read the pointer too."""
+    files = {
+        "web/templates/new.yaml": "{{ if .Values.enabled }}\n" + DATA % expression + "{{ end }}",
+        "web/templates/data.yaml": None,
+        "web/templates/_helpers.tpl": (
+            '{{ define "hash" }}{{ include "read" . | sha256sum }}{{ end }}'
+            '{{ define "read" }}{{ .Files.Get "files/a.txt" }}{{ end }}'
+            '{{ define "name" }}web{{ end }}'
+        ),
+    }
+    layout = OPTIONAL[name]._replace(files={**OPTIONAL[name].files, **files})
+    return await plan(shop, layout, OLD, {"web/values.yaml": "enabled: true"})
+
+
+@pytest.mark.parametrize(
+    ("name", "expression"),
+    [
+        ("chart file", '.Files.Get "files/a.txt" | b64enc'),
+        ("chart file", '(.Files.Get "files/a.txt" | fromYaml).size | default 1'),
+        ("chart file", 'include "hash" .'),
+        ("file parameter", ".Values.a | sha256sum"),
+    ],
+)
 async def test_enabling_a_template_that_reads_an_unchanged_pointer_is_unknown(
-    shop: Shop, encoder: str
+    shop: Shop, name: str, expression: str
 ) -> None:
-    data = DATA % f'.Files.Get "files/a.txt" | {encoder}'
-    template = {"web/templates/data.yaml": "{{ if .Values.enabled }}\n" + data + "{{ end }}"}
-    layout = CHART_FILE._replace(files=CHART | template)
-    assert_unknown(await plan(shop, layout, OLD, {"web/values.yaml": "enabled: true"}))
+    assert_unknown(await enable_template(shop, name, expression))
+
+
+async def test_enabling_another_template_is_known(shop: Shop) -> None:
+    run = await enable_template(shop, "chart file", 'cat (include "name" .) (.Files.Get "files/b")')
+    assert (run.code, is_unknown(run.diagnostics)) == (0, False)
+    assert list_changes(run)
 
 
 async def test_an_unchanged_pointer_does_not_excuse_an_error(shop: Shop) -> None:

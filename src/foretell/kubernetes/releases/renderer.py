@@ -28,6 +28,7 @@ from foretell.kubernetes.helm.files.archives import read_chart_files
 from foretell.kubernetes.helm.files.data_files import select_readable_files
 from foretell.kubernetes.helm.files.values_schema import SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.helm.input_files import find_chart_inputs
+from foretell.kubernetes.helm.pointer_readers import find_placeholder_keys, find_pointer_readers
 from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, HelmOutput
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.kubernetes.helm.templates.value_reads import ValuePath
@@ -129,6 +130,7 @@ class ReleaseRenderer(Renderer[Release]):
             await _describe(context, source, attempt, result),
             merged_digest=identified.merged_digest,
             inputs_digest=identified.inputs_digest,
+            pointer_readers=await _find_pointer_readers(context, attempt.inputs, attempt.output),
         )
         return replace(
             result,
@@ -166,6 +168,16 @@ def _diagnose_pointers(inputs: HelmInputs) -> list[RenderProblem]:
             problem = replace(problem, scope=ProblemScope.FINGERPRINT)
         problems.append(problem)
     return problems
+
+
+async def _find_pointer_readers(
+    context: RenderContext, inputs: HelmInputs, output: HelmOutput
+) -> frozenset[str]:
+    keys = find_placeholder_keys(inputs.values)
+    if not (keys or inputs.pointers):
+        return frozenset()
+    run_isolated = context.tools.isolation.run
+    return await run_isolated(find_pointer_readers, inputs.chart.path, keys, output.text)
 
 
 def _reject_encrypted_files(chart: Chart) -> None:

@@ -17,6 +17,7 @@ from foretell.kubernetes.source_agents.diagnostics.repositories import (
 )
 from foretell.kubernetes.source_agents.incomparable import list_toggled_namespaces
 from foretell.kubernetes.source_agents.pairs import SourcePair
+from foretell.kubernetes.sources.pointers import select_pointers
 from foretell.model.diagnostic import Diagnostic
 from foretell.model.results.round_facts import diagnose_unpinned_remotes
 from foretell.prose import compose
@@ -27,6 +28,7 @@ def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]
     """Return all diagnostics about one source and its objects."""
     diagnostics = [
         *diagnose_render_problems(pair, change),
+        *_diagnose_new_pointer_readers(pair),
         *_diagnose_toggled_namespaces(pair),
         *diagnose_oci_artifacts(pair),
         *diagnose_assumed_repositories(pair, change),
@@ -42,6 +44,16 @@ def find_diagnostics(pair: SourcePair, change: TargetChange) -> list[Diagnostic]
         if not diagnostic.is_preexisting
     }
     return [diagnostic for diagnostic in diagnostics if diagnostic not in superseded]
+
+
+def _diagnose_new_pointer_readers(pair: SourcePair) -> Iterator[Diagnostic]:
+    """Report the files in Git LFS, even unchanged ones, if a template starts to deploy one."""
+    old, new = (
+        {path for chart in charts for path in chart.pointer_readers} for charts in pair.charts
+    )
+    if pair.head and new - old and pair.changes_objects:  # a rename alone changes no object
+        for pointer in select_pointers(pair.head.problems):
+            yield Diagnostic.of(Reason.GIT_LFS, pointer.message, pair.source.deployed_by)
 
 
 def _diagnose_toggled_namespaces(pair: SourcePair) -> Iterator[Diagnostic]:
