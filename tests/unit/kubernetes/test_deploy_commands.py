@@ -4,7 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from foretell.kubernetes.ci_scripts.ci_commands import find_ci_settings, read_ci_commands
+from foretell.kubernetes.ci_scripts.ci_commands import (
+    CiSettings,
+    find_ci_settings,
+    read_ci_commands,
+)
 from foretell.kubernetes.ci_scripts.command_parser import parse_helm_commands
 from foretell.kubernetes.source_agents.needed_values import Permission, judge_placeholder
 from foretell.kubernetes.sources.problems import DeployCommand, MissingValue, ValueOrigin
@@ -314,3 +318,14 @@ def test_a_placeholder_needs_a_reason(
     old: MissingValue | None, new: MissingValue, permission: Permission
 ) -> None:
     assert judge_placeholder(old, new) is permission
+
+
+@pytest.mark.parametrize(("condition", "is_overridden"), [("", True), ("test $PREVIEW && ", False)])
+def test_only_a_certain_option_overrides_a_value_in_git(
+    tmp_path: Path, condition: str, is_overridden: bool
+) -> None:
+    workflow = run(f'{condition}ARGS="--set queue.name=a"', "helm upgrade shop chart $ARGS")
+
+    settings = CiSettings(commands=select(tmp_path, workflow))
+
+    assert settings.always_sets(KEY) is is_overridden

@@ -61,7 +61,8 @@ class CiSettings(Frozen):
 
     def always_sets(self, key: tuple[str, ...]) -> bool:
         """Return whether a command may deploy the release, and all such commands set a key."""
-        return bool(self.commands) and all(command.sets(key) for command in self.commands)
+        certain = [command.without_uncertain_keys() for command in self.commands]
+        return bool(certain) and all(command.sets(key) for command in certain)
 
 
 class ChartCommands(Frozen):
