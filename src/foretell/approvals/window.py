@@ -5,7 +5,7 @@ Both jobs know only the pull requests within this *window*.
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
@@ -70,15 +70,22 @@ async def read_window(
     discussions: list[Discussion] = []
     end = _WINDOW
     while batch := pulls[len(discussions) : end]:
-        discussions += await asyncio.gather(*map(read, batch))
+        discussions += await _await_all(map(read, batch))
         for position, discussion in enumerate(discussions, 1):
             if discussion.has_records and not discussion.is_complete:
                 end = position + _WINDOW
 
     recent = {pull.number: pull for pull in by_last_update[:_WINDOW]}
-    discussions += await asyncio.gather(*(read(one) for one in pulls[end:] if one.number in recent))
+    discussions += await _await_all(read(one) for one in pulls[end:] if one.number in recent)
     strays = sorted(recent.keys() - {pull.number for pull in pulls})
     return Window(tip, pulls, discussions, [await read(recent[number]) for number in strays])
+
+
+async def _await_all[T](requests: Iterable[Awaitable[T]]) -> list[T]:
+    """Raise the first error only when all have ended, so that none outlives the forge's client."""
+    tasks = list(map(asyncio.ensure_future, requests))
+    await asyncio.gather(*tasks, return_exceptions=True)
+    return [task.result() for task in tasks]
 
 
 async def _find_rebased(
@@ -94,7 +101,7 @@ async def _find_rebased(
     while missing and (batch := commits[position : min(position + _SEARCH_BATCH, end)]):
         position += len(batch)
         requests = (retry_request(partial(history.list_rebased, commit)) for commit in batch)
-        for commit, numbers in zip(batch, await asyncio.gather(*requests), strict=True):
+        for commit, numbers in zip(batch, await _await_all(requests), strict=True):
             for number in missing.intersection(numbers):
                 missing.remove(number)
                 pulls[number] = replace(pulls[number], commit=commit)
