@@ -36,6 +36,7 @@ from foretell.system.toolchain import (
 TOOLS_DIRECTORY = Path(__file__).parent
 TESTS_DIRECTORY = TOOLS_DIRECTORY.parents[1]
 _PINS = read_pins() | read_pins(TOOLS_DIRECTORY / "tools.json")
+_NODE_VERSION = "26.10.0"
 # For machines without Go. It isn't in tools.json, which has only single executables.
 _GO = Pin(
     "go",
@@ -102,7 +103,6 @@ class FromNpm:
     """
 
     directory: str
-    node_version: str
     is_library: bool = False
 
 
@@ -197,9 +197,9 @@ TOOLS: Mapping[str, ExternalTool] = {
     ),
     "act": _from_channel("act", "--version"),
     "gitlab-ci-local": ExternalTool(
-        "4.75.1", FromNpm("gitlab-ci-local", "22.22.3"), ("--version",)
+        "4.75.1", FromNpm("gitlab-ci-local"), ("--version",)
     ),
-    "oidc-provider": ExternalTool("9.16.1", FromNpm("oidc-provider", "22.22.3", is_library=True)),
+    "oidc-provider": ExternalTool("9.16.1", FromNpm("oidc-provider", is_library=True)),
     "micromamba": _from_channel("micromamba", "--version"),
     "rsync": ExternalTool("system", FromSystem(_search_path("rsync"), ("rsync",)), ("--version",)),
     "tinyproxy": ExternalTool("system", FromSystem(_search_path("tinyproxy"), ("tinyproxy-bin",))),
@@ -481,7 +481,7 @@ def _install_environment(path: Path, recipe: FromEnvironment) -> None:
 
 def _install_from_npm(path: Path, recipe: FromNpm) -> None:
     node = path.parent / "node"
-    _create_environment(node, f"nodejs={recipe.node_version}")
+    _create_environment(node, f"nodejs={_NODE_VERSION}")
 
     shutil.copytree(TOOLS_DIRECTORY / recipe.directory, path.parent, dirs_exist_ok=True)
     npm = [node / "bin/node", node / "bin/npm"]
