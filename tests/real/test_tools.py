@@ -10,7 +10,7 @@ import psycopg
 import pytest
 import yaml
 
-from tests.support.tools.build import TOOLS, TOOLS_DIRECTORY, FromGo, read_version
+from tests.support.tools.build import GO_MODULE, TOOLS, FromGo, read_version
 
 RealTool = Callable[[str], Path]
 PINNED = ["helm3", "helm4", "kubectl", "kustomize", "kube-apiserver", "argocd"]
@@ -30,7 +30,7 @@ def test_tool_versions_match_their_go_modules(name: str) -> None:
     assert isinstance(recipe, FromGo)
     required = re.findall(
         r"^(?:\t|require )(\S+) v(\S+)",
-        (TOOLS_DIRECTORY / recipe.directory / "go.mod").read_text(),
+        (GO_MODULE / "go.mod").read_text(),
         re.MULTILINE,
     )
     versions = [

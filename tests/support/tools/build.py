@@ -35,9 +35,11 @@ from foretell.system.toolchain import (
 
 TOOLS_DIRECTORY = Path(__file__).parent
 TESTS_DIRECTORY = TOOLS_DIRECTORY.parents[1]
+GO_MODULE = TOOLS_DIRECTORY / "go"
 _PINS = read_pins() | read_pins(TOOLS_DIRECTORY / "tools.json")
 _NODE_VERSION = "26.10.0"
-# For machines without Go. It isn't in tools.json, which has only single executables.
+# For machines without Go. It's the newest in conda-forge, and itself downloads the version that
+# go.mod names. It isn't in tools.json, which has only single executables.
 _GO = Pin(
     "go",
     "1.26.3",
@@ -57,12 +59,11 @@ class MissingTool(Exception):
 
 @dataclass(frozen=True, slots=True)
 class FromGo:
-    """Built from the module in `directory`, with all versions pinned in its go.mod and go.sum.
+    """Built with the versions in `go/go.mod`. The tools share it, so libraries compile once.
 
     `data_directory` is a directory of the tool's module that is copied next to the tool.
     """
 
-    directory: str
     package: str
     ldflags: str = ""
     data_directory: str = ""
@@ -196,9 +197,7 @@ TOOLS: Mapping[str, ExternalTool] = {
         "system", FromSystem(_search_path("git-crypt"), ("git-crypt",)), ("version",)
     ),
     "act": _from_channel("act", "--version"),
-    "gitlab-ci-local": ExternalTool(
-        "4.75.1", FromNpm("gitlab-ci-local"), ("--version",)
-    ),
+    "gitlab-ci-local": ExternalTool("4.75.1", FromNpm("gitlab-ci-local"), ("--version",)),
     "oidc-provider": ExternalTool("9.16.1", FromNpm("oidc-provider", is_library=True)),
     "micromamba": _from_channel("micromamba", "--version"),
     "rsync": ExternalTool("system", FromSystem(_search_path("rsync"), ("rsync",)), ("--version",)),
@@ -227,13 +226,11 @@ TOOLS: Mapping[str, ExternalTool] = {
     "kube-apiserver": _from_channel("kube-apiserver", "--version"),
     "kube-controller-manager": _from_channel("kube-controller-manager", "--version"),
     "gitea": _from_channel("gitea", "--version"),
-    # Version 3.6 needs Go 1.27. go.mod replaces gitops-engine, which Argo CD has at a local path.
     "argocd": ExternalTool(
-        "3.5.13",
+        "3.6.7",
         FromGo(
-            "argocd",
             "github.com/argoproj/argo-cd/v3/cmd",
-            "-X github.com/argoproj/argo-cd/v3/common.version=3.5.13",
+            "-X github.com/argoproj/argo-cd/v3/common.version=3.6.7",
             data_directory="manifests/crds",
         ),
         ("version", "--client", "--short"),
@@ -241,16 +238,14 @@ TOOLS: Mapping[str, ExternalTool] = {
     "clusterctl": ExternalTool(
         "1.14.2",
         FromGo(
-            "clusterctl",
             "sigs.k8s.io/cluster-api/cmd/clusterctl",
             "-X sigs.k8s.io/cluster-api/version.gitVersion=v1.14.2",
         ),
         ("version", "--output=short"),
     ),
     "kustomize-controller": ExternalTool(
-        "1.9.6",
+        "1.10.3",
         FromGo(
-            "kustomize-controller",
             "github.com/fluxcd/kustomize-controller",
             data_directory="config/crd/bases",
         ),
@@ -405,7 +400,7 @@ def find_go() -> str:
         except Unavailable as error:
             raise MissingTool(
                 f"Go is not installed, and can't be downloaded: {error.message}. "
-                "Install Go 1.26 or later"
+                "Install Go 1.27 or later"
             ) from error
         _unpack_go(package, directory)
     return str(directory / "bin" / "go")
@@ -437,19 +432,16 @@ def _build(path: Path, recipe: FromGo) -> None:
     go = find_go()
     ldflags = f"-s -w {recipe.ldflags}".strip()
     arguments = ["-mod=readonly", "-trimpath", "-ldflags", ldflags, "-o", str(path), recipe.package]
-    recipe_directory = TOOLS_DIRECTORY / recipe.directory
     subprocess.run(
         # The linker strips debug information anyway. GOGC trades the compiler's memory for time.
         [go, "build", "-gcflags=all=-dwarf=false", *arguments],
-        cwd=recipe_directory,
+        cwd=GO_MODULE,
         env=os.environ | {"CGO_ENABLED": "0", "GOGC": "400"},
         check=True,
     )
     if recipe.data_directory:
         command = [go, "list", "-mod=readonly", "-f", "{{.Module.Dir}}", recipe.package]
-        process = subprocess.run(
-            command, cwd=recipe_directory, capture_output=True, text=True, check=True
-        )
+        process = subprocess.run(command, cwd=GO_MODULE, capture_output=True, text=True, check=True)
         source = Path(process.stdout.strip()) / recipe.data_directory
         copy = shutil.copytree(source, path.parent / source.name, copy_function=shutil.copyfile)
         Path(copy).chmod(0o755)  # Go's module cache is read-only
