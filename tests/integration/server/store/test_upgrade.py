@@ -12,13 +12,23 @@ from alembic.script import ScriptDirectory
 from foretell.errors import InvalidRequest
 from foretell.server.store import migrations
 from foretell.server.store.migrate import migrate
-from foretell.server.store.queue import make_install_sql
 from tests.support.server.database import execute
 from tests.support.server.live_server import run_server
 
 MIGRATIONS = Path(migrations.__file__).parent
 CHECKSUMS = Path(__file__).with_name("checksums.txt")
 OLD_ROWS = Path(__file__).with_name("first_schema_rows.sql").read_text()
+QUEUE_CHECKSUM = "c5bb9fcb02f5ab34f914e85249edf65f789d4b31cde5259ddd50bbd4e010b96e"
+FROZEN_QUEUE = {
+    f"0001_schema: the queue {QUEUE_CHECKSUM}": f"0001_queue.sql {QUEUE_CHECKSUM}",
+    "0001_schema.py ba9f32f8cd5e221214ba979ba5bef257b60aeb159168d96b25e23e9326d620f3": (
+        "0001_schema.py 12563ac28a72896724d0703897bef364fd0b748b49c5118bf4cb408da2133839"
+    ),
+}
+"""The old and new checksums of the only edit of a released migration. Don't add to them.
+
+0001 used to ask the installed pgqueuer for the queue's SQL. It now reads those bytes from a file.
+"""
 IS_WRITING = bool(os.environ.get("FORETELL_WRITE_GOLDEN"))
 REVISIONS = sorted(script.revision for script in ScriptDirectory(MIGRATIONS).walk_revisions())
 WEB = "/v1/workspaces/shop/deployments/web"
@@ -140,10 +150,10 @@ def test_the_readiness_check_knows_the_newest_schema(database: str) -> None:
 @pytest.mark.slow
 def test_a_migration_never_changes() -> None:
     texts = {file.name: file.read_text() for file in (MIGRATIONS / "versions").glob("0*")}
-    texts["0001_schema: the queue"] = make_install_sql()  # a new PgQueuer needs a migration too
     actual = {f"{name} {hashlib.sha256(text.encode()).hexdigest()}" for name, text in texts.items()}
     recorded = set(CHECKSUMS.read_text().splitlines())
-    changed = (recorded | list_checksums_on_main()) - actual
+    released = {FROZEN_QUEUE.get(line, line) for line in recorded | list_checksums_on_main()}
+    changed = released - actual
     assert not changed, "databases have already run this migration: restore it, and add a new one"
     if IS_WRITING:
         CHECKSUMS.write_text("\n".join(sorted(actual)) + "\n")

@@ -9,6 +9,6 @@ from pathlib import Path
 from alembic import op
 
 
-def run_sql_file(module_file: str) -> None:
-    """Run the statements of the SQL file that has the same name as a migration's module."""
-    op.get_bind().exec_driver_sql(Path(module_file).with_suffix(".sql").read_text("utf-8"))
+def run_sql_file(file: str | Path) -> None:
+    """Run the statements of an SQL file. A migration's module stands for the file of its name."""
+    op.get_bind().exec_driver_sql(Path(file).with_suffix(".sql").read_text("utf-8"))

@@ -2,7 +2,8 @@
 
 `enqueue` inserts jobs on the caller's own connection, so they are committed or rolled back together
 with the caller's other writes. Workers take jobs through `driver.py`. Each `.sql` file explains its
-statement: start reading at `enqueue.sql`.
+statement: start reading at `enqueue.sql`. Foretell's triggers on these tables are at the end of
+`migrations/versions/0001_queue.sql`.
 
 Jobs with the same `group` run on one worker. Only the group's first job, its *leader*, starts on
 time, and the others are delayed to hide them from other workers. The worker that picks the leader
@@ -113,14 +114,6 @@ def _choose_delays(jobs: Sequence[Job]) -> list[timedelta]:
         leader_id = leader_ids.setdefault(job.group, job.id) if job.group else job.id
         delays.append(job.after if job.id == leader_id else _GROUP_DELAY)
     return delays
-
-
-def make_install_sql() -> str:
-    """Return the statements that create the queue's tables and constraints, for a migration."""
-    from pgqueuer.adapters.persistence.schema_ddl import render_install
-
-    tables = render_install(make_queue_settings(), create_schema=False)
-    return f"{tables}\n{read_statement('install').decode()}"
 
 
 def make_queue_settings() -> DBSettings:
