@@ -43,8 +43,7 @@ class GroupQueueManager(QueueManager):
     """pgqueuer's loop, extended with groups. Each handler must run inside `take_turn`."""
 
     def __init__(self, driver: PostgresQueueDriver, worker_id: UUID, concurrency: int) -> None:
-        queries = driver.queries()
-        super().__init__(queries, channel=queries.qbe.settings.channel)
+        super().__init__(driver.queries())
         self.queue_manager_id = QueueManagerId(worker_id)
         self._driver = driver
         self._short_slots = Slots(concurrency)
@@ -83,9 +82,6 @@ class GroupQueueManager(QueueManager):
             seconds = min(pause, _POLL_SECONDS_IN_PAUSE)
             await asyncio.sleep(seconds)
             pause -= seconds
-
-        # pgqueuer discards a notification for each job, and a full worker hasn't polled at all.
-        self._driver.forward_next_change()
 
     @asynccontextmanager
     async def take_turn(self, job: DequeuedJob) -> AsyncIterator[None]:
@@ -146,6 +142,7 @@ class GroupQueueManager(QueueManager):
         followers: list[DequeuedJob] = []
         surplus_ids: list[int] = []
         claimed_names: set[str] = set()
+        followers_by_leader: dict[int, list[DequeuedJob]] = {}
 
         for job in self._exclude_running(jobs):
             group_name = str((job.headers or {}).get("group", ""))
@@ -156,20 +153,19 @@ class GroupQueueManager(QueueManager):
                 surplus_ids.append(job.id)
             else:
                 claimed_names.add(group_name)
-                followers += await self._claim_followers(job, group_name, stale_after)
+                group = await self._driver.claim_group(
+                    self.queue_manager_id, group_name, stale_after
+                )
+                followers_by_leader[job.id] = self._exclude_running(group)
+                followers += followers_by_leader[job.id]
                 kept.append(job)
 
         if surplus_ids:
             await self._driver.give_back(self.queue_manager_id, surplus_ids)
+        # Save them only now, because pgqueuer keeps polling after a failed query. The jobs of
+        # such a poll never start, and are dequeued again when their heartbeat is stale.
+        self._followers_by_leader |= followers_by_leader
         return kept, followers
-
-    async def _claim_followers(
-        self, leader: DequeuedJob, group_name: str, stale_after: timedelta
-    ) -> list[DequeuedJob]:
-        claimed = await self._driver.claim_group(self.queue_manager_id, group_name, stale_after)
-        jobs = self._exclude_running(claimed)
-        self._followers_by_leader[leader.id] = jobs
-        return jobs
 
     def _exclude_running(self, jobs: Sequence[DequeuedJob]) -> list[DequeuedJob]:
         # After a late heartbeat, a worker can dequeue its own jobs again. pgqueuer lists the jobs

@@ -22,6 +22,7 @@ from uuid import UUID, uuid4
 import structlog
 from msgspec import field
 from pgqueuer.domain.models import Job as DequeuedJob
+from pgqueuer.domain.types import ListenerMode
 
 from foretell.errors import Unavailable
 from foretell.frozen import Frozen
@@ -37,7 +38,7 @@ BATCH_SIZE = 10
 MAX_CLOCK_SKEW = timedelta(seconds=5)
 """A worker takes no jobs while its clock differs from the database's by more than this."""
 _MIN_CONCURRENCY = 2
-"""pgqueuer requires a concurrency of at least twice the batch size."""
+"""With one slot, a stuck plan would hold up all others."""
 _MAX_DOUBLINGS = 20
 """Keeps the retry delay from overflowing `timedelta`."""
 _log = structlog.get_logger()
@@ -145,6 +146,8 @@ class Queue:
             skew_watcher.cancel()
             self.listening.clear()
             await session.close()
+        if driver.connection_lost.is_set():
+            raise Unavailable("The connection to the queue's database was lost")
 
     async def _wait_for_clock_skew(self, driver: PostgresQueueDriver) -> None:
         """Return once the clock skew exceeds MAX_CLOCK_SKEW or can't be measured.
@@ -219,9 +222,11 @@ class _Session:
                 # Also how often to look for jobs of dead workers.
                 dequeue_timeout=self._options.stale_after / 3,
                 batch_size=batch_size,
-                max_concurrent_tasks=concurrency,
+                # Unlimited, because the manager's slots are the limit. pgqueuer would count waiting
+                # followers too, and then sleep although a short step is due.
+                max_concurrent_tasks=0,
                 heartbeat_timeout=self._options.stale_after,
-                shutdown_on_listener_failure=True,
+                listener_mode=ListenerMode.required,
                 log_aggregation_interval=timedelta(0),  # disables aggregation
             )
         )

@@ -19,8 +19,7 @@ from uuid import uuid4
 import psycopg
 import pytest
 from pgqueuer.domain.models import Job as DequeuedJob
-from pgqueuer.domain.types import HealthCheckId, QueueEntrypoint, QueueManagerId
-from pgqueuer.ports.repository import EntrypointExecutionParameter
+from pgqueuer.domain.types import HealthCheckId
 from structlog.testing import capture_logs
 
 from foretell.errors import Unavailable
@@ -91,41 +90,14 @@ async def test_a_notification_sent_before_the_library_listens_is_received(dsn: s
         queries = driver.queries()
         await queries.notify_health_check(HealthCheckId(uuid4()))
         received = asyncio.Event()
-        async with driver:
-            await driver.add_listener(queries.qbe.settings.channel, lambda _: received.set())
-            async with asyncio.timeout(TIMEOUT):
-                await received.wait()
 
+        def receive(_: object) -> None:
+            received.set()
 
-async def test_changes_between_two_dequeues_lead_to_one_notification(dsn: str) -> None:
-    """The library would keep the notifications about other workers' jobs forever."""
-    changes, is_up_to_date = 0, asyncio.Event()
-
-    def receive(payload: str | bytes | bytearray) -> None:
-        nonlocal changes
-        if "table_changed_event" in str(payload):
-            changes += 1
-        else:
-            is_up_to_date.set()
-
-    async with PostgresQueue(dsn).open() as driver, driver:
-        queries = driver.queries()
-        await driver.add_listener(queries.qbe.settings.channel, receive)
-        for expected in (1, 2):
-            for number in range(5):
-                await add_jobs(dsn, Job(Step.SETTLE, f"{expected}-{number}"))
-            await queries.notify_health_check(HealthCheckId(uuid4()))
-            async with asyncio.timeout(TIMEOUT):
-                await is_up_to_date.wait()
-            assert changes == expected
-            is_up_to_date.clear()
-            await queries.dequeue(
-                batch_size=1,
-                entrypoints={QueueEntrypoint(Step.REPORT): EntrypointExecutionParameter(0)},
-                queue_manager_id=QueueManagerId(uuid4()),
-                global_concurrency_limit=None,
-                heartbeat_timeout=timedelta(seconds=30),
-            )
+        await driver.add_listener(queries.channel, receive)
+        async with asyncio.timeout(TIMEOUT):
+            await received.wait()
+        await driver.remove_listener(queries.channel, receive)
 
 
 async def wait_until_empty(dsn: str) -> None:
@@ -375,9 +347,12 @@ class TestRecovery:
         async with run_worker(dsn, {Step.INVOKE: handler}):
             await add_jobs(dsn, Job(Step.INVOKE, "before"))
             await wait_until_empty(dsn)
-            await terminate_connections(dsn, connections)
-            await add_jobs(dsn, Job(Step.INVOKE, "after"))
-            await handler.wait_for_calls(2)
+            with capture_logs() as lines:
+                await terminate_connections(dsn, connections)
+                await add_jobs(dsn, Job(Step.INVOKE, "after"))
+                await handler.wait_for_calls(2)
+                while not any(line["event"] == "queue.lost" for line in lines):
+                    await asyncio.sleep(0.01)
         assert handler.ids == ["before", "after"]
 
     async def test_work_survives_a_killed_and_restarted_server(self) -> None:
@@ -422,6 +397,15 @@ class TestScheduling:
             await add_jobs(dsn, Job(Step.INVOKE, "i", timedelta(milliseconds=700)))
             await handler.wait_for_calls(1)
             assert time.monotonic() - started_at >= 0.7
+
+    async def test_a_delayed_short_job_starts_on_time_on_a_full_worker(self, dsn: str) -> None:
+        stuck, short = RecordingHandler(lambda _: _wait(asyncio.Event())), RecordingHandler()
+        options = replace(self.NO_POLL_OPTIONS, concurrency=2)
+        await add_jobs(dsn, Job(Step.INVOKE, "a"), Job(Step.INVOKE, "b"))
+        async with run_worker(dsn, {Step.INVOKE: stuck, Step.REPORT: short}, options):
+            await stuck.wait_for_calls(2)
+            await add_jobs(dsn, Job(Step.REPORT, "r", timedelta(milliseconds=300)))
+            await short.wait_for_calls(1)
 
     async def test_a_new_job_starts_without_a_poll(self, dsn: str) -> None:
         handler = RecordingHandler()
@@ -468,11 +452,6 @@ class TestScheduling:
 
 
 class TestTables:
-    async def test_the_tables_match_the_librarys_schema(self, dsn: str) -> None:
-        async with PostgresQueue(dsn).open() as driver:
-            upgrade = await driver.queries().plan_upgrade()
-        assert upgrade.statements == ()
-
     async def test_the_tables_have_our_two_triggers(self, dsn: str) -> None:
         async with connect(dsn) as connection:
             cursor = await connection.execute(
@@ -539,19 +518,21 @@ class TestWrongClock:
         assert all(abs(line["seconds_ahead"] - ahead) < 60 for line in warnings)
 
 
-async def test_a_failed_job_is_kept_after_another_worker_took_it_over(dsn: str) -> None:
+async def test_a_failed_job_stays_with_the_worker_that_took_it_over(dsn: str) -> None:
+    successor = uuid4()
+
     async def lose_job_and_fail(_: str) -> None:
-        if len(handler.ids) == 1:
-            async with connect(dsn) as connection:
-                await connection.execute("UPDATE pgqueuer SET queue_manager_id = %s", [uuid4()])
-            raise ConnectionError
+        async with connect(dsn) as connection:
+            await connection.execute("UPDATE pgqueuer SET queue_manager_id = %s", [successor])
+        raise ConnectionError
 
     handler = RecordingHandler(lose_job_and_fail)
+    options = QueueOptions(stale_after=timedelta(hours=1), grace_period=timedelta(seconds=TIMEOUT))
     await add_jobs(dsn, Job(Step.SETTLE, "plan"))
-    async with run_worker(
-        dsn, {Step.SETTLE: handler}, replace(FAST_OPTIONS, stale_after=timedelta(hours=1))
-    ):
-        await handler.wait_for_calls(2)
+    async with run_worker(dsn, {Step.SETTLE: handler}, options):
+        await handler.wait_for_calls(1)
+
+    assert await list_jobs(dsn, "status::text, queue_manager_id") == [("picked", successor)]
 
 
 async def test_a_canceled_worker_ends_even_if_closing_its_connection_fails(dsn: str) -> None:
@@ -640,6 +621,29 @@ class TestGroups:
         async with run_worker(dsn, {Step.INVOKE: successor}, self.OPTIONS):
             await wait_until_empty(dsn)
         assert len(set(successor.ids)) == len(successor.ids) == 19
+
+    async def test_a_failed_claim_leaves_no_followers_behind(
+        self, dsn: str, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        claim_group = PostgresQueueDriver.claim_group
+
+        async def fail_once(driver: PostgresQueueDriver, *args: Any) -> list[DequeuedJob]:
+            if args[1] == "a":
+                return await claim_group(driver, *args)
+            monkeypatch.setattr(PostgresQueueDriver, "claim_group", claim_group)
+            # The next poll finds the same jobs, but a-1 leads its group.
+            await driver.execute(
+                "UPDATE pgqueuer SET heartbeat = now() - interval '1 day',"
+                " priority = priority + (payload = 'a-1')::int"
+            )
+            raise psycopg.errors.DeadlockDetected
+
+        monkeypatch.setattr(PostgresQueueDriver, "claim_group", fail_once)
+        handler = RecordingHandler()
+        await add_jobs(dsn, *make_group("a", 2), *make_group("b", 2))
+        async with run_worker(dsn, {Step.INVOKE: handler}, replace(self.OPTIONS, concurrency=20)):
+            await wait_until_empty(dsn)
+        assert sorted(handler.ids) == ["a-0", "a-1", "b-0", "b-1"]
 
     async def test_a_lost_connection_loses_no_job_and_logs_no_tracebacks(
         self, dsn: str, caplog: pytest.LogCaptureFixture

@@ -4,10 +4,10 @@ UPDATE pgqueuer
 SET status = 'picked', queue_manager_id = $1, updated = now(), heartbeat = now()
 WHERE id = ANY(ARRAY(
     SELECT id FROM pgqueuer
-    WHERE entrypoint = ANY($2::text[]) AND execute_after < now()
+    WHERE entrypoint = ANY($2::text[]) AND execute_after <= now()
       AND (status = 'queued' OR (status = 'picked' AND heartbeat < now() - $3::interval))
       AND (NOT ARRAY[headers ->> 'plan', headers ->> 'workspace'] && $4::text[] OR priority > $5)
-    ORDER BY priority DESC, id
+    ORDER BY priority DESC, execute_after, id
     LIMIT $6
     FOR UPDATE SKIP LOCKED
 ))

@@ -19,11 +19,6 @@ from uuid import UUID
 
 import psycopg
 from pgqueuer.adapters.drivers.psycopg import PsycopgDriver
-from pgqueuer.adapters.persistence.qb import (
-    QueryBuilderEnvironment,
-    QueryQueueBuilder,
-    QuerySchedulerBuilder,
-)
 from pgqueuer.adapters.persistence.queries import Queries
 from pgqueuer.core.tm import cancel_and_wait
 from pgqueuer.domain.models import Job
@@ -38,7 +33,6 @@ _REQUEUE = read_statement("requeue")
 _CLAIM_GROUP = read_statement("claim_group").decode()
 _CLAIM_EXCEPT = read_statement("claim_except").decode()
 _GIVE_BACK = read_statement("give_back").decode()
-_TABLE_CHANGED_EVENT = '"table_changed_event"'
 
 
 def _is_not_connection_error(record: logging.LogRecord) -> bool:
@@ -97,19 +91,12 @@ class PostgresQueueDriver(PsycopgDriver):
         super().__init__(query_connection)
         self._local_clock = local_clock
         self._listen_connection = listen_connection
-        self._listen_tasks: list[asyncio.Task[None]] = []
+        self._listen_tasks: dict[tuple[str, NotifyCallback], asyncio.Task[None]] = {}
         self.connection_lost = asyncio.Event()
-        self._has_forwarded_change = False
 
     def queries(self) -> Queries:
         """Return pgqueuer's statements, with Foretell's table names."""
-        settings = make_queue_settings()
-        return _Queries(
-            self,
-            qbe=QueryBuilderEnvironment(settings),
-            qbq=QueryQueueBuilder(settings),
-            qbs=QuerySchedulerBuilder(settings),
-        )
+        return Queries(self, make_queue_settings())
 
     async def fetch(self, query: str, *args: object) -> list[dict[str, object]]:
         with self._detect_lost_connection():
@@ -120,16 +107,11 @@ class PostgresQueueDriver(PsycopgDriver):
             return await super().execute(query, *args)
 
     async def add_listener(self, channel: str, callback: NotifyCallback) -> None:
-        """Call `callback` with the payload of each notification on `channel`.
+        """Call `callback` with the payload of each notification on `channel`."""
+        self._listen_tasks[channel, callback] = asyncio.create_task(self._listen(channel, callback))
 
-        Only the first table change between two polls is forwarded. Otherwise, notifications about
-        other workers' jobs would pile up in pgqueuer's memory.
-        """
-        self._listen_tasks.append(asyncio.create_task(self._listen(channel, callback)))
-
-    def forward_next_change(self) -> None:
-        """Let one more table change through to the listener. Called before each poll."""
-        self._has_forwarded_change = False
+    async def remove_listener(self, channel: str, callback: NotifyCallback) -> None:
+        await cancel_and_wait(self._listen_tasks.pop((channel, callback)))
 
     async def requeue_all(self, worker_id: UUID) -> None:
         """Requeue all jobs that the worker holds, so that they can run again at once."""
@@ -200,22 +182,11 @@ class PostgresQueueDriver(PsycopgDriver):
         max_skew = received_at - database_time
         return timedelta(seconds=max(min_skew, min(max_skew, 0)))
 
-    async def __aexit__(self, *exc_info: object) -> None:
-        for task in self._listen_tasks:
-            await cancel_and_wait(task)
-        self._listen_tasks.clear()
-        await super().__aexit__(*exc_info)
-
     async def _listen(self, channel: str, callback: NotifyCallback) -> None:
         try:
             async for notification in self._listen_connection.notifies():
-                if notification.channel != channel:
-                    continue
-                if _TABLE_CHANGED_EVENT in notification.payload:
-                    if self._has_forwarded_change:
-                        continue
-                    self._has_forwarded_change = True
-                callback(notification.payload)
+                if notification.channel == channel:
+                    callback(notification.payload)
         except psycopg.OperationalError:
             self.connection_lost.set()
 
@@ -227,13 +198,3 @@ class PostgresQueueDriver(PsycopgDriver):
             if self._connection.closed:
                 self.connection_lost.set()
             raise
-
-
-class _Queries(Queries):
-    """pgqueuer's statements on a `PostgresQueueDriver`."""
-
-    async def dequeue(self, *args: Any, **options: Any) -> list[Job]:
-        """Poll for jobs."""
-        assert isinstance(self.driver, PostgresQueueDriver)
-        self.driver.forward_next_change()
-        return await super().dequeue(*args, **options)

@@ -1,13 +1,12 @@
 -- Requeue one running job, or all running jobs of a worker. A job that was enqueued again in the
 -- meantime is merged with it, at the earlier time. The library's own retry would leave both.
 --
--- A single job is requeued even if another worker has taken it over after a late heartbeat. The
--- library deletes its row next, so the job would be lost if it fails in that worker too.
+-- A job that another worker has taken over is left to that worker, as the library leaves it.
 -- A failed job leaves its group, or a claim of the group would cut its delay short.
 WITH taken AS (
     DELETE FROM pgqueuer
-    WHERE status = 'picked'
-      AND (id = %(job)s::bigint OR (%(job)s IS NULL AND queue_manager_id = %(worker)s))
+    WHERE status = 'picked' AND queue_manager_id = %(worker)s
+      AND (id = %(job)s::bigint OR %(job)s IS NULL)
     RETURNING entrypoint, payload, attempts, headers, priority
 )
 INSERT INTO pgqueuer AS job
