@@ -112,6 +112,7 @@ def _choose_class(token_type: tuple[str, ...]) -> str | None:
 @cache
 def _load_lexer(*, is_terraform: bool) -> Lexer:
     # The lexers are slow to import, and most pages have no diff.
-    from pygments.lexers import get_lexer_by_name
+    from pygments.lexers import TerraformLexer, YamlLexer
 
-    return get_lexer_by_name("terraform" if is_terraform else "yaml")  # JSON is YAML too
+    lexer: Lexer = TerraformLexer() if is_terraform else YamlLexer()  # JSON is YAML too
+    return lexer
