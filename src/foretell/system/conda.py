@@ -92,7 +92,7 @@ class Channel(Frozen):
 
         # packageurl computes only the URLs of packages. All files of a platform are in the same
         # directory, so take the directory from the URL of a made-up package.
-        qualifiers = {"channel": self.location, "subdir": platform}
+        qualifiers = {"channel": self.location, "subdir": platform, "type": "conda"}
         package = PackageURL("conda", name="any", version="1", qualifiers=qualifiers)
         package_url = get_download_url(str(package))  # type: ignore[no-untyped-call]
         directory_url = package_url.rpartition("/")[0]
