@@ -59,50 +59,16 @@ class FrozenCheckout:
 
     def __init__(self, root: Path) -> None:
         self.root = root
-        self.resolve = cache(self._resolve)
         self.list_entries = cache(lambda directory: tuple(list_entries(root, directory)))
         self.is_directory = cache(lambda path: os.path.isdir(f"{root}/{path}"))
         self.find_paths_to_parents = cache(self._find_paths_to_parents)
         self._read_link = cache(partial(_read_link, root))
+        self.resolve = cache(partial(_follow_links, self._read_link))
         self.reads_by_step: dict[Hashable, Reads] = {}  # the cache of `Reads.add_once`
 
     def __reduce__(self) -> tuple[type[FrozenCheckout], tuple[Path]]:
         """Send only the root to a sandbox."""
         return FrozenCheckout, (self.root,)
-
-    def _resolve(self, path: str) -> tuple[str | None, tuple[str, ...]]:
-        """Follow a path one name at a time, as the operating system does.
-
-        Returns:
-            The path without links, and each directory, link and file on the way. The path is None
-            if it leads out of the checkout, or through too many links.
-        """
-        current = ""
-        visited: list[str] = []
-        link_count = 0
-        pending = path.split("/")[::-1]  # a stack with the next name on top
-        while pending:
-            name = pending.pop()
-            if name in ("", "."):
-                continue
-            if name == "..":
-                if not current:
-                    return None, tuple(visited)
-                current = posixpath.dirname(current)
-                continue
-
-            entry = sys.intern(f"{current}/{name}" if current else name)
-            visited.append(entry)
-            target = self._read_link(entry)
-            if target is None:
-                current = entry
-                continue
-
-            link_count += 1
-            if link_count > _MAX_LINKS or target.startswith("/"):
-                return None, tuple(visited)
-            pending += target.split("/")[::-1]
-        return current, tuple(visited)
 
     def is_plain_file(self, path: str) -> bool:
         return self._read_link(path) is None and not self.is_directory(path)
@@ -136,6 +102,48 @@ def list_paths_to_parents(content: bytes) -> list[str]:
     []
     """
     return list(map(os.fsdecode, set(_PATH_TO_PARENT.findall(content))))
+
+
+def resolve_path(root: Path, path: str) -> str | None:
+    """Like `Reads.add`, but for a single path, so that it builds no caches."""
+    return _follow_links(partial(_read_link, root), path)[0]
+
+
+def _follow_links(
+    read_link: Callable[[str], str | None], path: str
+) -> tuple[str | None, tuple[str, ...]]:
+    """Follow a path one name at a time, as the operating system does.
+
+    Returns:
+        The path without links, and each directory, link and file on the way. The path is None
+        if it leads out of the checkout, or through too many links.
+    """
+    current = ""
+    visited: list[str] = []
+    link_count = 0
+    pending = path.split("/")[::-1]  # a stack with the next name on top
+    while pending:
+        name = pending.pop()
+        if name in ("", "."):
+            continue
+        if name == "..":
+            if not current:
+                return None, tuple(visited)
+            current = posixpath.dirname(current)
+            continue
+
+        entry = sys.intern(f"{current}/{name}" if current else name)
+        visited.append(entry)
+        target = read_link(entry)
+        if target is None:
+            current = entry
+            continue
+
+        link_count += 1
+        if link_count > _MAX_LINKS or target.startswith("/"):
+            return None, tuple(visited)
+        pending += target.split("/")[::-1]
+    return current, tuple(visited)
 
 
 def _read_link(root: Path, path: str) -> str | None:

@@ -18,7 +18,7 @@ from msgspec import field
 
 from foretell.errors import AgentRejected
 from foretell.frozen import Frozen, NoRepr, replace
-from foretell.system.reads import Reads
+from foretell.system.reads import resolve_path
 from foretell.system.tree import copy_entries, list_entries, safe_join
 from foretell.terraform.graph.configuration import (
     AUTO_VAR_FILE,
@@ -229,7 +229,7 @@ class DiskTree(Frozen):
     root: Path
 
     def find_file(self, path: str) -> Path | None:
-        real_path = Reads(self.root).add(path)
+        real_path = resolve_path(self.root, path)
         if real_path and os.path.isfile(self.root / real_path):
             return self.root / real_path
         return None
@@ -242,7 +242,7 @@ class DiskTree(Frozen):
             return decode_for_search(file.read(_MAX_SEARCHED_BYTES))
 
     def list_files(self, directory: str) -> Iterable[str]:
-        is_outside = Reads(self.root).add(directory) is None
+        is_outside = resolve_path(self.root, directory) is None
         return () if is_outside else list_entries(self.root, directory)
 
 

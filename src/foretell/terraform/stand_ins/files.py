@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from foretell.system.reads import Reads
+from foretell.system.reads import resolve_path
 from foretell.terraform.stack import is_generated
 
 _STATE_SUFFIXES: Final = (".tfstate", ".tfstate.backup")
@@ -40,7 +40,7 @@ def create_stand_ins(checkout: Path, copy: Path, skipped: Set[str]) -> set[str]:
 
 def _leads_to_committed_path(checkout: Path, link: str) -> bool:
     """Return whether a link can stay one, because it leads to a stand-in or a file of the stack."""
-    return Reads(checkout).add(link) is not None and os.path.exists(checkout / link)
+    return resolve_path(checkout, link) is not None and os.path.exists(checkout / link)
 
 
 def _list_entries(directory: Path) -> Iterator[os.DirEntry[str]]:
