@@ -24,7 +24,7 @@ from foretell.system.isolation.sandbox import CopyingIsolation, ThreadIsolation
 from foretell.system.settings import read_settings
 from foretell.system.toolchain import OPA
 from tests.support.server.database import EMPTY_TABLES
-from tests.support.shared_sandbox import open_shared_sandbox
+from tests.support.shared_sandbox import open_shared_sandboxes
 from tests.support.tools.downloads import find_tool
 
 # No deadline: an example can be slow on a busy machine. `make test` always uses the same examples,
@@ -118,12 +118,17 @@ def tmp_path(tmp_path: Path) -> Path:
 
 @pytest.fixture(scope="session", autouse=True)
 def _share_sandbox() -> Iterator[None]:
-    """Give all servers and pipelines in this process the same sandbox."""
-    with open_shared_sandbox() as sandbox, pytest.MonkeyPatch.context() as monkeypatch:
+    """Give all servers and pipelines in this process the same sandboxes."""
+    with (
+        open_shared_sandboxes() as (sandbox, templates),
+        pytest.MonkeyPatch.context() as monkeypatch,
+    ):
         # A sandbox process inherits no environment variables, so coverage.py can't measure it.
         isolation = CopyingIsolation() if "COVERAGE_RUN" in os.environ else sandbox
         for name in ("server.setup.FunctionSandbox", "cli.plan.pipeline._start_sandbox"):
             monkeypatch.setattr(f"foretell.{name}", lambda **_: nullcontext(isolation))
+        for module in ("server.setup", "engine.local"):
+            monkeypatch.setattr(f"foretell.{module}.Templates", lambda: templates)
         yield
 
 

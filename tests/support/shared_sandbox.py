@@ -1,17 +1,18 @@
-"""Share one real sandbox among all tests of a process.
+"""Share the real sandboxes for functions and for templates among all tests of a process.
 
-A server starts two sandboxes, and a pipeline's plan starts one. Their child processes need about a
-second each for their imports, which is longer than most tests take. A sandbox belongs to one event
-loop, and each test has its own, so the shared sandbox runs on a loop in a background thread.
+Each server and each plan starts its own. Their child processes need up to a second for their
+imports, which is longer than most tests take. A sandbox belongs to one event loop, and each test
+has its own, so the shared ones run on a loop in a background thread.
 """
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from threading import Thread
 from typing import Any
 
+from foretell.inventory.template import Templates
 from foretell.system.isolation.sandbox import FunctionSandbox
 
 
@@ -23,21 +24,39 @@ class SharedSandbox:
     sandbox: FunctionSandbox
 
     async def run[T](self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
-        call = self.sandbox.run(function, *args, **kwargs)
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, self.loop))
+        return await _forward(self.sandbox.run(function, *args, **kwargs), self.loop)
+
+
+class SharedTemplates(Templates):
+    """Forwards the templates that need a child process from any event loop to one sandbox."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__()
+        self._loop = loop
+
+    async def __aexit__(self, *_: object) -> None:
+        """Keep the sandbox open for the next test."""
+
+    async def _render_in_sandbox(self, *args: Any) -> list[Any]:
+        return await _forward(super()._render_in_sandbox(*args), self._loop)
+
+
+async def _forward[T](call: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> T:
+    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(call, loop))
 
 
 @contextmanager
-def open_shared_sandbox() -> Iterator[SharedSandbox]:
-    """Start the background loop. The first call starts a child process."""
+def open_shared_sandboxes() -> Iterator[tuple[SharedSandbox, SharedTemplates]]:
+    """Start the background loop. The first call of each starts a child process."""
     loop = asyncio.new_event_loop()
     thread = Thread(target=loop.run_forever, daemon=True)
     thread.start()
-    sandbox = FunctionSandbox(max_processes=2)
+    sandbox, templates = FunctionSandbox(max_processes=2), SharedTemplates(loop)
     try:
-        yield SharedSandbox(loop, sandbox)
+        yield SharedSandbox(loop, sandbox), templates
     finally:
-        asyncio.run_coroutine_threadsafe(sandbox.aclose(), loop).result()
+        for pool in (sandbox, templates):
+            asyncio.run_coroutine_threadsafe(pool.aclose(), loop).result()
         loop.call_soon_threadsafe(loop.stop)
         thread.join()
         loop.close()
