@@ -78,10 +78,12 @@ def commit_files(directory: Path, files: Files | None = None, *, tag: str | None
 
     write_files(directory, files or {})
     run_git(directory, "add", "--all")
-    run_git(directory, "commit", "--allow-empty", "--message=Change files")
+    summary = run_git(
+        directory, "-c", "core.abbrev=no", "commit", "--allow-empty", "--message=Change files"
+    )
     if tag is not None:
         run_git(directory, "tag", tag)
-    return run_git(directory, "rev-parse", "HEAD")
+    return summary.partition("] ")[0].rpartition(" ")[2]  # "[main SHA] Change files"
 
 
 @dataclass

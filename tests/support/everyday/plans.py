@@ -3,6 +3,7 @@
 import asyncio
 import json
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -33,8 +34,13 @@ _MAX_UNCUT_COMMENT = 20_000
 
 def validate_plan_output(document: Any) -> None:
     """Fail unless the output of a local plan matches the published JSON Schema."""
+    _load_validator().validate(document)
+
+
+@cache
+def _load_validator() -> jsonschema_rs.Draft202012Validator:
     schema = json.loads((ROOT / "docs" / "reference" / "plan.schema.json").read_text())
-    jsonschema_rs.Draft202012Validator(schema).validate(document)
+    return jsonschema_rs.Draft202012Validator(schema)
 
 
 def list_diagnostics(*targets: Any) -> list[Diagnostic]:
