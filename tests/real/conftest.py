@@ -4,7 +4,7 @@ import faulthandler
 import functools
 import os
 import tempfile
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from pathlib import Path
@@ -15,16 +15,15 @@ from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 
 from foretell.engine.agent.interface import AgentTools
-from foretell.kubernetes.helm import client as helm_client
 from foretell.kubernetes.helm.client import HelmBinary
 from foretell.kubernetes.helm.render import HelmOutput, HelmRunner
 from foretell.kubernetes.helm.render_inputs import HelmInputs
 from foretell.system import api_server
+from foretell.system.isolation import process
 from foretell.system.memory_cache import ContentCache
 from foretell.system.net.allowed_servers import UNRESTRICTED
 from foretell.system.net.http import HttpClient, HttpOptions
 from foretell.system.settings import make_settings
-from foretell.terraform import cli as terraform_cli
 from foretell.testing.agents import agent_tools
 from tests.support.argocd.server import ArgoCd, start_argo_cd
 from tests.support.everyday.plans import Shop, make_shop
@@ -37,7 +36,8 @@ from tests.support.operator.scenario import KillableClient
 from tests.support.paths import ROOT
 from tests.support.processes import Processes
 from tests.support.server.postgres import PostgresServer
-from tests.support.tools.build import MissingTool, find, get_cache_directory, install, read_version
+from tests.support.shared_runs import identify_build, identify_question, share_runs
+from tests.support.tools.build import MissingTool, find, install, read_version
 from tests.support.tools.debian_root import build_debian_root
 from tests.support.tools.image import Image, build_image
 
@@ -100,7 +100,7 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
 def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
     """Start more workers than there are cores, because these tests often wait for servers."""
     cores = yield
-    return cores + 1
+    return cores + 2
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _Scheduling:
@@ -169,22 +169,19 @@ def real_tool(request: pytest.FixtureRequest, find_real_tool: FindTool) -> FindT
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _inspect_tools_once() -> Iterator[None]:
-    """Ask each real helm and OpenTofu for its version once. That takes as long as a small plan."""
+def _start_tools_faster() -> Iterator[None]:
+    """Ask each tool for its version once, and spare Terraform its garbage collections.
 
-    def remember[T](inspect: Callable[[Path], Awaitable[T]]) -> Callable[[Path], Awaitable[T]]:
-        results: dict[Path, T] = {}
+    Either takes about as long as a small plan.
+    """
+    make_environment = process._make_environment
 
-        async def inspect_once(path: Path) -> T:
-            if path not in results or not path.is_relative_to(get_cache_directory()):
-                results[path] = await inspect(path)
-            return results[path]
-
-        return inspect_once
+    def trade_memory_for_time(env: Mapping[str, str]) -> dict[str, str]:
+        return {"GOGC": "400", **make_environment(env)}
 
     with pytest.MonkeyPatch.context() as monkeypatch:
-        for module, name in ((helm_client, "inspect_helm"), (terraform_cli, "_inspect_executable")):
-            monkeypatch.setattr(module, name, remember(getattr(module, name)))
+        share_runs(monkeypatch, identify_question)
+        monkeypatch.setattr(process, "_make_environment", trade_memory_for_time)
         yield
 
 
@@ -339,14 +336,15 @@ async def planner(real_tool: FindTool, tmp_path: Path) -> AsyncIterator[Planner]
         yield Planner(tools, tmp_path)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def _helm_outputs() -> dict[str, HelmOutput]:
     return {}
 
 
 @pytest.fixture
 def shared_renders(_helm_outputs: dict[str, HelmOutput], monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the plans of a file share equal renders of a chart, as those of a server's worker do."""
+    """Let plans share equal renders and rule evaluations, as those of a server's worker do."""
+    share_runs(monkeypatch, identify_build)
     template = HelmRunner.template
 
     async def template_once(
