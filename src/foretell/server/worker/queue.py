@@ -126,6 +126,8 @@ class Queue:
                 await self._wait_for_stop(self._options.clock_check_interval)
                 return
 
+            await driver.check_tables()
+
             # Requeue the jobs that were running when the previous connection was lost. This must
             # come before the new session, or it would requeue that session's jobs too.
             await driver.requeue_all(self._worker_id)
@@ -219,7 +221,7 @@ class _Session:
         batch_size = min(BATCH_SIZE, concurrency // 2)
         return asyncio.create_task(
             self._manager.run(
-                # Also how often to look for jobs of dead workers.
+                # The longest sleep. A notification, or a job that becomes due or stale, ends it.
                 dequeue_timeout=self._options.stale_after / 3,
                 batch_size=batch_size,
                 # Unlimited, because the manager's slots are the limit. pgqueuer would count waiting

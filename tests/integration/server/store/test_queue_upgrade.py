@@ -1,11 +1,14 @@
 """The migrations give the queue the tables that pgqueuer needs, and keep its jobs."""
 
 import asyncio
+import time
+from datetime import timedelta
 from functools import partial
 
 import psycopg
 import pytest
 from pgqueuer.adapters.persistence.schema_ddl import render_install
+from structlog.testing import capture_logs
 
 from foretell.server.store.migrate import migrate, migrate_async
 from foretell.server.store.queue import Job, Step, enqueue, make_queue_settings
@@ -91,6 +94,32 @@ async def test_jobs_from_before_the_upgrade_run_once_and_in_order(old_database: 
 
     assert started == ["first", "second", "third", "fourth", "leader", "other"]
     assert execute(old_database, JOB_IDS) == [("running",), ("delayed",)]
+
+
+async def test_a_worker_waits_for_the_migration_of_a_restored_backup(
+    old_database: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    started = asyncio.Event()
+
+    async def record(_: str) -> None:
+        started.set()
+
+    queue = Queue(PostgresQueue(old_database), {Step.INVOKE: record})
+    with capture_logs() as lines:
+        async with asyncio.timeout(TIMEOUT), asyncio.TaskGroup() as tasks:
+            began_at = time.monotonic()
+            tasks.create_task(queue.run())
+            while len(lines) < 5:
+                await asyncio.sleep(0.01)
+            waited = timedelta(seconds=time.monotonic() - began_at)
+
+            await migrate_async(old_database)
+            await started.wait()
+            await queue.stop()
+
+    assert "Restart Foretell to migrate it" in lines[0]["error"]
+    assert "pgq upgrade" not in lines[0]["error"] + caplog.text
+    assert waited >= Queue.INITIAL_RECONNECT_DELAY * (1 + 2 + 4 + 8)
 
 
 async def test_a_migration_does_not_deadlock_with_a_running_worker(old_database: str) -> None:

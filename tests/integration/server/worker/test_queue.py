@@ -355,6 +355,23 @@ class TestRecovery:
                     await asyncio.sleep(0.01)
         assert handler.ids == ["before", "after"]
 
+    async def test_a_failed_poll_is_logged(
+        self, dsn: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    ) -> None:
+        fetch_jobs = GroupQueueManager.fetch_jobs
+
+        def fail_once(*_: object) -> None:
+            monkeypatch.setattr(GroupQueueManager, "fetch_jobs", fetch_jobs)
+            raise psycopg.errors.DiskFull
+
+        monkeypatch.setattr(GroupQueueManager, "fetch_jobs", fail_once)
+        await add_jobs(dsn, Job(Step.INVOKE, "i"))
+        async with run_worker(dsn, {Step.INVOKE: RecordingHandler()}, TAKEOVER_OPTIONS):
+            await wait_until_empty(dsn)
+
+        errors = [record.exc_info[0] for record in caplog.records if record.exc_info]
+        assert errors == [psycopg.errors.DiskFull]
+
     async def test_work_survives_a_killed_and_restarted_server(self) -> None:
         with tempfile.TemporaryDirectory(prefix="fq-") as directory:
             server = EmbeddedPostgres(Path(directory))

@@ -33,10 +33,18 @@ _REQUEUE = read_statement("requeue")
 _CLAIM_GROUP = read_statement("claim_group").decode()
 _CLAIM_EXCEPT = read_statement("claim_except").decode()
 _GIVE_BACK = read_statement("give_back").decode()
+_CONNECTION_SQLSTATES = ("08", "57P")
+"""The prefixes of PostgreSQL's codes for a broken connection, and for one that the server ends."""
 
 
 def _is_not_connection_error(record: logging.LogRecord) -> bool:
-    return not (record.exc_info and isinstance(record.exc_info[1], psycopg.OperationalError))
+    error = record.exc_info[1] if record.exc_info else None
+    if not isinstance(error, psycopg.OperationalError):
+        return True
+
+    # A full disk or a statement timeout has this class too, and nothing else logs it. An error
+    # without a code comes from the client.
+    return error.sqlstate is not None and not error.sqlstate.startswith(_CONNECTION_SQLSTATES)
 
 
 # The worker logs a lost connection once. pgqueuer would add a traceback for each of its jobs.
@@ -112,6 +120,18 @@ class PostgresQueueDriver(PsycopgDriver):
 
     async def remove_listener(self, channel: str, callback: NotifyCallback) -> None:
         await cancel_and_wait(self._listen_tasks.pop((channel, callback)))
+
+    async def check_tables(self) -> None:
+        """Raise Unavailable if the queue's tables are too old, as after restoring a backup.
+
+        pgqueuer's own check recommends `pgq upgrade`, after which Foretell's migrations fail.
+        """
+        missing = await self.queries().missing_schema()
+        if missing.blocking:
+            names = ", ".join(entry.describe() for entry in missing.blocking)
+            raise Unavailable(
+                f"The queue's database has no {names}. Restart Foretell to migrate it"
+            )
 
     async def requeue_all(self, worker_id: UUID) -> None:
         """Requeue all jobs that the worker holds, so that they can run again at once."""
