@@ -78,7 +78,7 @@ for module in pkgutil.walk_packages(foretell.__path__, "foretell.", onerror=lamb
     for command in ("serve", "worker", "migrate", "token list", "operator --runner-image x"):
         process = subprocess.run([foretell, *command.split()], env=env, capture_output=True)
         assert process.returncode == 1
-        assert b"uv tool install --compile-bytecode '.[server]'" in process.stderr
+        assert b"uv tool install --compile-bytecode --python 3.14 '.[server]'" in process.stderr
 
 
 @pytest.mark.parametrize("platform", ["aarch64-apple-darwin", "aarch64-manylinux_2_28"])

@@ -36,7 +36,7 @@ _MODULES_OF_SERVER_EXTRA: Final = {
 _EXTRA_MISSING: Final = """\
 this command needs the extra `server`, which isn't installed. In a clone of Foretell, run:
 
-    uv tool install --compile-bytecode '.[server]'
+    uv tool install --compile-bytecode --python 3.14 '.[server]'
 
 With pip or pipx, also install '.[server]'. The container image has the extra."""
 
