@@ -132,7 +132,7 @@ class Reason(StrEnum):
     UNKNOWN_FIELD = "unknown-field", _HIDDEN, "a field is unknown", "Check the field's spelling"
     """An Argo CD Application has a misspelled field, or one from a newer Argo CD.
 
-    `spec.source.helm.valuesFile isn't a field of Argo CD 3.5`
+    `spec.source.helm.valuesFile isn't a field of Argo CD 3.6`
 
     Check the field's spelling."""
     MALFORMED_YAML = "malformed-yaml", _HIDDEN, "the YAML is ambiguous"

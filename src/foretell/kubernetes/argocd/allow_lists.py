@@ -8,7 +8,7 @@ Each `AllowList` describes one map. Its strings are field names, separated by sp
 - `unsupported` fields make the plan's result Unknown if they are set.
 - Any other keyword is a field that contains a map or a list of maps.
 
-tests/real/kubernetes/argocd/test_allow_lists.py compares the lists with the CRDs of Argo CD 3.5.
+tests/real/kubernetes/argocd/test_allow_lists.py compares the lists with the CRDs of Argo CD 3.6.
 """
 
 from collections.abc import Iterable
@@ -106,7 +106,7 @@ def describe_undeclared(paths: Iterable[str]) -> list[RenderProblem]:
     """Report each unlisted field, which is a typo or comes from a newer Argo CD."""
     return [
         RenderProblem(
-            compose("{} isn't a field of Argo CD 3.5", path).advise("Check its spelling"),
+            compose("{} isn't a field of Argo CD 3.6", path).advise("Check its spelling"),
             Reason.UNKNOWN_FIELD,
             lacks_objects=False,
         )
