@@ -198,7 +198,7 @@ TOOLS: Mapping[str, ExternalTool] = {
     ),
     "act": _from_channel("act", "--version"),
     "gitlab-ci-local": ExternalTool("4.75.1", FromNpm("gitlab-ci-local"), ("--version",)),
-    "oidc-provider": ExternalTool("9.16.1", FromNpm("oidc-provider", is_library=True)),
+    "oidc-provider": ExternalTool("9.17.0", FromNpm("oidc-provider", is_library=True)),
     "micromamba": _from_channel("micromamba", "--version"),
     "rsync": ExternalTool("system", FromSystem(_search_path("rsync"), ("rsync",)), ("--version",)),
     "tinyproxy": ExternalTool("system", FromSystem(_search_path("tinyproxy"), ("tinyproxy-bin",))),
@@ -235,6 +235,7 @@ TOOLS: Mapping[str, ExternalTool] = {
         ),
         ("version", "--client", "--short"),
     ),
+    # Later releases of the next two need modules that our Go proxy doesn't serve.
     "clusterctl": ExternalTool(
         "1.14.2",
         FromGo(
@@ -251,6 +252,7 @@ TOOLS: Mapping[str, ExternalTool] = {
         ),
     ),
     # The module of the Flux Operator has its own CRDs, and those of all controllers of Flux.
+    # The version of Flux is the one that the allow-lists describe.
     "flux-crds": ExternalTool(
         "2.9.4",
         FromGoModule(
