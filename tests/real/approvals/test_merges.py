@@ -596,7 +596,11 @@ terraform {
 
 
 FIRST_KEY = """\
-key_provider "pbkdf2" "first" { passphrase = "canary-the-first-passphrase" }
+key_provider "pbkdf2" "first" {
+  passphrase    = "canary-the-first-passphrase"
+  iterations    = 200000
+  hash_function = "sha256"
+}
 method "aes_gcm" "first" { keys = key_provider.pbkdf2.first }
 method "unencrypted" "none" {}
 state {
@@ -605,8 +609,16 @@ state {
 }
 """
 SECOND_KEY = """\
-key_provider "pbkdf2" "first" { passphrase = "canary-the-first-passphrase" }
-key_provider "pbkdf2" "second" { passphrase = "canary-the-second-passphrase" }
+key_provider "pbkdf2" "first" {
+  passphrase    = "canary-the-first-passphrase"
+  iterations    = 200000
+  hash_function = "sha256"
+}
+key_provider "pbkdf2" "second" {
+  passphrase    = "canary-the-second-passphrase"
+  iterations    = 200000
+  hash_function = "sha256"
+}
 method "aes_gcm" "first" { keys = key_provider.pbkdf2.first }
 method "aes_gcm" "second" { keys = key_provider.pbkdf2.second }
 state {

@@ -19,7 +19,11 @@ BOTH_TOOLS = pytest.mark.parametrize("tool", ["tofu", "terraform"], indirect=Tru
 ENCRYPTION = """\
 terraform {
   encryption {
-    key_provider "pbkdf2" "key" { passphrase = "a passphrase that is long enough" }
+    key_provider "pbkdf2" "key" {
+      passphrase    = "a passphrase that is long enough"
+      iterations    = 200000 # the minimum, because each command derives the key
+      hash_function = "sha256"
+    }
     method "aes_gcm" "main" { keys = key_provider.pbkdf2.key }
     state { method = method.aes_gcm.main }
     plan { method = method.aes_gcm.main }
