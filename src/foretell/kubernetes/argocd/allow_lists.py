@@ -24,7 +24,7 @@ SOURCE = AllowList(
     irrelevant="name",
     unsupported="tagPrefix",
     directory=AllowList(
-        "recurse include exclude",
+        "recurse include exclude disableExtensionFilter",
         jsonnet=AllowList("libs", extVars=_JSONNET_VARIABLE, tlas=_JSONNET_VARIABLE),
     ),
     helm=AllowList(
@@ -64,7 +64,7 @@ _SELECTOR = AllowList("matchLabels", matchExpressions=AllowList("key operator va
 _PATH_RULE = AllowList("path exclude")
 
 
-_EXTERNAL_GENERATORS = "clusterDecisionResource plugin pullRequest scmProvider"
+_EXTERNAL_GENERATORS = "clusterDecisionResource oci plugin pullRequest scmProvider"
 """These query other systems. `application_sets/` reports each, and runs the other generators.
 
 Listing them as `unsupported` would reject the whole ApplicationSet instead.

@@ -1,6 +1,6 @@
 """Read an Application's source that is a directory of plain manifests and Jsonnet files.
 
-Mirrors `findManifests` in reposerver/repository/repository.go (Argo CD 3.5.13).
+Mirrors `findManifests` in reposerver/repository/repository.go (Argo CD 3.6.7).
 """
 
 import posixpath
@@ -38,10 +38,11 @@ def read_directory(
     directory = reader.find(location.path)
     include = options.get_str("include") or "*"
     exclude = options.get_str("exclude")
+    suffixes = ("",) if options.get_bool("disableExtensionFilter") else MANIFEST_SUFFIXES
 
     documents = []
     jsonnet_files = []
-    for path in _list_files(reader, directory, recurse=options.get_bool("recurse")):
+    for path in _list_files(reader, directory, suffixes, recurse=options.get_bool("recurse")):
         subpath = path.relative_to(directory).as_posix()
         repo_path = reader.relative_path(path)
         is_excluded = matches_glob(subpath, exclude, Dialect.GOBWAS)
@@ -69,17 +70,21 @@ def read_directory(
     return documents, jsonnet_files
 
 
-def _list_files(reader: RepositoryReader, directory: Path, *, recurse: bool) -> Iterator[Path]:
-    """Yield the files with a manifest's extension. Follow links to files, but not directories."""
+def _list_files(
+    reader: RepositoryReader, directory: Path, suffixes: tuple[str, ...], *, recurse: bool
+) -> Iterator[Path]:
+    """Yield the files with one of the suffixes. Follow links to files, but not directories."""
     paths = sorted(directory.iterdir())
     if not paths:  # git has no empty directories, except for submodules that aren't checked out
         reader.record_submodule(directory)
 
     for path in paths:
+        if path.name == ".git":
+            continue
         if path.is_dir() and not path.is_symlink():
-            if recurse and path.name != ".git":
-                yield from _list_files(reader, path, recurse=True)
-        elif path.name.endswith(MANIFEST_SUFFIXES):
+            if recurse:
+                yield from _list_files(reader, path, suffixes, recurse=True)
+        elif path.name.endswith(suffixes):
             is_file = not path.is_symlink() or reader.find(reader.relative_path(path)).is_file()
             if is_file:
                 yield path

@@ -4,7 +4,7 @@ Argo CD runs `kustomize edit` on the kustomization file before it builds. This m
 same edits, and raises AgentRejected where that command would fail. For example,
 `images: [web:v2]` becomes `images: [{name: web, newTag: v2}]`.
 
-Mirrors `Build` in util/kustomize/kustomize.go (Argo CD 3.5.13).
+Mirrors `Build` in util/kustomize/kustomize.go (Argo CD 3.6.7).
 """
 
 import re
@@ -14,7 +14,7 @@ from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.kustomize.kustomization import parse_image, read_kustomization
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.files.directories import RepositoryReader
+from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES, RepositoryReader
 from foretell.kubernetes.sources.specs import Directory, GitPath
 
 _KEEP = "*"
@@ -63,9 +63,16 @@ def _read_components(
         if name in existing.get_strs("components"):
             continue
         is_required = not options.get_bool("ignoreMissingComponents")
-        if is_required or reader.find(f"{location.path}/{name}").exists():
+        if is_required or _has_kustomization(reader, f"{location.path}/{name}"):
             components.append(name)
     return components
+
+
+def _has_kustomization(reader: RepositoryReader, directory: str) -> bool:
+    """Raises NotRenderable if the directory is in a submodule."""
+    files = [reader.find(f"{directory}/{name}") for name in KUSTOMIZATION_FILES]
+    reader.reject_submodule(files[0])
+    return any(file.is_file() for file in files)
 
 
 def _read_labels(

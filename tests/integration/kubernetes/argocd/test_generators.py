@@ -146,11 +146,12 @@ def test_the_first_of_two_applications_with_one_name_is_deployed(tmp_path: Path)
     ] == [(1, 1)]
 
 
-def test_a_generator_that_asks_another_system_leaves_the_others(tmp_path: Path) -> None:
-    generators = [matrix(listed(A1), {"pullRequest": {}}), listed(A2)]
+@pytest.mark.parametrize("kind", ["pullRequest", "oci"])
+def test_a_generator_that_asks_another_system_leaves_the_others(tmp_path: Path, kind: str) -> None:
+    generators = [matrix(listed(A1), {kind: {}}), listed(A2)]
     output = generate(tmp_path, None, "{{a}}", generators=generators)
     assert list_names(output) == ["2"]
-    assert "spec.generators[0].matrix.generators[1].pullRequest" in str(output.problems[0].message)
+    assert f"spec.generators[0].matrix.generators[1].{kind}" in str(output.problems[0].message)
 
 
 @pytest.mark.parametrize(

@@ -179,6 +179,14 @@ def test_kustomize_options_become_overrides(tmp_path: Path) -> None:
     assert resolve(tmp_path, OVERLAY, read_source(kustomize=options)).tool_sources == (expected,)
 
 
+@pytest.mark.parametrize("component", ["submodule", "submodule/extra"])
+def test_a_component_in_a_submodule_is_not_missing(tmp_path: Path, component: str) -> None:
+    (tmp_path / "app/submodule").mkdir(parents=True)
+    options = {"components": [component], "ignoreMissingComponents": True}
+    with pytest.raises(NotRenderable, match="is in a submodule"):
+        resolve(tmp_path, OVERLAY, read_source(kustomize=options))
+
+
 def test_a_directory_has_the_files_that_argo_cd_reads(tmp_path: Path) -> None:
     files: Files = {
         **{f"app/{name}.yaml": DEPLOYMENT for name in (".hidden", "a/b", "a/c-test", "z")},

@@ -219,6 +219,12 @@ async def test_a_template_with_an_undefined_function_is_an_error(planner: Planne
     assert 'function "required" not defined' in done.failure
 
 
+async def test_a_template_with_tpl_is_unknown(planner: Planner) -> None:
+    done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, "{{ tpl .name . }}")})
+    assert not done.failure
+    assert list_reasons(done) == [(Reason.UNSUPPORTED, "ApplicationSet/default/web")]
+
+
 async def test_a_template_with_a_random_value_is_unknown(planner: Planner) -> None:
     done = await planner.commit({ROOT: ""}, {ROOT: cluster_set({}, "{{ uuidv4 }}")})
     assert list_reasons(done) == [(Reason.RANDOM, "ApplicationSet/default/web")]

@@ -206,6 +206,16 @@ SCENARIOS = {
         {"app/deep/c.yaml": config("c"), "app/deep/draft.yaml": config("draft")},
         options={"directory": {"recurse": True, "exclude": "*/draft.yaml"}},
     ),
+    "any-extension": edit(
+        {**APP, "app/README.md": "Text"},
+        {"app/a.yaml": None, "app/a.locked": config("a"), "app/c.locked": config("c")},
+        options={"directory": {"disableExtensionFilter": True}},
+    ),
+    "missing-component": edit(
+        {**APP, "app/kustomization.yaml": "resources: [a.yaml]", "app/extra/README.md": "Text"},
+        {"app/a.yaml": config("a", "fast")},
+        options={"kustomize": {"components": ["extra"], "ignoreMissingComponents": True}},
+    ),
     "missing-path": edit(APP, {DEPLOYERS: application(path="typo")}),
     # ApplicationSets
     "set-list": edit_set(teams("red", "blue"), teams("red", "green")),

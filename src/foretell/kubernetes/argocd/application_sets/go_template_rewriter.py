@@ -31,7 +31,7 @@ _MAX_DECLARATION_TOKENS = len(("$key", ",", "$value", ":="))
 _HELM_ONLY_FUNCTION = re.compile(
     r"""
     # From `funcMap` in pkg/engine/funcs.go (Helm 4.2.0):
-    include | tpl | required | lookup
+    include | required | lookup
     | toToml | fromToml | mustToToml
     | fromJsonArray | toYamlPretty | mustToYaml
     # Argo CD removes this one from Sprig:
@@ -178,6 +178,8 @@ class _ActionRewriter:
         token = self._pending.popleft()
         if _HELM_ONLY_FUNCTION.fullmatch(token):
             raise AgentRejected(f'failed to parse template: function "{token}" not defined')
+        if token == "tpl":  # its text is known only at run time, and so can't be rewritten
+            raise NotRenderable("the function tpl in a template isn't supported")
         if token != "(":
             return _parse_operand(token)
 
