@@ -7,7 +7,6 @@ from functools import partial
 
 import psycopg
 import pytest
-from pgqueuer import PsycopgDriver, Queries
 from pgqueuer.adapters.persistence.schema_ddl import render_install
 from structlog.testing import capture_logs
 
@@ -95,16 +94,6 @@ async def test_jobs_from_before_the_upgrade_run_once_and_in_order(old_database: 
 
     assert started == ["first", "second", "third", "fourth", "leader", "other"]
     assert execute(old_database, JOB_IDS) == [("running",), ("delayed",)]
-
-
-async def test_the_migration_works_after_pgqueuers_own_upgrade(old_database: str) -> None:
-    async with await psycopg.AsyncConnection.connect(old_database, autocommit=True) as connection:
-        await Queries(PsycopgDriver(connection), make_queue_settings()).upgrade()
-    jobs = execute(old_database, JOBS)
-
-    await migrate_async(old_database)
-
-    assert execute(old_database, JOBS) == jobs
 
 
 async def test_a_worker_waits_for_the_migration_of_a_restored_backup(

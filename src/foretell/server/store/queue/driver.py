@@ -124,7 +124,7 @@ class PostgresQueueDriver(PsycopgDriver):
     async def check_tables(self) -> None:
         """Raise Unavailable if the queue's tables are too old, as after restoring a backup.
 
-        pgqueuer's own check recommends `pgq upgrade`, which leaves Foretell's tables unmigrated.
+        pgqueuer's own check recommends `pgq upgrade`, after which Foretell's migrations fail.
         """
         missing = await self.queries().missing_schema()
         if missing.blocking:

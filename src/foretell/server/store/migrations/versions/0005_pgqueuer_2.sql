@@ -15,8 +15,8 @@ END;
 $$;
 
 -- The statements of `Queries.plan_upgrade` in pgqueuer 2.5.0, for the tables of 0001_queue.sql.
--- They change no row, and also work after `pgq upgrade`.
-ALTER TABLE pgqueuer ADD COLUMN IF NOT EXISTS cancel_requested timestamp with time zone;
+-- They change no row.
+ALTER TABLE pgqueuer ADD COLUMN cancel_requested timestamp with time zone;
 DROP INDEX IF EXISTS pgqueuer_priority_id_id1_idx;
 DROP INDEX IF EXISTS pgqueuer_updated_id_id1_idx;
 DROP INDEX IF EXISTS pgq_rebuild_69a1d652;
@@ -27,4 +27,4 @@ DROP INDEX IF EXISTS pgq_rebuild_40e0e61e;
 CREATE INDEX pgq_rebuild_40e0e61e ON pgqueuer_log USING btree (created DESC) WHERE (status = 'exception'::pgqueuer_status);
 DROP INDEX IF EXISTS pgqueuer_log_status;
 ALTER INDEX pgq_rebuild_40e0e61e RENAME TO pgqueuer_log_status;
-CREATE INDEX IF NOT EXISTS pgqueuer_statistics_created ON pgqueuer_statistics USING btree (created);
+CREATE INDEX pgqueuer_statistics_created ON pgqueuer_statistics USING btree (created);
