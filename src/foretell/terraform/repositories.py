@@ -100,7 +100,10 @@ class Repositories(Frozen):
 
         revision = url_revision or (checkout.revision if checkout else "")
         revision = await self._choose_revision(repository, revision, side, context)
-        sha = await self.checkouts.resolve(repository, revision, context.plan_id)
+        if checkout and revision == checkout.revision and FULL_SHA.fullmatch(revision):
+            sha = revision  # the plan has resolved it
+        else:
+            sha = await self.checkouts.resolve(repository, revision, context.plan_id)
         await self._reject_fork_commit(repository, sha)
         return await check_out_version(self.checkouts, repository, sha, side=side, context=context)
 

@@ -204,3 +204,14 @@ async def test_a_token_is_sent_only_to_allowed_addresses(tmp_path: Path) -> None
             None,
         )
     assert checkouts.addresses == []
+
+
+async def test_the_planned_commit_is_not_resolved_again(tmp_path: Path, monkeypatch) -> None:
+    commit = commit_files(tmp_path / "infra", {"main.tf": ""})
+    side = replace(make_side({}), checkout=Checkout(str(tmp_path / "infra"), commit))
+    monkeypatch.delattr(Checkouts, "resolve")
+
+    repositories = make_repositories(tmp_path / "cache")
+    files = await check_out(repositories, RepositoryLocation("."), PLAN, side, None)
+
+    assert files.commit == commit
