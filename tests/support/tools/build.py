@@ -435,10 +435,11 @@ def _build(path: Path, recipe: FromGo) -> None:
     ldflags = f"-s -w {recipe.ldflags}".strip()
     arguments = ["-mod=readonly", "-trimpath", "-ldflags", ldflags, "-o", str(path), recipe.package]
     subprocess.run(
-        # The linker strips debug information anyway. GOGC trades the compiler's memory for time.
-        [go, "build", "-gcflags=all=-dwarf=false", *arguments],
+        # Compiling takes far longer than these tools run. It takes a third less without debug
+        # information and inlining, with one thread for each package, and with more memory.
+        [go, "build", "-gcflags=all=-dwarf=false -l -c=1", *arguments],
         cwd=GO_MODULE,
-        env=os.environ | {"CGO_ENABLED": "0", "GOGC": "400"},
+        env=os.environ | {"CGO_ENABLED": "0", "GOGC": "off", "GOMEMLIMIT": "3GiB"},
         check=True,
     )
     if recipe.data_directory:
