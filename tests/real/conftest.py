@@ -62,15 +62,24 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 class _Scheduling(LoadFileScheduling):  # type: ignore[misc]
-    """Give each file to one worker, together with the files that share a slow fixture with it.
-
-    Large groups run first. The short tests of an untrusted head and of the table are groups of
-    their own, so they keep the workers busy until the last file has finished.
-    """
+    """Give each file to one worker, together with the files that share a slow fixture with it."""
 
     def _split_scope(self, nodeid: str) -> str:
-        is_short = "/test_untrusted_head.py" in nodeid or "/test_everyday_table.py" in nodeid
-        return nodeid if is_short else _find_group(nodeid)
+        return nodeid if _is_filler(nodeid) else _find_group(nodeid)
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Start the groups that wait for a slow fixture first, so that no core is idle at the end."""
+
+    def rank(item: pytest.Item) -> tuple[bool, bool]:
+        return _is_filler(item.nodeid), item.path.stem not in _SLOW_FIXTURE_BY_FILE
+
+    items.sort(key=rank)
+
+
+def _is_filler(nodeid: str) -> bool:
+    """Short tests that any worker takes, one by one, until the last file has finished."""
+    return "/test_untrusted_head.py" in nodeid or "/test_everyday_table.py" in nodeid
 
 
 def _find_group(nodeid: str) -> str:
@@ -104,6 +113,8 @@ def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _Scheduling:
+    # By default, files with few tests run last. Some of those take minutes.
+    config.option.loadscopereorder = False
     return _Scheduling(config, log)
 
 
