@@ -1,6 +1,10 @@
 """Search output for a secret."""
 
 from base64 import b64encode
+from functools import lru_cache
+
+# Tests search one large output for many secrets.
+_lower = lru_cache(maxsize=1)(str.lower)
 
 
 def assert_absent(secret: str, output: str) -> None:
@@ -10,4 +14,4 @@ def assert_absent(secret: str, output: str) -> None:
     """
     encoded = b64encode(secret.encode()).decode()[: len(secret) * 4 // 3]
     for text in (secret, encoded):
-        assert text.lower() not in output.lower(), f"the output contains {text!r}"
+        assert text.lower() not in _lower(output), f"the output contains {text!r}"
