@@ -1,66 +1,93 @@
-"""Translate the `kustomize` options of an Application's source into kustomization fields.
+"""Translate the `kustomize` options of an Application's source into edits of its kustomization.
 
-Argo CD runs `kustomize edit` on the kustomization file before it builds. This module computes the
-same edits, and raises AgentRejected where that command would fail. For example,
-`images: [web:v2]` becomes `images: [{name: web, newTag: v2}]`.
+Argo CD runs `kustomize edit` before it builds, and so does a plan. For example, `images: [web:v2]`
+becomes `kustomize edit set image -- web:v2`. Patches and components are added without that command,
+because `edit add component` fetches URLs and lists other directories.
 
 Mirrors `Build` in util/kustomize/kustomize.go (Argo CD 3.6.7).
 """
 
 import re
-from typing import Any
+from collections.abc import Iterator, Mapping
 
 from foretell.errors import AgentRejected
 from foretell.kubernetes.argocd.environment import BuildEnvironment
-from foretell.kubernetes.kustomize.kustomization import parse_image, read_kustomization
+from foretell.kubernetes.kustomize.kustomization import read_kustomization
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.directories import KUSTOMIZATION_FILES, RepositoryReader
-from foretell.kubernetes.sources.specs import Directory, GitPath
+from foretell.kubernetes.sources.specs import Directory, GitPath, KustomizeEdit
 
-_KEEP = "*"
-"""Keeps a value of the kustomization's image: `web=*:v2` sets the tag, and keeps `newName`."""
-_FORCE_OPTIONS = {
-    "commonAnnotations": "forceCommonAnnotations",
-    "commonLabels": "forceCommonLabels",
+_LABEL_FLAGS = {
+    "forceCommonLabels": "--force",
+    "labelWithoutSelector": "--without-selector",
+    "labelIncludeTemplates": "--include-templates",
 }
+_ANNOTATION_FLAGS = {"forceCommonAnnotations": "--force"}
 
 
 def read_kustomize_source(
     reader: RepositoryReader, location: GitPath, options: Fields, environment: BuildEnvironment
 ) -> Directory:
     """Return the directory to build, with the edits to its kustomization."""
-    existing = Fields({})  # the kustomization file, which only matters if there are edits
-    if options.value:
-        existing = read_kustomization(reader, reader.find(location.path))
+    overrides = options.pick("patches")
+    if components := _read_components(reader, location, options):
+        overrides["components"] = components
+    return Directory(
+        location,
+        overrides,
+        needs_kustomization=True,
+        capabilities=options.pick("kubeVersion", "apiVersions"),
+        edits=tuple(edit for edit in _list_edits(options, environment) if edit.values),
+    )
+
+
+def _list_edits(options: Fields, environment: BuildEnvironment) -> Iterator[KustomizeEdit]:
+    def make_edit(
+        key: str, command: str, values: list[str], flags: Mapping[str, str] | None = None
+    ) -> KustomizeEdit:
+        chosen = [flag for option, flag in (flags or {}).items() if options.get_bool(option)]
+        return KustomizeEdit(f"{options.prefix}{key}", (*command.split(), *chosen), tuple(values))
+
+    for key in ("namePrefix", "nameSuffix", "namespace"):
+        value = options.get_str(key)
+        yield make_edit(key, f"set {key.lower()}", [value] if value else [])
+
+    images = list(map(environment.substitute, options.get_strs("images")))
+    yield make_edit("images", "set image", images)
+
+    replicas = list(map(_format_replica, options.get_maps("replicas")))
+    yield make_edit("replicas", "set replicas", replicas)
+
+    labels = environment.substitute_values(options.get_str_map("commonLabels"))
+    yield make_edit("commonLabels", "add label", _format_pairs(labels), _LABEL_FLAGS)
 
     annotations = options.get_str_map("commonAnnotations")
     if options.get_bool("commonAnnotationsEnvsubst"):
         annotations = environment.substitute_values(annotations)
-    _reject_existing(options, "commonAnnotations", existing.get_map("commonAnnotations"))
-
-    components = _read_components(reader, location, options, existing)
-    overrides = {
-        **options.pick("namePrefix", "nameSuffix", "namespace", "patches"),
-        **_read_labels(options, existing, environment),
-        "commonAnnotations": annotations,
-        "components": components,
-        "images": _read_images(options, existing, environment),
-        "replicas": list(map(_read_replica, options.get_maps("replicas"))),
-    }
-    return Directory(
-        location,
-        {key: value for key, value in overrides.items() if value},
-        needs_kustomization=True,
-        capabilities=options.pick("kubeVersion", "apiVersions"),
-    )
+    pairs = _format_pairs(annotations)
+    yield make_edit("commonAnnotations", "add annotation", pairs, _ANNOTATION_FLAGS)
 
 
-def _read_components(
-    reader: RepositoryReader, location: GitPath, options: Fields, existing: Fields
-) -> list[str]:
+def _format_pairs(pairs: Mapping[str, str]) -> list[str]:
+    return [f"{name}:{value}" for name, value in sorted(pairs.items())]
+
+
+def _format_replica(entry: Fields) -> str:
+    count = str(entry.value.get("count"))
+    if not re.fullmatch(r"[0-9]{1,9}", count):
+        raise AgentRejected(f"{entry.prefix}count: expected integer value for count")
+    return f"{entry.get_str('name')}={int(count)}"
+
+
+def _read_components(reader: RepositoryReader, location: GitPath, options: Fields) -> list[str]:
+    """Return the components to add. Like `kustomize edit`, skip those that are already there."""
+    if not (names := options.get_strs("components")):
+        return []
+
+    existing = read_kustomization(reader, reader.find(location.path)).get_strs("components")
     components = []
-    for name in options.get_strs("components"):
-        if name in existing.get_strs("components"):
+    for name in dict.fromkeys(names):
+        if name in existing:
             continue
         is_required = not options.get_bool("ignoreMissingComponents")
         if is_required or _has_kustomization(reader, f"{location.path}/{name}"):
@@ -73,60 +100,3 @@ def _has_kustomization(reader: RepositoryReader, directory: str) -> bool:
     files = [reader.find(f"{directory}/{name}") for name in KUSTOMIZATION_FILES]
     reader.reject_submodule(files[0])
     return any(file.is_file() for file in files)
-
-
-def _read_labels(
-    options: Fields, existing: Fields, environment: BuildEnvironment
-) -> dict[str, Any]:
-    """Return the field `commonLabels`, which also changes selectors, or `labels`, which doesn't."""
-    labels = environment.substitute_values(options.get_str_map("commonLabels"))
-    in_templates = options.get_bool("labelIncludeTemplates")
-    if labels and options.get_bool("labelWithoutSelector"):
-        for entry in existing.get_maps("labels"):
-            _reject_existing(options, "commonLabels", entry.get_map("pairs"))
-        return {"labels": [{"pairs": labels, "includeTemplates": in_templates}]}
-
-    if labels and in_templates:
-        raise AgentRejected(f"{options.prefix}labelIncludeTemplates needs labelWithoutSelector")
-    _reject_existing(options, "commonLabels", existing.get_map("commonLabels"))
-    return {"commonLabels": labels}
-
-
-def _reject_existing(options: Fields, key: str, existing: Fields) -> None:
-    """Refuse to overwrite a label or annotation, as `kustomize edit add` does without `--force`."""
-    force = _FORCE_OPTIONS[key]
-    for name in options.get_map(key).value:
-        if name in existing and not options.get_bool(force):
-            raise AgentRejected(
-                f"{options.prefix}{key}: {name} is already in the kustomization file. Remove it, "
-                f"or set {force}"
-            )
-
-
-def _read_images(
-    options: Fields, existing: Fields, environment: BuildEnvironment
-) -> list[dict[str, Any]]:
-    old_images = {entry.get_str("name"): entry.value for entry in existing.get_maps("images")}
-    images = {}
-    for text in options.get_strs("images"):
-        image = parse_image(environment.substitute(text))
-        has_replacement = any(key != "name" for key in image)
-        if "name" not in image or not has_replacement:
-            raise AgentRejected(
-                f"{options.prefix}images: invalid format of image. Write NAME:TAG or NAME=IMAGE"
-            )
-
-        old_image = old_images.get(image["name"], {})
-        edited = dict(image)
-        for key, value in image.items():
-            if value == _KEEP:
-                edited[key] = old_image.get(key, "")
-        images[image["name"]] = edited  # a later entry for the same image wins
-    return list(images.values())
-
-
-def _read_replica(entry: Fields) -> dict[str, Any]:
-    count = str(entry.value.get("count"))
-    if not re.fullmatch(r"[0-9]{1,9}", count):
-        raise AgentRejected(f"{entry.prefix}count: expected integer value for count")
-    return {"name": entry.get_str("name"), "count": int(count)}

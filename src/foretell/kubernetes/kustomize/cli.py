@@ -109,9 +109,7 @@ async def run_kustomize(
     """
     path = await tools.toolchain.find(KUSTOMIZE)
     argv = [str(path), "kustomize" if _is_kubectl(path) else "build"]
-    limits = Limits(
-        timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
-    )
+    limits = make_limits(timeout)
 
     attempts = [add_stub_schema(build), build] if await _can_use_stub(tools, build) else [build]
     with tempfile.TemporaryDirectory(dir=get_scratch_directory()) as temp_dir:
@@ -137,6 +135,18 @@ async def run_kustomize(
     ]
     discarded = await tools.isolation.run(list_discarded_secrets, build.files, rendered)
     return replace(output, values=(*output.values, *discarded))
+
+
+def make_limits(timeout: timedelta) -> Limits:
+    return Limits(
+        timeout, MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, network=False, stop_signal=signal.SIGKILL
+    )
+
+
+async def find_standalone(tools: AgentTools) -> Path:
+    """Return kustomize itself. The one in kubectl can only build."""
+    path = await tools.toolchain.find(KUSTOMIZE)
+    return await tools.toolchain.find_pinned(KUSTOMIZE) if _is_kubectl(path) else path
 
 
 async def explain_failure(

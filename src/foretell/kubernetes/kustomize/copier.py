@@ -175,7 +175,7 @@ class KustomizationCopier:
         for key in ("configMapGenerator", "secretGenerator"):
             for generator in kustomization.get_maps(key):
                 self._build.generators.append(generator.get_str("name"))
-        check_key_case(kustomization.value, _EDITED_FIELDS, f"kustomization {name}")
+        check_field_case(kustomization, name)
 
         content = self._rewrite(kustomization)
         # Foretell runs helm itself, and passes its output to kustomize as ordinary resources.
@@ -508,6 +508,11 @@ class KustomizationCopier:
         if original and not self._is_remote:
             self._build.origins[path] = posixpath.relpath(original, self._outermost)
         return name
+
+
+def check_field_case(kustomization: Fields, directory: str) -> None:
+    """Refuse a field such as `Images`, which kustomize reads, but an override would miss."""
+    check_key_case(kustomization.value, _EDITED_FIELDS, f"kustomization {directory}")
 
 
 def _list_generator_inputs(fields: Fields) -> Iterator[str]:

@@ -3,6 +3,7 @@
 These functions parse untrusted files, so they run in the sandbox and download nothing.
 """
 
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,7 @@ from foretell.kubernetes.kustomize.build import (
     BuildChart,
     KustomizeBuild,
 )
-from foretell.kubernetes.kustomize.copier import KustomizationCopier
+from foretell.kubernetes.kustomize.copier import KustomizationCopier, check_field_case
 from foretell.kubernetes.kustomize.deployer_patches import find_deployer_patches
 from foretell.kubernetes.kustomize.kustomization import KustomizationDirectory, read_kustomization
 from foretell.kubernetes.sources.fields import Fields
@@ -28,12 +29,28 @@ from foretell.kubernetes.sources.steps import StepContext
 from foretell.system.reads import Reads
 from foretell.text.yaml import dump
 
+_EDITABLE_FIELDS = (
+    "nameprefix", "namesuffix", "namespace", "images", "imagetags", "replicas", "labels",
+    "commonlabels", "commonannotations",
+)  # fmt: skip
+"""The fields that a `KustomizeEdit` can change, in lowercase, because kustomize ignores case."""
+
+
+def read_editable_fields(step: StepContext, source: Directory, *, root: Path) -> dict[str, Any]:
+    """Return the part of a directory's kustomization that `source.edits` can change."""
+    reader = RepositoryReader(root.resolve())
+    kustomization = read_kustomization(reader, reader.resolve(reader.root, source.location.path))
+    check_field_case(kustomization, source.location.path)
+    fields = kustomization.value.items()
+    return {key: value for key, value in fields if key.lower() in _EDITABLE_FIELDS}
+
 
 def prepare_directory(
     step: StepContext,
     source: Directory,
     *,
     root: Path,
+    edited_fields: Mapping[str, Any] | None = None,
     records_inputs: bool = False,
     tracks_origins: bool = False,
 ) -> KustomizeBuild | RenderResult:
@@ -41,6 +58,7 @@ def prepare_directory(
 
     Args:
         root: The checkout that has the directory.
+        edited_fields: The result of `source.edits`, which replaces the `read_editable_fields`.
         records_inputs: Add the paths that the render depends on to `step.reads`. The build must
             then not be run, because it lacks the bases that an earlier call has recorded.
         tracks_origins: Have kustomize report the file of each object. This slows down patches.
@@ -58,6 +76,8 @@ def prepare_directory(
 
     if source.needs_kustomization or reader.find_kustomization(path):
         kustomization = read_kustomization(reader, path)
+        if edited_fields is not None:
+            kustomization = _replace_editable_fields(kustomization, edited_fields)
     elif is_chart(path) and not reader.is_flux:
         raise AgentRejected(
             f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
@@ -84,6 +104,12 @@ def prepare_directory(
     return build
 
 
+def _replace_editable_fields(kustomization: Fields, edited_fields: Mapping[str, Any]) -> Fields:
+    fields = kustomization.value.items()
+    others = {key: value for key, value in fields if key.lower() not in _EDITABLE_FIELDS}
+    return replace(kustomization, value={**others, **edited_fields})
+
+
 def _needs_kustomize(source: Directory, scan: ManifestScan) -> bool:
     """Return whether a directory without a kustomization still has to go through kustomize."""
     if scan.needs_kustomize:
@@ -100,8 +126,8 @@ def _apply_overrides(
 
     Flux and Argo CD edit the outermost kustomization.yaml before they build it, for example to add
     `patches`. For Flux, this mirrors `GenerateManifest` in kustomize_generator.go
-    (fluxcd/pkg/kustomize 1.35.7). Argo CD runs `kustomize edit`: see `Build` in
-    util/kustomize/kustomize.go (Argo CD 3.5.13).
+    (fluxcd/pkg/kustomize 1.35.7). Argo CD overrides only `patches` and `components`, and makes its
+    other changes with `edits.py`.
     """
     edited = dict(kustomization.value)
     overrides = Fields(source.overrides)

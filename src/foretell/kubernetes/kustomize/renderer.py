@@ -24,7 +24,8 @@ from foretell.kubernetes.kustomize.cli import (
     run_kustomize,
 )
 from foretell.kubernetes.kustomize.deployer_patches import without_inline_patches
-from foretell.kubernetes.kustomize.prepare import prepare_directory
+from foretell.kubernetes.kustomize.edits import run_edits
+from foretell.kubernetes.kustomize.prepare import prepare_directory, read_editable_fields
 from foretell.kubernetes.sources.inspection import SourceInspector, add_ignore_files
 from foretell.kubernetes.sources.objects import RenderResult, YamlDocument, join_documents
 from foretell.kubernetes.sources.pointers import blame_placeholders, select_pointers
@@ -62,7 +63,7 @@ class DirectoryRenderer(Renderer[Directory]):
             inputs |= await inspector.find_possible_inputs([source.location])
             return add_ignore_files(inputs) if source.location.artifact else inputs
 
-        source = without_inline_patches(source)
+        source = replace(without_inline_patches(source), edits=())  # an edit names no file
         recorded = await record_step(inspector, _record_directory, source, may_fetch=False)
         inputs = recorded.inputs | Inputs(has_remote_files=bool(recorded.unfetched))
         config = inspector.context.config
@@ -80,6 +81,10 @@ class DirectoryRenderer(Renderer[Directory]):
     async def render(self, context: RenderContext, source: Directory) -> RenderResult:
         root = await context.check_out(source.location)
         prepare = partial(prepare_directory, root=root, tracks_origins=context.tracks_origins)
+        if source.edits:
+            fields = await run_step(context, partial(read_editable_fields, root=root), source)
+            prepare = partial(prepare, edited_fields=await run_edits(context, fields, source.edits))
+
         prepared = await run_step(context, prepare, source)
         if isinstance(prepared, RenderResult):  # plain manifests
             return prepared

@@ -186,6 +186,14 @@ class Release(Frozen):
         return [*self.values_files, *self.set_files.values()]
 
 
+class KustomizeEdit(Frozen):
+    """A run of `kustomize edit`, such as `set image -- web:v2`. Errors name the `field`."""
+
+    field: str
+    command: tuple[str, ...]
+    values: NoRepr[tuple[str, ...]]
+
+
 class Directory(Frozen):
     """A directory to render: with kustomize if it has a kustomization, or else as plain manifests.
 
@@ -194,6 +202,7 @@ class Directory(Frozen):
         needs_kustomization: Fail if there is no kustomization.
         exclude: Glob patterns of plain manifests to leave out, relative to the directory.
         capabilities: The `kubeVersion` and `apiVersions` that override those of its `helmCharts`.
+        edits: The commands that change its kustomization, before `overrides` apply.
     """
 
     location: GitPath
@@ -202,6 +211,7 @@ class Directory(Frozen):
     exclude: tuple[str, ...] = ()
     ignores_missing_components: bool = False
     capabilities: Mapping[str, Any] = msgspec.field(default_factory=dict)
+    edits: tuple[KustomizeEdit, ...] = ()
 
 
 class ArgoSource(Frozen):

@@ -157,7 +157,7 @@ def test_files_are_read_from_a_packed_chart(tmp_path: Path) -> None:
     assert [item.text for item in release.assignments] == ["c=", "b=", r"file=a: [1\, 2]"]
 
 
-def test_kustomize_options_become_overrides(tmp_path: Path) -> None:
+def test_kustomize_options_become_edits(tmp_path: Path) -> None:
     options = {
         "images": ["web=*:$ARGOCD_APP_NAME"],
         "commonLabels": {"team": "$ARGOCD_APP_NAME"},
@@ -168,15 +168,17 @@ def test_kustomize_options_become_overrides(tmp_path: Path) -> None:
         "replicas": [{"name": "web", "count": "0"}],
         "kubeVersion": "1.30",
     }
-    overrides = {
-        "images": [{"name": "web", "newName": "mirror/web", "newTag": "web"}],
-        "commonLabels": {"team": "web"},
-        "commonAnnotations": {"a": "$HOME"},
-        "components": ["extra"],
-        "replicas": [{"name": "web", "count": 0}],
-    }
-    expected = Directory(GitPath("app", URL), overrides, True, capabilities={"kubeVersion": "1.30"})
-    assert resolve(tmp_path, OVERLAY, read_source(kustomize=options)).tool_sources == (expected,)
+    (directory,) = resolve(tmp_path, OVERLAY, read_source(kustomize=options)).tool_sources
+
+    assert [" ".join((*edit.command, *edit.values)) for edit in directory.edits] == [
+        "set image web=*:web",
+        "set replicas web=0",
+        "add label --force team:web",
+        "add annotation a:$HOME",
+    ]
+    assert replace(directory, edits=()) == Directory(
+        GitPath("app", URL), {"components": ["extra"]}, True, capabilities={"kubeVersion": "1.30"}
+    )
 
 
 @pytest.mark.parametrize("component", ["submodule", "submodule/extra"])
@@ -213,7 +215,6 @@ FROM_REF = {"valueFiles": ["$git/a.yaml"]}
         ({"app/a.json": "{}"}, read_source(), "app/a.json: Object 'Kind' is missing"),
         ({"app/a.yaml": f"{DEPLOYMENT}---\na: 1"}, read_source(), "'Kind' is missing"),
         ({"app/a.yaml": f"{DEPLOYMENT}: :"}, read_source(), "app/a.yaml"),
-        (CHART, read_source(kustomize={"namePrefix": "a"}), "no kustomization.yaml"),
         (
             {"app/.argocd-source.yaml": "kustomize: {}"},
             read_source(helm={"skipCrds": True}),
@@ -221,8 +222,6 @@ FROM_REF = {"valueFiles": ["$git/a.yaml"]}
         ),
         (CHART, read_source(helm={"valueFiles": ["*.yml"]}), r"no file matches \*.yml"),
         (CHART, read_source(REF | {"targetRevision": "v1.0.0"}, helm=FROM_REF), "different rev"),
-        (OVERLAY, read_source(kustomize={"commonLabels": {"team": "a"}}), "forceCommonLabels"),
-        (OVERLAY, read_source(kustomize={"images": ["web"]}), "invalid format of image"),
         (OVERLAY, read_source(kustomize={"replicas": [{"count": "x"}]}), "expected integer"),
     ],
 )

@@ -22,6 +22,9 @@ from tests.support.git import Files
 
 DEPLOYERS = "apps/deployers.yaml"
 FINALIZER = "resources-finalizer.argocd.argoproj.io"
+RENAMED_IMAGE = (
+    "resources: [web.yaml]\nimages: [{name: web, newName: a.example.test/web, newTag: %s}]"
+)
 
 
 def make_policy(*options: str, **automated: bool) -> Json:
@@ -200,6 +203,14 @@ SCENARIOS = {
         },
         {"app/kustomization.yaml": "resources: [web.yaml]\nimages: [{name: web, newTag: v2}]"},
         options={"kustomize": {"images": ["web=mirror.example.test/web"]}},
+    ),
+    "chained-images": edit(
+        {
+            "app/web.yaml": deployment("web"),
+            "app/kustomization.yaml": RENAMED_IMAGE % "v1",
+        },
+        {"app/kustomization.yaml": RENAMED_IMAGE % "v2"},
+        options={"kustomize": {"images": ["a.example.test/web:v9"]}},
     ),
     "directory": edit(
         APP,
