@@ -12,6 +12,7 @@ automatic discovery of plug-ins. This module runs in the sandbox: see `sources/s
 
 import posixpath
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from foretell.errors import AgentRejected, NotRenderable
@@ -30,7 +31,11 @@ from foretell.kubernetes.helm.files.archives import read_chart_files
 from foretell.kubernetes.jsonnet.source import JsonnetSource
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
-from foretell.kubernetes.sources.files.directories import RepositoryReader, is_chart
+from foretell.kubernetes.sources.files.directories import (
+    KUSTOMIZATION_FILES,
+    RepositoryReader,
+    is_chart,
+)
 from foretell.kubernetes.sources.objects import YamlDocument
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.kubernetes.sources.specs import ArgoSource, GitPath, RemoteChart, SourceSpec
@@ -242,10 +247,27 @@ def _choose_tool(options: Fields, files: _SourceFiles) -> str:
 
     if isinstance(files, _ChartSourceFiles):
         return "helm"
-    directory = files.reader.find(files.location.path)
-    if files.reader.find_kustomization(directory):
-        return "kustomize"
-    return "helm" if is_chart(directory) else "directory"
+    return _detect_tool(files.reader.find(files.location.path))
+
+
+def _detect_tool(directory: Path) -> str:
+    """Mirrors `Discover` in util/app/discovery/discovery.go (Argo CD 3.6.7): the last file wins.
+
+    So a manifest named `HelmChart.yaml` makes Argo CD run helm, which then fails.
+    """
+    for path in sorted(directory.iterdir(), reverse=True):
+        is_marker = path.name in KUSTOMIZATION_FILES or path.name.endswith("Chart.yaml")
+        if not is_marker or (path.is_dir() and not path.is_symlink()):
+            continue
+        if path.name in KUSTOMIZATION_FILES:
+            return "kustomize"
+        if not is_chart(directory):
+            raise AgentRejected(
+                f"Argo CD takes the directory for a chart, because the name of {path.name} ends in "
+                "Chart.yaml. Rename the file, or set `directory` or `kustomize` in the source"
+            )
+        return "helm"
+    return "directory"
 
 
 class _ToolResolver(Frozen):

@@ -170,6 +170,7 @@ def test_kustomize_options_become_edits(tmp_path: Path) -> None:
     }
     (directory,) = resolve(tmp_path, OVERLAY, read_source(kustomize=options)).tool_sources
 
+    assert isinstance(directory, Directory)
     assert [" ".join((*edit.command, *edit.values)) for edit in directory.edits] == [
         "set image web=*:web",
         "set replicas web=0",
@@ -212,6 +213,8 @@ FROM_REF = {"valueFiles": ["$git/a.yaml"]}
     ("files", "source", "reason"),
     [
         ({"app": ""}, read_source(), "not a directory"),
+        ({"app/HelmChart.yaml": DEPLOYMENT}, read_source(), "HelmChart.yaml ends in Chart.yaml"),
+        (OVERLAY | {"app/myChart.yaml": ""}, read_source(), "myChart.yaml ends in Chart.yaml"),
         ({"app/a.json": "{}"}, read_source(), "app/a.json: Object 'Kind' is missing"),
         ({"app/a.yaml": f"{DEPLOYMENT}---\na: 1"}, read_source(), "'Kind' is missing"),
         ({"app/a.yaml": f"{DEPLOYMENT}: :"}, read_source(), "app/a.yaml"),
@@ -295,3 +298,11 @@ def test_a_file_whose_precedence_depends_on_the_version_is_a_problem(
 ) -> None:
     source = read_source(helm={"valueFiles": [f"{name}.yaml" for name in names]})
     assert [problem.file for problem in resolve(tmp_path, CHART, source).problems] == files
+
+
+def test_a_later_kustomization_or_a_stated_type_outranks_a_name_like_a_chart(tmp_path) -> None:
+    """Source: `Discover` in util/app/discovery/discovery.go (Argo CD 3.6.7)."""
+    files = {"app/HelmChart.yaml": DEPLOYMENT}
+    assert resolve(tmp_path, files, read_source(directory={"recurse": True})).documents
+    (source,) = resolve(tmp_path, files | OVERLAY, read_source()).tool_sources
+    assert isinstance(source, Directory)

@@ -295,3 +295,11 @@ async def test_a_preexisting_problem_names_its_application(planner: Planner) -> 
     done = await planner.commit(APP | {ROOT: root}, SCALED, applicationRows=True)
     (diagnostic,) = done.applications["web"].diagnostics
     assert (diagnostic.is_preexisting, diagnostic.subject) == (True, "Application/default/web")
+
+
+@pytest.mark.parametrize("files", [{}, {"app/kustomization.yaml": "resources: [web.yaml]"}])
+async def test_a_new_file_with_the_name_of_a_chart_fails(planner: Planner, files: Any) -> None:
+    """Source: `Discover` in util/app/discovery/discovery.go (Argo CD 3.6.7)."""
+    files = files | {ROOT: application(path="app"), "app/web.yaml": DEPLOYMENT}
+    done = await planner.commit(files, {"app/myChart.yaml": manifest("ConfigMap", "a")})
+    assert "myChart.yaml ends in Chart.yaml" in done.failure

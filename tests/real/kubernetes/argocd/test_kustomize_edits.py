@@ -14,7 +14,6 @@ from foretell.system.settings import make_settings
 from foretell.system.toolchain import Toolchain
 from foretell.testing.agents import agent_tools
 from tests.support.canary import assert_absent
-from tests.support.git import Files
 from tests.support.kubernetes.deployers import ROOT, application
 from tests.support.kubernetes.gitops import CANARY, DEPLOYMENT, Planner, list_changes
 
@@ -22,11 +21,11 @@ FILE = "app/kustomization.yaml"
 WEB = {"app/web.yaml": DEPLOYMENT}
 
 
-def kustomization(**fields: Any) -> Files:
+def kustomization(**fields: Any) -> dict[str, str]:
     return {FILE: json.dumps({"resources": ["web.yaml"], **fields})}
 
 
-def deploy(**options: Any) -> Files:
+def deploy(**options: Any) -> dict[str, str]:
     return {ROOT: application(path="app", kustomize=options)}
 
 
@@ -35,7 +34,7 @@ async def add_options(planner: Planner, fields: dict[str, Any], **options: Any) 
 
 
 async def test_sorted_images_let_the_overlay_win(planner: Planner) -> None:
-    def rename(tag: str) -> Files:
+    def rename(tag: str) -> dict[str, str]:
         return kustomization(images=[{"name": "web", "newName": "a.test/web", "newTag": tag}])
 
     done = await planner.commit(WEB | rename("v1") | deploy(images=["a.test/web:v9"]), rename("v2"))
@@ -70,7 +69,8 @@ async def test_an_option_edits_the_kustomization(
     done = await add_options(planner, fields, **options)
 
     assert not done.failure
-    added = [text[1:].strip(" -") for text in done.results[0].diff.splitlines() if text[:1] == "+"]
+    diff = done.results[0].diff or ""
+    added = [text[1:].strip(" -") for text in diff.splitlines() if text[:1] == "+"]
     assert line in added
 
 
