@@ -9,6 +9,7 @@ from typing import Final
 
 from foretell.errors import AgentRejected, ToolUnusable
 from foretell.frozen import Frozen
+from foretell.system import known_versions
 from foretell.system.isolation.process import (
     CompletedProcess,
     Limits,
@@ -19,7 +20,9 @@ from foretell.system.isolation.process import (
 from foretell.system.output import tail
 from foretell.system.toolchain import TERRAGRUNT, Toolchain
 from foretell.terraform.driver import AUTOMATION_ENV, parse_version
+from foretell.terraform.graph.syntax import parse_file
 from foretell.terraform.graph.units import Unit
+from foretell.text.decoding import decode_for_search
 
 EXECUTABLE_NAMES: Final = ("terraform", "tofu")
 """Searched on PATH in this order."""
@@ -29,6 +32,7 @@ _SETUP_ACTIONS: Final = {
     "tofu": "opentofu/setup-opentofu",
 }
 _NODE_SHEBANG: Final = b"#!/usr/bin/env node"
+_LANGUAGE_BLOCK: Final = re.compile(r"\blanguage[ \t]*+\{")
 _MIN_VERSION: Final = (1, 0)
 _VERSION: Final = re.compile(r"(?<!\d)(\d++)\.(\d++)\.\S+")
 
@@ -49,8 +53,13 @@ class TerraformCli(Frozen):
 
     @property
     def evaluates_variables_early(self) -> bool:
-        """Whether a backend, a module's source and the state's encryption can use variables."""
-        return self.name == "tofu" and self._major_and_minor >= (1, 8)
+        """Whether a module's source can use variables. In Terraform, those are `const`."""
+        return self._major_and_minor >= ((1, 8) if self.name == "tofu" else (1, 15))
+
+    @property
+    def has_backend_variables(self) -> bool:
+        """Whether a backend and the state's encryption can use variables too."""
+        return self.name == "tofu" and self.evaluates_variables_early
 
     @property
     def _major_and_minor(self) -> tuple[int, ...]:
@@ -85,10 +94,20 @@ def find_required_tool(module: Path, unit: Unit | None) -> str | None:
     if unit is None:
         # Terraform ignores these files, and would plan to destroy their resources.
         has_tofu_files = any(module.glob("*.tofu")) or any(module.glob("*.tofu.json"))
-        return "tofu" if has_tofu_files else None
+        return (
+            "tofu" if has_tofu_files or any(map(_has_language_block, module.glob("*.tf"))) else None
+        )
 
     name = posixpath.basename(unit.executable)
     return name if name in EXECUTABLE_NAMES else None
+
+
+def _has_language_block(file: Path) -> bool:
+    """Return whether a file has the block that only OpenTofu accepts, since 1.12."""
+    # A link may lead out of the repository.
+    text = decode_for_search(file.read_bytes()) if file.is_file(follow_symlinks=False) else ""
+    parsed = parse_file(text) if _LANGUAGE_BLOCK.search(text) else None
+    return parsed is not None and any(block.type == "language" for block in parsed.blocks)
 
 
 def choose_executable(module: Path, unit: Unit | None) -> str:
@@ -111,7 +130,9 @@ async def find_terragrunt(toolchain: Toolchain) -> TerraformCli:
     # Older versions create the state's bucket without being asked.
     if match and (int(match[1]), int(match[2])) < _MIN_VERSION:
         raise AgentRejected(f"{path} has version {match[0]}; Foretell needs 1.0 or newer")
-    return TerraformCli(path, TERRAGRUNT.name, match[0] if match else "")
+    version = match[0] if match else ""
+    known_versions.TERRAGRUNT.log_if_newer(known_versions.parse_version(version))
+    return TerraformCli(path, TERRAGRUNT.name, version)
 
 
 def explain_action_wrapper(path: Path) -> str | None:

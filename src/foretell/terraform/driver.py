@@ -128,8 +128,9 @@ class Terraform:
         limits: The limits of each command, except that the timeout is for all commands together.
         lock_timeout: How long to wait for the state's lock. If None, the state isn't locked.
         supervisor: Once its `stopping` is set, the running step is stopped and no other starts.
-        early_variables: The `-var` and `-var-file` options that OpenTofu needs in each command
-            that loads the configuration or the state.
+        early_variables: The `-var` and `-var-file` options that each command needs which loads
+            the configuration.
+        has_backend_variables: Commands that only open the backend need them too, as in OpenTofu.
         steps: The steps that have run so far.
         warnings: The warnings that `plan` has printed.
     """
@@ -142,6 +143,7 @@ class Terraform:
     supervisor: Supervisor | None = None
     log: Callable[[str], None] = lambda _: None
     early_variables: Sequence[str] = ()
+    has_backend_variables: bool = False
     steps: list[FinishedStep] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     started_at: float = field(default_factory=monotonic)
@@ -165,13 +167,13 @@ class Terraform:
 
     async def select_workspace(self, workspace: str, *options: str) -> None:
         """Select a workspace, which has to exist unless an option says otherwise."""
-        arguments = "select", *self._basic_options, *options, workspace
+        arguments = "select", *self._backend_options, *options, workspace
         await self._run_step("workspace", "workspace", *arguments)
 
     async def force_unlock(self, lock_id: str) -> None:
         """Release the state's lock. It isn't an error if that lock is no longer held."""
         step = "force-unlock"
-        completed = await self._try_step(step, step, "-force", *self._basic_options, lock_id)
+        completed = await self._try_step(step, step, "-force", *self._backend_options, lock_id)
         if completed.returncode != 0 and not _LOCK_NOT_HELD.search(completed.stderr):
             raise CommandFailed(step, "force-unlock", _read_errors(completed))
 
@@ -203,7 +205,7 @@ class Terraform:
 
     async def list_state(self) -> list[str]:
         """Return the addresses in the state, including those of data sources."""
-        completed = await self._try_step("state-list", "state", "list", *self._basic_options)
+        completed = await self._try_step("state-list", "state", "list", *self._backend_options)
         if completed.returncode != 0 and _NO_STATE not in completed.stderr:
             raise CommandFailed("state-list", "state list", _read_errors(completed))
         return completed.stdout.decode(errors="replace").splitlines()
@@ -240,8 +242,13 @@ class Terraform:
 
     @property
     def _basic_options(self) -> tuple[str, ...]:
-        """The options of commands such as `show`, `validate` and `workspace`."""
+        """The options of commands such as `show` and `validate`."""
         return "-no-color", *self.early_variables
+
+    @property
+    def _backend_options(self) -> tuple[str, ...]:
+        """The options of the commands that load no module. Terraform refuses variables there."""
+        return self._basic_options if self.has_backend_variables else ("-no-color",)
 
     @property
     def _locking_options(self) -> tuple[str, ...]:

@@ -189,6 +189,9 @@ TOOLS: Mapping[str, ExternalTool] = {
     "terraform-old": ExternalTool(
         "1.5.7", FromEnvironment("terraform=1.5.7", "terraform"), ("version",)
     ),
+    "terraform-new": ExternalTool(
+        "1.15.5", FromEnvironment("terraform=1.15.5", "terraform"), ("version",)
+    ),
     "image-python": ExternalTool(
         "3.14.8", FromEnvironment("python=3.14.8", "python3"), ("--version",)
     ),
@@ -254,11 +257,11 @@ TOOLS: Mapping[str, ExternalTool] = {
     # The module of the Flux Operator has its own CRDs, and those of all controllers of Flux.
     # The version of Flux is the one that the allow-lists describe.
     "flux-crds": ExternalTool(
-        "2.9.4",
+        "2.10.2",
         FromGoModule(
-            "github.com/controlplaneio-fluxcd/flux-operator@v0.58.1",
-            "h1:ME/p3jGf5h9bNmQ5dhQBSjvj0G+7NTI1k3At+pCscis=",
-            ("config/crd/bases/*.yaml", "config/data/flux/v2.9.4/*.yaml"),
+            "github.com/controlplaneio-fluxcd/flux-operator@v0.66.0",
+            "h1:oK5Yyi3lP2r7926fiyVhALrZr/I0aHcJu4GrlqzeZFo=",
+            ("config/crd/bases/*.yaml", "config/data/flux/v2.10.2/*.yaml"),
         ),
     ),
 }

@@ -185,6 +185,26 @@ def test_a_dependency_has_the_outputs_that_are_read(
     assert get_unit(stack).dependencies == expected
 
 
+@pytest.mark.parametrize(
+    ("for_each", "path", "expected"),
+    [
+        ('toset(["../vpc"])', "each.value", {"live/dev/vpc"}),
+        ('{ a = { path = "../vpc" } }', "each.value.path", {"live/dev/vpc"}),
+        ('toset(["vpc"])', '"../${each.key}"', {"live/dev/vpc"}),
+        ("local.unknown", "each.value", {"live/dev/vpc", "live/prod/vpc"}),
+        ('{ "../vpc" = 1 }', "each.key", {"live/dev/vpc", "live/prod/vpc"}),
+    ],
+)
+def test_a_computed_dependency_may_be_any_unit_that_matches(
+    read: Read, for_each: str, path: str, expected: set[str]
+) -> None:
+    """Source: `expansion` in the reference of blocks (Terragrunt 1.2.4)."""
+    expansion = f"expansion {{\n for_each = {for_each}\n}}"
+    stack = read(f'dependency "a" {{\n {expansion}\n config_path = {path}\n}}\n')
+
+    assert get_unit(stack).dependencies.keys() == expected
+
+
 SECRET_LOCALS = """\
 locals {
   vault  = yamldecode(sops_decrypt_file("secrets.yaml"))

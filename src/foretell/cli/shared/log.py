@@ -21,6 +21,7 @@ _WARNINGS: Final = {
     "network.not_restricted": "{reason}",
     "plan.crashed": "internal error at:\n{stack_trace}",
     "terraform_cloud.not_canceled": "cannot cancel the run {run}: {hint}",
+    "tool.newer": "{tool} {version} is newer than {known}, the newest one that Foretell knows",
 }
 """The message for each event name. The placeholders are fields of the event."""
 

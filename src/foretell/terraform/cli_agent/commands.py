@@ -177,7 +177,12 @@ class PlanCommands:
         limits = replace(make_read_only_limits(environment.timeout), confinement=root.confinement)
         early = variable_options if self.cli.evaluates_variables_early else ()
         self._terraform = Terraform(
-            root.command, root.directory, root.environment, limits, early_variables=early
+            root.command,
+            root.directory,
+            root.environment,
+            limits,
+            early_variables=early,
+            has_backend_variables=self.cli.has_backend_variables,
         )
 
     async def init(

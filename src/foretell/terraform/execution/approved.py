@@ -273,6 +273,7 @@ def _make_options(apply: ApprovedApply, backend_config: tuple[str, ...]) -> RunO
         plan_options=(*variables, "-destroy") if apply.destroys else variables,
         apply_options=variables if apply.cli.needs_var_files_on_apply else (),
         early_variables=variables if apply.cli.evaluates_variables_early else (),
+        has_backend_variables=apply.cli.has_backend_variables,
     )
 
 

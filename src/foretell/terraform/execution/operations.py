@@ -168,7 +168,8 @@ class RunOptions(Frozen):
         backend_config: The values of `init -backend-config`: files, or `key=value`.
         plan_options: Options such as `-var-file=…` for every command that computes a plan.
         apply_options: Options only for `apply PLAN_FILE`.
-        early_variables: The `-var` and `-var-file` options that OpenTofu needs in other commands.
+        early_variables: The `-var` and `-var-file` options for other commands.
+        has_backend_variables: `workspace` and `force-unlock` need those options too.
         force_unlock: The id of a state lock to release first, or "".
     """
 
@@ -177,6 +178,7 @@ class RunOptions(Frozen):
     plan_options: tuple[str, ...] = ()
     apply_options: tuple[str, ...] = ()
     early_variables: tuple[str, ...] = ()
+    has_backend_variables: bool = False
     force_unlock: str = ""
 
     @property
@@ -238,6 +240,7 @@ class Runner:
             supervisor=Supervisor(control.stopping, self._log_progress),
             log=control.log,
             early_variables=self._options.early_variables,
+            has_backend_variables=self._options.has_backend_variables,
         )
 
         self._plan_file = plan_directory / f"{request.operation}.tfplan"

@@ -6,8 +6,11 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import Final
 
+from tree_sitter import Node
+
+from foretell.terraform.graph.expressions import UNKNOWN, is_known
 from foretell.terraform.graph.states import merge_output_names
-from foretell.terraform.graph.syntax import HclBlock, remove_comment_lines
+from foretell.terraform.graph.syntax import HclBlock, get_text, remove_comment_lines
 from foretell.terraform.graph.unit_configs import CONFIG_FILE, MAX_CONFIGS, UnitConfig
 from foretell.terraform.graph.unit_paths import UnitPathResolver
 
@@ -15,6 +18,7 @@ _DEPENDENCY_USE: Final = re.compile(
     r"\bdependency\b(?![ \t]++[\w\"])"  # not a block's header, and not prose
     r"(?>\.([\w-]++)(?>\.outputs\.([\w-]++))?+)?+"  # as much of `.NAME.outputs.OUTPUT` as follows
 )
+_EACH_VALUE: Final = re.compile(r"each\.value(?:\.[\w-]++)*+")
 _NOT_SPELLED_OUT: Final = ""
 """The name or the output in a `_DEPENDENCY_USE` that lacks it, and so may mean any."""
 
@@ -50,11 +54,25 @@ def read_dependencies(
 def _list_directories(config: UnitConfig, block: HclBlock, resolver: UnitPathResolver) -> list[str]:
     """Return the directories of the units that a block may refer to."""
     node = block.attributes.get("config_path") or block.attributes.get("paths")
-    unit_files = [
-        name if name.endswith(CONFIG_FILE) else f"{name}/{CONFIG_FILE}"
-        for name in config.list_strings(node)
-    ]
+    names = config.list_strings(node)
+    if node is not None and not names and not is_known(config.scope.evaluate(node)):
+        # Such as `each.value` in a block with Terragrunt 1.2's `expansion`.
+        names = _list_expanded(config, block, node) or [UNKNOWN]
+
+    unit_files = [name if name.endswith(CONFIG_FILE) else f"{name}/{CONFIG_FILE}" for name in names]
     return [posixpath.dirname(file) for file in resolver.resolve(config.directory, unit_files)]
+
+
+def _list_expanded(config: UnitConfig, block: HclBlock, path: Node) -> list[str]:
+    """Return the values of a block's `for_each`, if its path is only such a value."""
+    if not _EACH_VALUE.fullmatch(get_text(path).strip()):
+        return []
+    expansions = (child for child in block.blocks if child.type == "expansion")
+    return [
+        name
+        for expansion in expansions
+        for name in config.list_strings(expansion.attributes.get("for_each"))
+    ]
 
 
 def find_read_outputs(texts: Iterable[str], name: str) -> frozenset[str] | None:
