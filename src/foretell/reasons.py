@@ -130,7 +130,7 @@ class Reason(StrEnum):
 
     Review the effect of the change yourself."""
     UNKNOWN_FIELD = "unknown-field", _HIDDEN, "a field is unknown", "Check the field's spelling"
-    """An Argo CD Application has a misspelled field, or one from a newer Argo CD.
+    """An object of Argo CD or Flux has a misspelled field, or one from a newer release.
 
     `spec.source.helm.valuesFile isn't a field of Argo CD 3.6`
 

@@ -22,7 +22,7 @@ SPEC = AllowList("path", irrelevant="retry", sources=AllowList("url", unsupporte
 def test_returns_the_fields_that_are_not_listed(
     spec: dict[str, Any], undeclared: list[str]
 ) -> None:
-    assert SPEC.check(Fields(spec, "spec.")) == undeclared
+    assert [field.path for field in SPEC.check(Fields(spec, "spec."))] == undeclared
 
 
 def test_names_an_unsupported_field() -> None:

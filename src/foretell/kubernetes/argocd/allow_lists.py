@@ -13,10 +13,11 @@ tests/real/kubernetes/argocd/test_allow_lists.py compares the lists with the CRD
 
 from collections.abc import Iterable
 
-from foretell.kubernetes.sources.allow_lists import AllowList
+from foretell.kubernetes.sources.allow_lists import AllowList, UnlistedField
 from foretell.kubernetes.sources.problems import RenderProblem
 from foretell.prose import compose
 from foretell.reasons import Reason
+from foretell.system.known_versions import ARGO_CD
 
 _JSONNET_VARIABLE = AllowList("name value code")
 SOURCE = AllowList(
@@ -102,13 +103,15 @@ APPLICATION_SET = AllowList(
 )
 
 
-def describe_undeclared(paths: Iterable[str]) -> list[RenderProblem]:
+def describe_undeclared(fields: Iterable[UnlistedField]) -> list[RenderProblem]:
     """Report each unlisted field, which is a typo or comes from a newer Argo CD."""
     return [
         RenderProblem(
-            compose("{} isn't a field of Argo CD 3.6", path).advise("Check its spelling"),
+            compose("{} isn't a field of {}", field.path, ARGO_CD.title).advise(
+                "Check its spelling"
+            ),
             Reason.UNKNOWN_FIELD,
             lacks_objects=False,
         )
-        for path in paths
+        for field in fields
     ]

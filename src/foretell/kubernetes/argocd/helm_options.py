@@ -26,6 +26,7 @@ from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.argocd.environment import BuildEnvironment
 from foretell.kubernetes.argocd.repository import is_pinned
 from foretell.kubernetes.argocd.spec import HELM_SECRETS
+from foretell.kubernetes.helm.values import parse_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import ProblemScope, RenderProblem
 from foretell.kubernetes.sources.remotes import parse_source_url
@@ -74,16 +75,16 @@ class HelmOptions(Frozen):
     def read_release(self, chart: GitPath | RemoteChart) -> Release:
         """Return the release that Argo CD renders with `helm template`."""
         options = self.options
-        inline = options.get_map("valuesObject")
+        inline = options.get_map("valuesObject").value
         if "valuesObject" not in options:
-            inline = Fields.parse(options.get_str("values"), f"{options.prefix}values")
+            inline = parse_values(options.get_str("values"), f"{options.prefix}values")
 
         # Argo CD never deploys test hooks, so `skipTests` makes no difference.
         return Release(
             chart=chart,
             name=options.get_str("releaseName") or self.source.application,
             namespace=options.get_str("namespace") or self.source.namespace or "default",
-            values=(*self._list_values_files(), inline.value),
+            values=(*self._list_values_files(), inline),
             assignments=tuple(self._list_assignments()),
             ignores_missing_files=options.get_bool("ignoreMissingValueFiles"),
             includes_crds=not options.get_bool("skipCrds"),
@@ -111,7 +112,7 @@ class HelmOptions(Frozen):
                 yield EncryptedValues(file) if HELM_SECRETS.match(name) else file
             else:
                 description = f"a file of {self.options.prefix}valueFiles"
-                yield Fields.parse(self._read(file), description).value
+                yield parse_values(self._read(file), description)
 
     def _find_values_files(self) -> Iterator[tuple[str, HelmFile]]:
         """Yield each entry of `valueFiles` with each of its files.

@@ -87,6 +87,8 @@ def read_object_rules(
             rules = _read_crd_rules(
                 deployer_rules.install_crds if is_install else deployer_rules.upgrade_crds
             )
+            if deployer_rules.applies_only_crds and read_group_kind(manifest) != CRD:
+                rules = replace(rules, no_apply="Flux applies only the CRDs in crds/")
         case DeployTool.HELM:
             rules = _read_helm_rules(deployer_rules, manifest, is_install=is_install)
         case DeployTool.FLUX:

@@ -93,6 +93,7 @@ class DeployerRules(Frozen):
         managed_namespace: The Namespace that Argo CD applies for `managedNamespaceMetadata`.
         syncs_applications: An ApplicationSet starts the syncs of its Applications itself.
         sync_options: Argo CD's options for the whole Application, such as `Replace=true`.
+        applies_only_crds: Objects of other kinds in a chart's `crds/` are ignored.
         takes_ownership: Existing objects are adopted, as with Helm's `--take-ownership`.
         ownership_hint: Instructions for turning on `takes_ownership`.
         runs_after: The names of the releases that are upgraded first.
@@ -120,6 +121,7 @@ class DeployerRules(Frozen):
     # Only for Helm:
     install_crds: CrdPolicy = CrdPolicy.CREATE
     upgrade_crds: CrdPolicy = CrdPolicy.SKIP
+    applies_only_crds: bool = False
     runs_install_hooks: bool = True
     runs_upgrade_hooks: bool = True
     takes_ownership: bool = False

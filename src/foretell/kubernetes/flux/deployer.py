@@ -121,6 +121,7 @@ def read_helm_release_rules(
         suspension=suspension,
         source_suspension=_find_suspended_source(spec, deployer.namespace, objects),
         no_cascade=suspension,
+        applies_only_crds=True,
         runs_install_hooks=install.get("disableHooks") is not True,
         runs_upgrade_hooks=upgrade.get("disableHooks") is not True,
         takes_ownership=upgrade.get("disableTakeOwnership") is not True,

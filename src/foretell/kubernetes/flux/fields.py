@@ -1,7 +1,7 @@
-"""List every `spec` field of Flux 2.9 and the Flux Operator 0.58, and how Foretell treats it.
+"""List every `spec` field of Flux and the Flux Operator, and how Foretell treats it.
 
-Silently ignoring a new field could hide a change, so an unlisted field is refused. In an
-`AllowList`, the first string has the implemented fields, `irrelevant` ones can't change the
+Silently ignoring a new field could hide a change, so an unlisted field makes the result Unknown.
+In an `AllowList`, the first string has the implemented fields, `irrelevant` ones can't change the
 deployed objects, `unsupported` ones make the result Unknown, and other keywords are nested maps.
 tests/real/kubernetes/flux/test_crds.py compares these lists with the real CRDs.
 """
@@ -11,6 +11,8 @@ from foretell.frozen import replace
 from foretell.kubernetes.sources.allow_lists import AllowList, UndeclaredField
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.reasons import Reason
+from foretell.system.known_versions import FLUX, FLUX_OPERATOR
 
 _NAME = AllowList("name")
 _REFERENCE = AllowList("kind name namespace", irrelevant="apiVersion")
@@ -21,10 +23,13 @@ _TARGET = AllowList("annotationSelector group kind labelSelector name namespace 
 _PATCH = AllowList("patch", target=_TARGET)
 _INSTALL_OR_UPGRADE = "crds disableHooks disableSchemaValidation disableTakeOwnership"
 _IRRELEVANT_HELM_OPTIONS = (
-    "disableOpenAPIValidation remediation serverSideApply strategy disableWait disableWaitForJobs "
-    "timeout"
+    "disableOpenAPIValidation serverSideApply strategy disableWait disableWaitForJobs timeout"
 )
+_REMEDIATION = "ignoreTestFailures remediateLastFailure retries"
 _CONNECTION = "interval provider secretRef timeout"
+_OCI_CONNECTION = f"{_CONNECTION} certSecretRef insecure proxySecretRef serviceAccountName verify"
+_OCI_LAYER = AllowList("mediaType", irrelevant="operation")
+_OCI_REF = AllowList("digest semver semverFilter tag")
 
 _KUSTOMIZATION = AllowList(
     "buildMetadata components deletionPolicy force ignoreMissingComponents namePrefix nameSuffix "
@@ -48,14 +53,24 @@ _HELM_RELEASE = AllowList(
     irrelevant="dependsOn driftDetection healthCheckExprs interval maxHistory persistentClient "
     "rollback serviceAccountName timeout waitStrategy",
     chart=AllowList(
+        "kind",
         irrelevant="metadata",
-        spec=AllowList(_CHART, irrelevant="interval verify", sourceRef=_REFERENCE),
+        # The fields of a HelmChart, and those of an OCIRepository.
+        spec=AllowList(
+            f"{_CHART} url",
+            irrelevant=_OCI_CONNECTION,
+            unsupported="ignore suspend",
+            layerSelector=_OCI_LAYER,
+            ref=_OCI_REF,
+            sourceRef=_REFERENCE,
+        ),
     ),
     chartRef=_REFERENCE,
     commonMetadata=_COMMON_METADATA,
     install=AllowList(
         f"{_INSTALL_OR_UPGRADE} skipCRDs",
         irrelevant=f"{_IRRELEVANT_HELM_OPTIONS} createNamespace replace",
+        remediation=AllowList(irrelevant=_REMEDIATION),
     ),
     kubeConfig=_KUBECONFIG,
     postRenderers=AllowList(kustomize=AllowList(images=_IMAGE, patches=_PATCH)),
@@ -67,6 +82,7 @@ _HELM_RELEASE = AllowList(
         f"{_INSTALL_OR_UPGRADE} chartNameChangeStrategy force",
         irrelevant=f"{_IRRELEVANT_HELM_OPTIONS} cleanupOnFail",
         unsupported="preserveValues",
+        remediation=AllowList(irrelevant=f"{_REMEDIATION} strategy"),
     ),
     valuesFrom=AllowList("kind literal name optional targetPath valuesKey"),
 )
@@ -87,16 +103,18 @@ _HELM_REPOSITORY = AllowList(
 )
 _OCI_REPOSITORY = AllowList(
     "suspend url",
-    irrelevant=f"{_CONNECTION} certSecretRef insecure proxySecretRef serviceAccountName verify",
+    irrelevant=_OCI_CONNECTION,
     unsupported="ignore",
-    layerSelector=AllowList("mediaType", irrelevant="operation"),
-    ref=AllowList("digest semver semverFilter tag"),
+    layerSelector=_OCI_LAYER,
+    ref=_OCI_REF,
 )
 _ARTIFACT_GENERATOR = AllowList(
-    irrelevant="commonMetadata",
+    irrelevant="commonMetadata managedNamespaces serviceAccountName",
     unsupported="pathPattern",
     artifacts=AllowList(
-        "name", irrelevant="originRevision revision", copy=AllowList("exclude from strategy to")
+        "name namespace",
+        irrelevant="inputsFrom originRevision revision",
+        copy=AllowList("exclude from strategy to", irrelevant="optional"),
     ),
     sources=AllowList("alias kind name namespace"),
 )
@@ -127,7 +145,10 @@ _RETIRED_FIELDS = ("validation", "gitImplementation", "accessFrom")
 def read_spec(flux_object: RenderedObject, prefix: str = "") -> Fields:
     """Return the `spec` of a Flux object. Errors show `prefix` before a field's path.
 
-    Raises UndeclaredField for a field that the CRD lacks, and NotRenderable for an unsupported one.
+    Raises:
+        UndeclaredField: A field is misspelled, or belongs one level up or down.
+        NotRenderable: A field is unsupported, or may come from a newer release. If the repository
+            has the CRD and it lacks that field, the API server refuses the object too.
     """
     manifest = Fields(flux_object.value, prefix)
     spec = manifest.get_map("spec")
@@ -137,16 +158,19 @@ def read_spec(flux_object: RenderedObject, prefix: str = "") -> Fields:
         fields = {key: value for key, value in spec.value.items() if key not in _RETIRED_FIELDS}
         spec = replace(spec, value=fields)
 
-    undeclared = allow_list.check(spec)
-    if not undeclared:
+    unlisted = allow_list.check(spec)
+    if not unlisted:
         return spec
+    if not is_current:  # an older API version may have the field
+        raise NotRenderable(f"{unlisted[0].path} isn't supported")
 
-    # Predict a failure only if it's certain. An older API version may have the field, and if
-    # Argo CD or Helm 3 applies this object, the field is only dropped.
+    # Predict a failure only if it's certain. Argo CD and Helm 3 only drop the field.
     applied_by = flux_object.deployed_by
     drops_field = applied_by and applied_by.kind in ("Application", "ApplicationSet", "HelmRelease")
-    if is_current and not drops_field:
-        raise UndeclaredField(
-            f"{undeclared[0]}: field not declared in schema of Flux 2.9. Check its name and place"
-        )
-    raise NotRenderable(f"{undeclared[0]} isn't supported")
+    release = (FLUX_OPERATOR if flux_object.kind == "ResourceSet" else FLUX).title
+    for field in unlisted:
+        if field.fix and not drops_field:
+            raise UndeclaredField(
+                f"{field.path}: field not declared in schema of {release}. {field.fix}"
+            )
+    raise NotRenderable(f"{unlisted[0].path} isn't a field of {release}", Reason.UNKNOWN_FIELD)

@@ -18,6 +18,7 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.flux.resolver import (
     BOOTSTRAP_REPOSITORY,
     ReferenceResolver,
+    list_artifacts,
     normalize_path,
 )
 from foretell.kubernetes.sources.fields import Fields
@@ -29,10 +30,15 @@ SECRET_KINDS = ("Secret", "SealedSecret", "ExternalSecret")
 """The kinds that are a Secret, or from which a controller creates one."""
 _REFERENCED_KIND_SUFFIXES = ("ConfigMap", "Secret", "Repository", "HelmChart", "ExternalArtifact")
 _INPUT_PROVIDER = "ResourceSetInputProvider"
+GATE_KIND = "FeatureGate"
+"""A Flux object "refers" to the object that changes a controller's feature gate."""
 DIGEST_GATE = "DisableChartDigestTracking"
-"""A feature gate of helm-controller. A HelmRelease "refers" to the object that turns it on."""
-_GATE_KIND = "FeatureGate"
-_ENABLED_DIGEST_GATE = re.compile(rf"{DIGEST_GATE}=(?:true|True|TRUE|[tT1])\b")
+STRICT_GATE = "StrictPostBuildSubstitutions"
+_CHANGED_GATE = re.compile(
+    rf"({DIGEST_GATE})=(?:true|True|TRUE|[tT1])\b|({STRICT_GATE})=(?:false|False|FALSE|[fF0])\b"
+)
+WORDS_BY_GATE = {DIGEST_GATE: ("chartRef", "OCIRepository"), STRICT_GATE: ("postBuild",)}
+"""An object that depends on a gate has one of these words."""
 _ANY_NAME = ""
 """Stands for the objects that a label selector matches."""
 _FIELDS_WITHOUT_REFERENCES = ("values", "patches", "postRenderers", "healthChecks", "dependsOn")
@@ -49,16 +55,21 @@ _PATH_IN_TEMPLATE = re.compile(
 )
 
 
-def disables_digest_tracking(candidate: RenderedObject) -> bool:
-    """Return whether an object passes `DIGEST_GATE` to helm-controller."""
-    may_run_controller = candidate.kind in ("Deployment", "FluxInstance")
-    return may_run_controller and _ENABLED_DIGEST_GATE.search(candidate.text) is not None
+def list_changed_gates(candidate: RenderedObject) -> list[str]:
+    """Return the feature gates for which an object gives a controller the non-default value."""
+    if candidate.kind not in ("Deployment", "FluxInstance"):
+        return []
+    return sorted({match[1] or match[2] for match in _CHANGED_GATE.finditer(candidate.text)})
+
+
+def is_gate_changed(gate: str, objects: Iterable[RenderedObject]) -> bool:
+    return any(gate in list_changed_gates(candidate) for candidate in objects)
 
 
 def can_be_referenced(candidate: RenderedObject) -> bool:
     """Return whether a reference in a Flux object, such as `valuesFrom`, may lead to this one."""
     is_data = candidate.kind in ("ConfigMap", _INPUT_PROVIDER, *SECRET_KINDS)
-    return is_data or candidate.group.startswith("source.") or disables_digest_tracking(candidate)
+    return is_data or candidate.group.startswith("source.") or bool(list_changed_gates(candidate))
 
 
 class FluxReference(Frozen):
@@ -77,8 +88,8 @@ class FluxReference(Frozen):
     @classmethod
     def to(cls, referent: RenderedObject) -> Self:
         """Return the reference to an object. A SealedSecret or ExternalSecret is a Secret."""
-        if disables_digest_tracking(referent):
-            return cls(referent.cluster, _GATE_KIND, "", DIGEST_GATE)
+        if gates := list_changed_gates(referent):
+            return cls(referent.cluster, GATE_KIND, "", gates[0])
         kind = "Secret" if referent.kind.endswith("Secret") else referent.kind
         return cls(referent.cluster, kind, referent.namespace, referent.name)
 
@@ -86,6 +97,8 @@ class FluxReference(Frozen):
 def list_references_to(referent: RenderedObject) -> list[FluxReference]:
     """Return all references that may lead to an object, or to those created from it."""
     reference = FluxReference.to(referent)
+    if reference.kind == GATE_KIND:
+        return [replace(reference, name=gate) for gate in list_changed_gates(referent)]
     if referent.kind == _INPUT_PROVIDER:
         return [reference, replace(reference, name=_ANY_NAME)]
 
@@ -93,8 +106,10 @@ def list_references_to(referent: RenderedObject) -> list[FluxReference]:
     if referent.kind == "ExternalSecret" and (target := get_field(spec, "target", "name")):
         return [reference, replace(reference, name=str(target))]
     if referent.kind == "ArtifactGenerator":
-        names = (str(artifact.get("name")) for artifact in get_maps(spec, "artifacts"))
-        return [replace(reference, kind="ExternalArtifact", name=name) for name in names]
+        return [
+            FluxReference(referent.cluster, "ExternalArtifact", namespace, name)
+            for namespace, name in list_artifacts(referent)
+        ]
     return [reference]
 
 
@@ -140,11 +155,12 @@ def _list_direct_references(deployer: RenderedObject) -> Iterator[FluxReference]
         name = str(entry.get("name") or _ANY_NAME)
         yield FluxReference(deployer.cluster, _INPUT_PROVIDER, deployer.namespace, name)
 
-    if get_field(deployer.value, "spec", "chartRef", "kind") in (
-        "OCIRepository",
-        "ExternalArtifact",
-    ):
-        yield FluxReference(deployer.cluster, _GATE_KIND, "", DIGEST_GATE)
+    spec = get_map(deployer.value, "spec")
+    chart_kind = get_field(spec, "chartRef", "kind") or get_field(spec, "chart", "kind")
+    if chart_kind in ("OCIRepository", "ExternalArtifact"):
+        yield FluxReference(deployer.cluster, GATE_KIND, "", DIGEST_GATE)
+    if "postBuild" in spec:
+        yield FluxReference(deployer.cluster, GATE_KIND, "", STRICT_GATE)
 
     # Any map with a suitable kind and a name counts, such as `sourceRef` or a `valuesFrom` entry.
     for entry in find_maps(deployer.value.get("spec"), _FIELDS_WITHOUT_REFERENCES):

@@ -10,7 +10,7 @@ from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.releases import CrdPolicy
 from foretell.kubernetes.flux.deployer import read_crd_policies, read_release_name
 from foretell.kubernetes.flux.fields import read_spec
-from foretell.kubernetes.flux.references import disables_digest_tracking
+from foretell.kubernetes.flux.references import DIGEST_GATE, is_gate_changed
 from foretell.kubernetes.flux.resolver import ReferenceResolver, read_oci_repository
 from foretell.kubernetes.flux.translate import make_deploy_spec, reject_unknown_paths
 from foretell.kubernetes.flux.values import read_values
@@ -91,7 +91,11 @@ def _read_chart(
     if len(chart_fields) != 1:
         raise AgentRejected("either spec.chart or spec.chartRef must be set")
     if "chart" in spec:
-        return _read_chart_spec(deployer, spec.get_map("chart").get_map("spec"), resolver)
+        template = spec.get_map("chart")
+        inline = template.get_map("spec")
+        if template.get_choice("kind", "HelmChart", "OCIRepository") == "OCIRepository":
+            return _ChartSource(read_oci_repository(inline), inline, is_oci_repository=True)
+        return _read_chart_spec(deployer, inline, resolver)
 
     reference = spec.get_map("chartRef")
     kind = reference.get_choice("kind", "OCIRepository", "HelmChart", "ExternalArtifact")
@@ -107,7 +111,7 @@ def _read_chart(
 
 
 def _tracks_digests(resolver: ReferenceResolver) -> bool:
-    return not any(map(disables_digest_tracking, resolver.objects))
+    return not is_gate_changed(DIGEST_GATE, resolver.objects)
 
 
 def _read_chart_spec(

@@ -20,6 +20,7 @@ from foretell.kubernetes.sources.objects import RenderedObject
 from foretell.kubernetes.sources.specs import Artifact, GitPath, RemoteChart
 from foretell.prose import ObjectKey, compose
 from foretell.reasons import Reason
+from foretell.text.nested import get_maps
 
 BOOTSTRAP_REPOSITORY = "flux-system"
 """The name of the GitRepository that `flux bootstrap` creates for the repository itself."""
@@ -117,23 +118,36 @@ class ReferenceResolver(Frozen):
         """Trace a path in an ExternalArtifact back to git, through its ArtifactGenerator."""
         name = reference.get_str("name")
         for generator in reversed(self.objects):
-            key = generator.kind, generator.namespace
-            if key != ("ArtifactGenerator", self.namespace) or name not in generator.text:
+            is_generator = generator.kind == "ArtifactGenerator"
+            if not is_generator or (self.namespace, name) not in list_artifacts(generator):
                 continue
 
+            resolver = replace(self, namespace=generator.namespace)
             spec = read_spec(generator, f"{generator.title}: ")
             sources = {f"@{source.get_str('alias')}": source for source in spec.get_maps("sources")}
             for artifact in spec.get_maps("artifacts"):
                 origin = _find_copied_directory(artifact, path)
-                if origin is None or artifact.get_str("name") != name:
+                namespace = artifact.get_str("namespace") or generator.namespace
+                if origin is None or (namespace, artifact.get_str("name")) != (
+                    self.namespace,
+                    name,
+                ):
                     continue
                 alias, _, path_prefix = origin.partition("/")  # `@repo` and `apps/`
                 if alias in sources and sources[alias].get_str("kind") == "GitRepository":
-                    return self.resolve_path(sources[alias], path_prefix + path)
+                    return resolver.resolve_path(sources[alias], path_prefix + path)
         raise NotRenderable(
             f"ExternalArtifact {name} isn't a plain copy of directories in git",
             Reason.MISSING_SOURCE,
         )
+
+
+def list_artifacts(generator: RenderedObject) -> list[tuple[str, str]]:
+    """Return the namespace and name of each ExternalArtifact that an ArtifactGenerator creates."""
+    return [
+        (str(artifact.get("namespace") or generator.namespace), str(artifact.get("name")))
+        for artifact in get_maps(generator.value, "spec", "artifacts")
+    ]
 
 
 def read_oci_repository(spec: Fields) -> RemoteChart:

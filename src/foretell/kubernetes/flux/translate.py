@@ -18,6 +18,7 @@ from foretell.kubernetes.flux.data import (
     read_data,
 )
 from foretell.kubernetes.flux.fields import read_spec
+from foretell.kubernetes.flux.references import STRICT_GATE, is_gate_changed
 from foretell.kubernetes.flux.resolver import ReferenceResolver
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -50,9 +51,13 @@ def read_kustomization(deployer: RenderedObject, objects: Sequence[RenderedObjec
         if reference.get_bool("optional") and not data.is_in_git:
             optional_missing.append(data)
 
+    variables = _read_variables(deployer, post_build, sources, optional_missing)
+    if variables and is_gate_changed(STRICT_GATE, objects):
+        variables = replace(variables, allows_unset=True)
+
     return replace(
         make_deploy_spec(directory, spec, spec.get_str("targetNamespace")),
-        variables=_read_variables(deployer, post_build, sources, optional_missing),
+        variables=variables,
         lacks_references=not all(data.is_in_git for data in sources),
         notes=tuple(data.describe_absence() for data in optional_missing),
         is_applied_by_flux=True,

@@ -18,7 +18,7 @@ from foretell.errors import AgentRejected, NotRenderable
 from foretell.frozen import Frozen
 from foretell.kubernetes.flux.data import UNREADABLE_PREFIX, ObjectData, read_data
 from foretell.kubernetes.flux.resolver import ReferenceResolver
-from foretell.kubernetes.helm.values import check_value_count, merge_values
+from foretell.kubernetes.helm.values import check_value_count, merge_values, parse_values
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.problems import MissingObject, RenderProblem
 from foretell.kubernetes.sources.set_values import escape_value, set_values
@@ -139,7 +139,7 @@ def _read_entry(reference: Fields, resolver: ReferenceResolver) -> _Entry:
 def _read_values_file(data: ObjectData, key: str) -> tuple[dict[str, Any], list[Placeholder]]:
     text = data.entries[key]
     placeholders = list(find_placeholders(data.placeholders, text))
-    values = dict(Fields.parse(text, f"{key} of {data.source}").value)
+    values = dict(parse_values(text, f"{key} of {data.source}"))
     values.pop("sops", None)
     if data.is_secret:
         values, hidden = _hide_values(values, data)

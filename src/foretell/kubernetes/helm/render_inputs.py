@@ -17,7 +17,7 @@ from foretell.kubernetes.helm.values import (
     check_value_count,
     list_repeated_keys,
     merge_values,
-    parse_single_map,
+    parse_values,
 )
 from foretell.kubernetes.inputs import GIT_CRYPT_HEADER
 from foretell.kubernetes.lfs import ReplacedPointer, reject_pointer
@@ -173,7 +173,7 @@ def read_values_file(chart: Chart, name: str) -> ValuesFile:
     """Parse a values file. Raises AgentRejected if the file doesn't exist or isn't a map."""
     content = read_input_file(chart, name)
     reject_pointer(content, name)
-    value = parse_single_map(content, f"values file {name}")
+    value = parse_values(content, f"values file {name}")
     check_value_count(value, f"values file {name}")
     return ValuesFile(value, tuple((name, key) for key in list_repeated_keys(content)))
 

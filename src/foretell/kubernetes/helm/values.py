@@ -5,7 +5,8 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
+from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.text.yaml import load_documents, load_plain_values
 
@@ -65,6 +66,35 @@ def parse_single_map(text: str | bytes, source: str) -> dict[str, Any]:
     if not isinstance(value, dict) or len(documents) > 1:
         raise AgentRejected(f"{source} is invalid: expected one map")
     return value
+
+
+def parse_values(text: str | bytes, source: str) -> dict[str, Any]:
+    """Parse a values file. Helm 3 reads its first document, and Helm 4 merges all of them.
+
+    Source: `LoadValues` in pkg/chart/v2/loader/load.go (Helm 4.3.3).
+
+    Raises:
+        AgentRejected: It's invalid, or has anything but maps.
+        AmbiguousYaml: The two read different values.
+    """
+    try:
+        documents = load_plain_values(text, source=source)
+    except InvalidRequest as error:
+        raise AgentRejected(str(error)) from error
+    if not all(isinstance(document.value, dict) for document in documents):
+        raise AgentRejected(f"{source} is invalid: expected one map")
+
+    values: dict[str, Any] = documents[0].value if documents else {}
+    for document in documents[1:]:
+        if encode_values(merge_values(values, document.value)) != encode_values(values):
+            raise AmbiguousYaml(
+                compose(
+                    "{}, line {}: Helm 4 merges this document, and Helm 3 ignores it",
+                    source,
+                    document.line,
+                ).advise("Remove the `---` before it")
+            )
+    return values
 
 
 def check_value_count(values: dict[str, Any], source: str) -> None:

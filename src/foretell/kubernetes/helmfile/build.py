@@ -31,7 +31,13 @@ from foretell.errors import (
 )
 from foretell.frozen import Frozen, NoRepr, replace
 from foretell.kubernetes.file_search import read_input_text, read_original
-from foretell.kubernetes.helmfile.command import LINK_SUFFIX, BuildCommand, find_binary
+from foretell.kubernetes.helmfile.command import (
+    LINK_SUFFIX,
+    BuildCommand,
+    find_binary,
+    read_version,
+)
+from foretell.kubernetes.helmfile.fields import NEWER_FIELDS
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
 from foretell.kubernetes.helmfile.placeholders import (
     ENCRYPTED,
@@ -57,10 +63,13 @@ from foretell.prose import Text
 from foretell.reasons import Reason
 from foretell.secrets.masking import Secrets
 from foretell.secrets.names import SecretNames
+from foretell.system import known_versions
 from foretell.system.checkout_provider import CheckoutTree
 from foretell.system.isolation.landlock import ELF_MAGIC, OpenedFiles, can_confine
 from foretell.system.isolation.process import CompletedProcess
 from foretell.system.isolation.scratch import get_scratch_directory
+from foretell.system.known_versions import Version, format_version
+from foretell.system.memory_cache import await_both_sides
 from foretell.system.reads import Reads
 from foretell.system.toolchain import HELM, HELMFILE
 from foretell.system.tree import safe_join
@@ -98,6 +107,9 @@ _CONFINED = re.compile(
     r"|fork/exec"
 )
 """Matches the errors that the confinement or the edits can cause."""
+_UNKNOWN_FIELD = re.compile(r"field (\w++) not found in type")
+_REFUSED_CONDITION = "Condition value must be in the form"
+_BOOLEAN_CONDITION = re.compile(r"""(?i)\bcondition["']?: *+["']?(?:(?:true|false)\b|\{\{)""")
 _FAILED_DOWNLOAD = re.compile(rb"git must be available|helmfile/pkg/remote\.")
 """Matches a failed download in the sandbox, where `HttpFileExists` panics (helmfile 1.5.2)."""
 _EMPTY_VALUES_PATH = b'failed to render values files ""'
@@ -141,6 +153,7 @@ class Build(Frozen):
         lacks_state_value: That failure is about a state value, which a pipeline may pass.
         has_hidden_variable: The result depends on a variable that no call of `env` names.
         is_version_0: The file has templates that only helmfile 0.x evaluates.
+        version: The version of the helmfile that has run.
     """
 
     states: Sequence[State] = ()
@@ -154,6 +167,7 @@ class Build(Frozen):
     lacks_state_value: bool = False
     has_hidden_variable: bool = False
     is_version_0: bool = False
+    version: Version = ()
 
     @property
     def features(self) -> set[str]:
@@ -234,7 +248,10 @@ async def build_helmfile(
         )
 
         try:
-            runs, opened = await _run_and_watch(tools, command, copy, root=root, path=path)
+            version, (runs, opened) = await await_both_sides(
+                read_version(tools, helmfile),
+                _run_and_watch(tools, command, copy, root=root, path=path),
+            )
         except Unavailable as error:
             raise MachineFailure(error.message) from error
 
@@ -247,6 +264,7 @@ async def build_helmfile(
             edited=edited,
             pointers=await tools.isolation.run(_list_pointers, root, opened),
             is_version_0=runs.command.is_version_0,
+            version=version,
         )
         secrets = Secrets(secret_names)
         secrets.collect([inputs.values, inputs.variables])
@@ -429,7 +447,7 @@ def _read_outputs(
             return replace(
                 build, failure=failure.advise("{}", _STATE_VALUE_ADVICE), lacks_state_value=True
             )
-        return build
+        return _blame_older_version(build, copy, failure, reason)
 
     try:
         states = _parse_output(copy, runs.first.stdout)
@@ -440,6 +458,22 @@ def _read_outputs(
         return replace(build, failure=error.message)
     except InvalidRequest as error:
         return replace(build, failure=error.message, is_error=build.has_only_real_inputs)
+
+
+def _blame_older_version(build: Build, copy: Path, failure: Text, reason: str) -> Build:
+    """Name an older helmfile in its error. A newer one may accept what it refuses."""
+    if not known_versions.HELMFILE.is_older(build.version):
+        return build
+
+    advice = "This is helmfile {}. To use another, install it on PATH, or set FORETELL_HELMFILE"
+    build = replace(build, failure=failure.advise(advice, format_version(build.version)))
+    refused = _UNKNOWN_FIELD.findall(reason)
+    is_newer_condition = _REFUSED_CONDITION in reason and any(
+        _BOOLEAN_CONDITION.search(read_input_text(copy, path)) for path in build.opened
+    )
+    if is_newer_condition or (refused and NEWER_FIELDS.issuperset(refused)):
+        return replace(build, is_error=False, failure_reason=Reason.UNSUPPORTED)
+    return build
 
 
 def _list_unused_variables(root: Path, build: Build) -> list[str]:

@@ -18,6 +18,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.helm.client import MAX_MEMORY_BYTES, MAX_OUTPUT_BYTES, make_go_memory_env
 from foretell.system.isolation.landlock import can_confine, confine
 from foretell.system.isolation.process import CompletedProcess, Limits, run
+from foretell.system.known_versions import HELMFILE, Version, parse_version
 from foretell.system.toolchain import ExternalTool
 
 LINK_SUFFIX = ".foretell.gotmpl"
@@ -141,6 +142,21 @@ class BuildCommand:
                 break
             name = missing[1].decode()
         return completed
+
+
+async def read_version(tools: AgentTools, helmfile: Path) -> Version:
+    """Return helmfile's version, or () if it prints none."""
+    if pinned := tools.toolchain.get_pinned_version(helmfile):
+        return parse_version(pinned)
+
+    async def ask() -> Version:
+        limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
+        completed = await run([str(helmfile), "--version"], limits=limits, env=make_go_memory_env())
+        version = parse_version(completed.stdout.decode(errors="replace"))
+        HELMFILE.log_if_newer(version)
+        return version
+
+    return await tools.facts.get_or_create(f"helmfile:{helmfile}", ask)
 
 
 async def find_binary(tools: AgentTools, tool: ExternalTool) -> Path:

@@ -1,7 +1,7 @@
 """The fields and helm options of a helmfile that a plan understands.
 
 These are allow lists, because an unlisted field could change the render unnoticed. The fields are
-those of `ReleaseSpec`, `HelmSpec` and `ReleaseSetSpec` in pkg/state/state.go (helmfile 1.5.2).
+those of `ReleaseSpec`, `HelmSpec` and `ReleaseSetSpec` in pkg/state/state.go (helmfile 1.10.0).
 """
 
 import re
@@ -10,6 +10,12 @@ from foretell.errors import NotRenderable
 from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
 
+_NEWER_RELEASE_FIELDS = (
+    "continueOnError helmStuckGrace resolveOCIVersions rollbackOnFailure serverSide templateArgs "
+    "trackFailedLogs trackLogsInterval trackLogsUntilReady"
+)
+NEWER_FIELDS = frozenset({*_NEWER_RELEASE_FIELDS.split(), "conditionTemplate", "inherits", "llm"})
+"""The fields that the oldest supported helmfile refuses, and a newer one accepts."""
 RELEASE_FIELDS = AllowList(
     "apiVersions chart condition hooks inherit installed kubeContext kubeVersion name namespace "
     "secrets set setString setTemplate skipCRDs skipSchemaValidation takeOwnership values "
@@ -21,7 +27,7 @@ RELEASE_FIELDS = AllowList(
     "missingFileHandlerConfig needs plainHttp postRendererArgs recreatePods skipDeps skipKinds "
     "skipRefresh suppressDiff suppressOutputLineRegex syncReleaseLabels timeout trackFailOnError "
     "trackKinds trackLogs trackMode trackResources trackTimeout unitTests updateStrategy verify "
-    "wait waitForJobs waitRetries args syncArgs",
+    f"wait waitForJobs waitRetries args syncArgs {_NEWER_RELEASE_FIELDS}",
     unsupported="adopt dependencies devel directory enableDNS env forceGoGetter forceNamespace "
     "jsonPatches postRenderer reuseValues strategicMergePatches transformers",
 )
@@ -29,13 +35,13 @@ RELEASE_FIELDS = AllowList(
 STATE_FIELDS = AllowList(
     "apiVersions bases chart defaultInherit environments filepath helmDefaults helmfiles hooks "
     "kubeContext kubeVersion namespace releases renderedvalues repositories templates values",
-    irrelevant="commonLabels missingFileHandler missingFileHandlerConfig",
+    irrelevant="commonLabels llm missingFileHandler missingFileHandlerConfig",
 )
 """The top-level fields of a helmfile."""
 STATE_DEFAULTS = {"helmBinary": "helm", "kustomizeBinary": "kustomize"}
 """Unsupported top-level fields, and the values at which they are harmless."""
 
-OPTION_FIELDS = ("args", "diffArgs", "syncArgs")
+OPTION_FIELDS = ("args", "diffArgs", "syncArgs", "templateArgs")
 _OPTION = re.compile(r"""(?<![^\s"'])-[^\s=]*""")
 _HARMLESS_OPTIONS = frozenset(
     f"--{name}"
@@ -69,6 +75,6 @@ def read_helm_options(release: Fields) -> set[str]:
         options = set(_OPTION.findall(" ".join(release.get_strs(key))))
         if not options <= _HARMLESS_OPTIONS | _FOLLOWED_OPTIONS:
             raise NotRenderable(f"helmDefaults.{key} has an option that may change the render")
-        if key != "diffArgs":
+        if key in ("args", "syncArgs"):
             upgrade_options |= options
     return upgrade_options

@@ -19,7 +19,7 @@ from typing import Any
 from foretell.errors import AgentRejected, InvalidRequest, NotRenderable
 from foretell.frozen import Frozen, replace
 from foretell.kubernetes.deployers.releases import HELM, DeployerRules
-from foretell.kubernetes.file_search import read_input
+from foretell.kubernetes.file_search import read_input, read_input_text
 from foretell.kubernetes.helm.config import split_oci_tag
 from foretell.kubernetes.helm.integers import select_integers
 from foretell.kubernetes.helm.templates.value_reads import ValuePath
@@ -45,6 +45,7 @@ from foretell.kubernetes.helmfile.values_files import (
 )
 from foretell.kubernetes.inputs import encode
 from foretell.kubernetes.source_agents.readers import make_problem
+from foretell.kubernetes.sources.allow_lists import AllowList
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.directories import RepositoryReader, is_chart
 from foretell.kubernetes.sources.objects import RenderedObject
@@ -67,12 +68,16 @@ from foretell.kubernetes.sources.specs import (
 from foretell.model.digest import digest
 from foretell.reasons import Reason
 from foretell.system.checkout_provider import CheckoutTree
+from foretell.system.known_versions import HELMFILE, Version, format_version, parse_version
 from foretell.system.reads import Reads
 from foretell.system.tree import safe_join
 from foretell.text.lfs import PLACEHOLDER
 from foretell.text.nested import FieldPath, find_scalars, find_strings
 from foretell.text.yaml import load_documents
 
+_KEEPS_BACKSLASHES = (1, 8, 3)
+_PASSES_EMPTY_VALUES = (1, 10)
+"""The versions of helmfile that changed how a `set` entry reaches helm."""
 _NAME_TEMPLATE = re.compile(r"\{\{ *+\.Release\.(Name|Namespace) *+\}\}")
 _PATH_FIELDS = (
     "chart",
@@ -134,6 +139,8 @@ def read_releases(
             has_placeholders=bool(build.features or placeholders),
             missing_files=build.missing_files,
             state_placeholders=frozenset(map(format_placeholder, placeholders)),
+            opened=build.opened,
+            version=build.version or parse_version(HELMFILE.newest),
         )
         steps += translator.read_hooks(state.fields)
         steps += translator.read_unsupported_fields()
@@ -188,6 +195,7 @@ class _Translator(Frozen):
         repositories: The chart repositories of all states, because `helm repo add` is global.
         has_placeholders: helmfile ran with made-up values, which may have caused invalid YAML.
         state_placeholders: Those of them that stand for state values.
+        opened: The files that helmfile has read.
     """
 
     reader: RepositoryReader
@@ -198,11 +206,15 @@ class _Translator(Frozen):
     has_placeholders: bool
     missing_files: Mapping[str, RenderProblem]
     state_placeholders: Collection[str]
+    opened: Collection[str]
+    version: Version
 
     def is_selected(self, release: Fields) -> bool:
         """Evaluate a `condition` such as `web.enabled`. Mirrors `ConditionEnabled`."""
         if not (condition := release.get_str("condition")):
             return True
+        if condition.lower() in ("true", "false"):  # since 1.7, also from `conditionTemplate`
+            return condition.lower() == "true"
 
         *parents, last = condition.split(".")
         values = self.state.fields.get_map("renderedvalues")
@@ -232,10 +244,32 @@ class _Translator(Frozen):
 
     def read_unsupported_fields(self) -> Iterator[UnevaluatedStep]:
         """Yield a step for each field of the state that a plan doesn't follow."""
-        for key in STATE_FIELDS.check(self.state.fields):
+        for key in self._list_unknown_fields(STATE_FIELDS, self.state.fields):
             if (value := self.state.fields.value[key]) != STATE_DEFAULTS.get(key):
                 message = f"{key} or its files changed, and a plan doesn't evaluate it"
                 yield _make_step(message, Reason.UNSUPPORTED, value, self._find_paths(value))
+
+    def _list_unknown_fields(self, allow_list: AllowList, fields: Fields) -> list[str]:
+        """Return the unlisted fields, except for zero values that a newer helmfile adds itself."""
+        return [
+            field.path
+            for field in allow_list.check(fields)
+            if fields.value[field.path] or self._is_in_repository(field.path)
+        ]
+
+    def _is_in_repository(self, key: str) -> bool:
+        return any(key in read_input_text(self.reader.root, path) for path in self.opened)
+
+    def _read_empty_settings(self, release: Fields) -> Iterator[UnevaluatedStep]:
+        """Yield a step for the `set` entries that an older helmfile prints without their value."""
+        entries = (*release.get_maps("set"), *release.get_maps("setString"))
+        names = [entry.get_str("name") for entry in entries if entry.value.keys() == {"name"}]
+        if names and self.version < _PASSES_EMPTY_VALUES:
+            message = (
+                "a `set` entry with an empty value changed. helmfile 1.10 passes it to helm, and "
+                f"helmfile {format_version(self.version)} drops it"
+            )
+            yield _make_step(message, Reason.UNSUPPORTED, names)
 
     def translate(self, entry: Fields) -> HelmfileRelease:
         """Translate an entry of `releases`. If it can't be rendered, its spec has the reason."""
@@ -246,7 +280,7 @@ class _Translator(Frozen):
         if with_defaults.value.get("installed") is False:
             return release
 
-        steps = list(self.read_hooks(with_defaults))
+        steps = [*self.read_hooks(with_defaults), *self._read_empty_settings(with_defaults)]
         if secrets := with_defaults.value.get("secrets"):
             message = "the release's `secrets` changed, and a plan never decrypts them"
             steps.append(_make_step(message, Reason.ENCRYPTED, secrets))
@@ -258,7 +292,9 @@ class _Translator(Frozen):
         else:
             try:
                 # If the merge fails, `values` remains the list of layers.
-                settings["values"], integers = _merge_release_values(with_defaults, self._read_file)
+                settings["values"], integers = _merge_release_values(
+                    with_defaults, self._read_file, self.version
+                )
                 namespace = release.deployer.namespace
                 spec = self._make_spec(with_defaults, namespace, settings, integers)
             except (AgentRejected, InvalidRequest) as error:
@@ -363,8 +399,8 @@ class _Translator(Frozen):
         values: Mapping[str, Any],
         integers: tuple[FieldPath, ...],
     ) -> Release | Directory:
-        if undeclared := RELEASE_FIELDS.check(fields):
-            raise NotRenderable(f"{undeclared[0]} isn't supported")
+        if unknown := self._list_unknown_fields(RELEASE_FIELDS, fields):
+            raise NotRenderable(f"{unknown[0]} isn't supported. Foretell knows {HELMFILE.title}")
         options = read_helm_options(fields)
 
         # `chart` can also be a kustomization or a directory of manifests.
@@ -416,11 +452,11 @@ class _Translator(Frozen):
 
 
 def _merge_release_values(
-    release: Fields, read_file: Callable[[str], bytes]
+    release: Fields, read_file: Callable[[str], bytes], version: Version
 ) -> tuple[dict[str, Any], tuple[FieldPath, ...]]:
     """Merge `values`, `secrets`, `set` and `setString`. Later ones win.
 
-    Mirrors `generateValuesFiles` and `setFlags` in pkg/state (helmfile 1.5.2), except that a `set`
+    Mirrors `generateValuesFiles` and `setFlags` in pkg/state (helmfile 1.10.0), except that a `set`
     entry with a `file` keeps its position. Helm applies `--set-file` after the other options.
 
     Args:
@@ -442,25 +478,45 @@ def _merge_release_values(
     integers: set[FieldPath] = set()
     for key in ("set", "setString"):
         for entry in release.get_maps(key):
-            integers.update(_set_value(values, entry, read_file, force_string=key == "setString"))
+            integers.update(
+                _set_value(values, entry, read_file, version, force_string=key == "setString")
+            )
     return values, select_integers(values, integers)
 
 
 def _set_value(
-    values: dict[str, Any], entry: Fields, read_file: Callable[[str], bytes], *, force_string: bool
+    values: dict[str, Any],
+    entry: Fields,
+    read_file: Callable[[str], bytes],
+    version: Version,
+    *,
+    force_string: bool,
 ) -> list[FieldPath]:
+    def escape_item(item: str) -> str:
+        return _escape(item.replace("\\", "\\\\") if version >= _KEEPS_BACKSLASHES else item)
+
     if value := entry.get_str("value"):
-        text = _escape(value)
+        text = escape_item(value)
     elif file := entry.get_str("file"):
         text = escape_value(decode_set_file(read_file(file), file))
         force_string = True
-    elif items := entry.get_strs("values"):
-        text = "{" + ",".join(map(_escape, items)) + "}"
+    elif items := _list_items(entry):
+        text = "{" + ",".join(map(escape_item, items)) + "}"
+    elif "value" in entry:
+        text = ""
     else:
         return []
 
     assignment = f"{_escape(entry.get_str('name'))}={text}"
     return set_values(values, assignment, entry.prefix.rstrip("."), force_string=force_string)
+
+
+def _list_items(entry: Fields) -> list[str]:
+    """Return the `values` of a `set` entry. Since helmfile 1.7, they keep their types."""
+    items = entry.value.get("values") or []
+    if not all(isinstance(item, str | int) for item in items):
+        raise NotRenderable(f"{entry.prefix}values supports only text, integers and booleans")
+    return [item if isinstance(item, str) else str(item).lower() for item in items]
 
 
 def _escape(text: str) -> str:

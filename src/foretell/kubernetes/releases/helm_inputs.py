@@ -21,9 +21,8 @@ from foretell.kubernetes.helm.render_inputs import (
     read_input_file,
     read_values_file,
 )
-from foretell.kubernetes.helm.values import check_value_count, merge_values
+from foretell.kubernetes.helm.values import check_value_count, merge_values, parse_values
 from foretell.kubernetes.lfs import ReplacedPointer
-from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.files.artifacts import ArtifactFiles
 from foretell.kubernetes.sources.files.directories import RepositoryReader
 from foretell.kubernetes.sources.set_values import decode_set_file, set_text, set_values
@@ -192,7 +191,7 @@ def _read_packed_values(files: Mapping[str, bytes], release: Release) -> dict[st
     for name in release.default_values:
         content = files.get(posixpath.normpath(name))
         if content is not None:
-            layers[name] = dict(Fields.parse(content, f"values file {name}").value)
+            layers[name] = parse_values(content, f"values file {name}")
     return layers
 
 

@@ -26,7 +26,7 @@ from foretell.kubernetes.helm.chart_version import describe_chart
 from foretell.kubernetes.helm.config import CONFIG, HelmConfig, PulledChart
 from foretell.kubernetes.helm.files.archives import read_chart_files
 from foretell.kubernetes.helm.files.data_files import select_readable_files
-from foretell.kubernetes.helm.files.values_schema import SKIPPED_SCHEMA_NOTE
+from foretell.kubernetes.helm.files.values_schema import REFUSED_SCHEMA_NOTE, SKIPPED_SCHEMA_NOTE
 from foretell.kubernetes.helm.input_files import find_chart_inputs
 from foretell.kubernetes.helm.pointer_readers import find_placeholder_keys, find_pointer_readers
 from foretell.kubernetes.helm.render import FIRST_UPGRADE_NOTE, ChartError, HelmOutput
@@ -405,6 +405,7 @@ def _list_notes(release: Release, inputs: HelmInputs, rendered: HelmOutput) -> I
         yield Diagnostic(Reason.ASKS_CLUSTER, detail, is_preexisting=True)
     if info.has_external_schema and not inputs.skips_schema_validation:
         yield Diagnostic(Reason.NOT_CHECKED, SKIPPED_SCHEMA_NOTE, is_preexisting=True)
+        yield Diagnostic(Reason.NOTE, REFUSED_SCHEMA_NOTE)
 
 
 def _make_helm_config(context: RenderContext, release: Release) -> HelmConfig:

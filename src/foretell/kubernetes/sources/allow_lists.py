@@ -6,14 +6,24 @@ Tests compare each list with the real CRD. An example:
     AllowList("path prune", irrelevant="interval timeout", sourceRef=AllowList("kind name"))
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from foretell.errors import AgentRejected
+from foretell.frozen import Frozen
 from foretell.kubernetes.sources.fields import Fields
+
+_LONG_NAME = 10
 
 
 class UndeclaredField(AgentRejected):
-    """A Flux object has a field that its CRD lacks."""
+    """A Flux object has a misspelled or misplaced field."""
+
+
+class UnlistedField(Frozen):
+    """A field that Foretell doesn't know. Without a `fix`, it may come from a newer release."""
+
+    path: str
+    fix: str | None
 
 
 class AllowList:
@@ -40,22 +50,44 @@ class AllowList:
         self.nested = nested
         self.names = [*self.implemented, *self.irrelevant, *self.unsupported, *nested]
 
-    def check(self, fields: Fields) -> list[str]:
-        """Return the paths of the fields that aren't in the list, and so aren't in the CRD.
+    def check(self, fields: Fields, outer: Sequence[str] = ()) -> list[UnlistedField]:
+        """Return the fields that aren't in the list. `outer` has the names one level up.
 
-        The API server refuses or drops them, depending on who applies the object. Raises
-        NotRenderable if an unsupported field is set, and AgentRejected if a nested one isn't a map.
+        Raises NotRenderable if an unsupported field is set, and AgentRejected if a nested one isn't
+        a map.
         """
         fields.reject_unsupported(*self.unsupported)
-        undeclared = [
-            f"{fields.prefix}{key}"
+        unlisted = [
+            UnlistedField(f"{fields.prefix}{key}", self._suggest_fix(key, outer))
             for key in fields.value
             if key in fields and key not in self.names  # `in fields` is false for a null
         ]
         for key, allow_list in self.nested.items():
             for child in _list_children(fields, key):
-                undeclared += allow_list.check(child)
-        return undeclared
+                unlisted += allow_list.check(child, self.names)
+        return unlisted
+
+    def _suggest_fix(self, key: str, outer: Sequence[str]) -> str | None:
+        for name in self.names:
+            if _is_misspelling(key, name):
+                return f"Did you mean {name}?"
+        if key in outer:
+            return "Move it one level up"
+        if parents := [name for name, child in self.nested.items() if key in child.names]:
+            return f"Move it into {' or '.join(parents)}"
+        return None
+
+
+def _is_misspelling(key: str, name: str) -> bool:
+    """Return whether two names differ in case, or by one slip. Long ones may have two.
+
+    >>> [_is_misspelling(key, "suspend") for key in ("Suspend", "supsend", "suspendUntil")]
+    [True, True, False]
+    """
+    from rapidfuzz.distance import OSA  # slow to import
+
+    slips = 2 if len(name) >= _LONG_NAME else 1
+    return OSA.distance(key.lower(), name.lower(), score_cutoff=slips) <= slips
 
 
 def _list_children(fields: Fields, key: str) -> Iterator[Fields]:

@@ -327,6 +327,7 @@ class Variables(Frozen):
             any variable that isn't in `values`.
         optional: The same for optional objects that aren't in git, and so probably don't exist.
         hidden: The variables that stay `${NAME}` even if they have a value.
+        allows_unset: Flux leaves a variable without a value empty, instead of failing.
     """
 
     values: NoRepr[Mapping[str, str]]
@@ -335,6 +336,7 @@ class Variables(Frozen):
     unreadable: tuple[Placeholder, ...] = ()
     optional: tuple[Placeholder, ...] = ()
     hidden: tuple[str, ...] = ()
+    allows_unset: bool = False
 
 
 class DeploySpec(Frozen):

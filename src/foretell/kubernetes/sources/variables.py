@@ -183,7 +183,7 @@ class Substitution:
 
         if expression.has_default and not value:
             return _join(expression.arguments)
-        unset = frozenset(() if is_set else (name,))
+        unset = frozenset(() if is_set or self._variables.allows_unset else (name,))
         if not expression.is_transformation:
             return Expansion(value, frozenset(placeholders), unset)
 

@@ -12,7 +12,7 @@ from foretell.kubernetes.flux.translate import read_kustomization
 from foretell.kubernetes.sources.allow_lists import UndeclaredField
 from foretell.kubernetes.sources.objects import RenderedObject, YamlDocument
 from foretell.kubernetes.sources.reading import read_objects
-from foretell.kubernetes.sources.specs import DeploySpec, Release
+from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release
 from foretell.prose import ObjectKey
 from foretell.text.nested import get_at
 from tests.support.canary import assert_absent
@@ -154,6 +154,11 @@ def test_a_value_of_a_secret_is_a_placeholder(
         ("", {"valuesFrom": refer("Service")}, AgentRejected, "expected ConfigMap or Secret"),
         ("", {"upgrade": {"preserveValues": True}}, NotRenderable, "spec.upgrade.preserveValues"),
         ("", {"install": {"crd": "Skip"}}, UndeclaredField, "spec.install.crd: field not declared"),
+        ("", {"targetnamespace": "a"}, UndeclaredField, "Did you mean targetNamespace"),
+        ("", {"install": {"retries": 1}}, UndeclaredField, "Move it into remediation"),
+        ("", {"install": {"values": {}}}, UndeclaredField, "Move it one level up"),
+        ("", {"future": 1, "intreval": "1m"}, UndeclaredField, "spec.intreval"),
+        ("", {"install": {"future": 1}}, NotRenderable, "future isn't a field of Flux 2.10"),
         ("", {"chartRef": SOURCE}, AgentRejected, "either spec.chart or spec.chartRef"),
         (
             manifest("GitRepository", "flux-system", ref={"semver": "1.x"}),
@@ -228,3 +233,35 @@ def test_the_top_directory_has_the_url_of_its_source() -> None:
         + manifest("GitRepository", "flux-system", url=URL)
     )
     assert [(item.path, item.url) for item in list_paths(deployer, objects)] == [(".", URL)]
+
+
+def test_an_inline_oci_repository_is_read_like_a_referenced_one() -> None:
+    """Source: "Chart template" in docs/spec/v2/helmreleases.md (helm-controller 1.7.3)."""
+    spec = {"url": "oci://registry.test/charts/web", "ref": {"semver": "6.x"}}
+    reference = {"kind": "OCIRepository", "name": "web"}
+    referenced = read_release(
+        manifest("OCIRepository", "web", **spec), chart=None, chartRef=reference
+    )
+
+    assert read_release(chart={"kind": "OCIRepository", "spec": spec}) == referenced
+    assert read_release(chart={"kind": "HelmChart", **CHART}) == read_release()
+
+
+def test_an_artifact_can_be_generated_for_another_namespace() -> None:
+    """Source: `OutputArtifact` in api/v1beta1/artifactgenerator_types.go (source-watcher 2.3.2)."""
+    copy = {"from": "@repo/apps/**", "to": "@artifact/", "optional": True}
+    artifacts = [{"name": "apps", "namespace": "team", "copy": [copy]}]
+    sources = [{"alias": "repo", **SOURCE}]
+    generator = manifest("ArtifactGenerator", "all", sources=sources, artifacts=artifacts)
+
+    def read(namespace: str) -> DeploySpec:
+        source = {"kind": "ExternalArtifact", "name": "apps", "namespace": namespace}
+        text = manifest("Kustomization", "web", path="web", sourceRef=source)
+        deployer, *objects = parse(text + generator)
+        return read_kustomization(deployer, objects)
+
+    location = read("team").sources[0].location
+    assert isinstance(location, GitPath)
+    assert location.path == "apps/web"
+    with pytest.raises(NotRenderable, match="ExternalArtifact apps"):
+        read("shop")

@@ -6,6 +6,7 @@ two Kustomizations include it. `Claim` is in effects.py, as source_agents/change
 creates claims, without a comparison.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
@@ -20,6 +21,7 @@ from foretell.kubernetes.objects.identity import CRD, Identity
 from foretell.kubernetes.objects.manifests import RawRender, parse_renders
 from foretell.prose import ObjectKey
 
+_KIND = re.compile(r"\nkind: (\w++)")
 _UNKNOWN_RELEASE = ReleaseObjects(DeployerRules(DeployTool.UNKNOWN))
 _UNKNOWN_DEPLOYER = DeployerChange(_UNKNOWN_RELEASE, _UNKNOWN_RELEASE)
 
@@ -48,10 +50,11 @@ def find_claims(
     )
 
     # Finding a CRD's directory means parsing it again. CRDs are large, so skip unaffected ones.
+    kinds = base.list_kinds_in_crds() | head.list_kinds_in_crds()
     crds = [
         diff.identity.key
         for diff in diffs
-        if diff.identity.group_kind == CRD
+        if (diff.identity.group_kind == CRD or diff.identity.kind in kinds)
         and (diff.change or _may_lose_deployer(diff.identity, base, head))
     ]
     old_crds = base.select_unmanaged(crds) if crds else {}
@@ -99,6 +102,11 @@ class _DeployerIndex:
             return self._deployers[rendered]
         # A cluster-scoped object gets a namespace if the other revision sets one by mistake.
         return self._deployers.get(rendered._replace(namespace=""), [_UNKNOWN_DEPLOYER])
+
+    def list_kinds_in_crds(self) -> set[str]:
+        """Return the kinds in the charts' `crds/` directories, which needn't have only CRDs."""
+        texts = (release.crds_directory for release in self._releases.values())
+        return {kind for text in texts for kind in _KIND.findall(text)}
 
     def select_unmanaged(self, crds: Collection[ObjectKey]) -> _UnmanagedCrds:
         return {

@@ -15,7 +15,12 @@ from collections.abc import Iterable
 
 from foretell.kubernetes.findings.surroundings import LookupKey
 from foretell.kubernetes.findings.validation.policy_groups import find_policy_groups, may_read_any
-from foretell.kubernetes.flux.references import DIGEST_GATE, SECRET_KINDS, FluxReference
+from foretell.kubernetes.flux.references import (
+    GATE_KIND,
+    SECRET_KINDS,
+    WORDS_BY_GATE,
+    FluxReference,
+)
 from foretell.kubernetes.inputs import TokenIndex
 from foretell.kubernetes.objects.identity import KUSTOMIZE_HASH
 from foretell.kubernetes.renderers import list_file_renderers
@@ -156,8 +161,8 @@ def may_provide_any(references: Iterable[FluxReference], source: TokenIndex) -> 
 
 
 def _may_provide(source: TokenIndex, reference: FluxReference) -> bool:
-    if reference.name == DIGEST_GATE:
-        return source.mentions(DIGEST_GATE)
+    if reference.kind == GATE_KIND:
+        return source.mentions(reference.name)
     # A remote base can't be searched, so it's assumed to have any object except for a Secret.
     if reference.kind != "Secret" and source.inputs.has_remote_files:
         return True
@@ -180,7 +185,7 @@ def may_refer_to_any(references: Iterable[FluxReference], source: TokenIndex) ->
     if not may_have_flux_objects(source):
         return False
     for reference in references:
-        if reference.name == DIGEST_GATE and source.mentions("chartRef"):
+        if reference.kind == GATE_KIND and any(map(source.mentions, WORDS_BY_GATE[reference.name])):
             return True
         # Files refer to the generated ConfigMap `vars-7h2k5m9c4t` as `vars`.
         if source.mentions(reference.namespace, KUSTOMIZE_HASH.sub("", reference.name)):

@@ -1,0 +1,83 @@
+"""What Flux 2.10 and the Helm in it do, where earlier releases differ."""
+
+import pytest
+
+from foretell.model.diagnostic import is_unknown
+from foretell.reasons import Reason
+from tests.support.kubernetes.deployers import IN_DEFAULT, OWN_CHART, ROOT, application
+from tests.support.kubernetes.gitops import CHART, Planner, join_details, list_changes, manifest
+
+RELEASE = {ROOT: manifest("HelmRelease", "web", chart=OWN_CHART)}
+LAYOUT = {
+    ROOT: manifest("Kustomization", "flux", path="flux", **IN_DEFAULT)
+    + manifest(
+        "Kustomization", "apps", path="apps", postBuild={"substitute": {"A": "a"}}, **IN_DEFAULT
+    )
+}
+
+
+def flux_instance(is_strict: bool) -> dict[str, str]:
+    gate = f"--feature-gates=StrictPostBuildSubstitutions={str(is_strict).lower()}"
+    spec = {"kustomize": {"patches": [{"patch": f"- {{op: add, path: /args/-, value: {gate}}}"}]}}
+    text = manifest("FluxInstance", "flux", spec=spec)
+    return {"flux/a.yaml": text.replace(": v1", ": fluxcd.controlplane.io/v1")}
+
+
+def config(value: str) -> dict[str, str]:
+    return {"apps/a.yaml": manifest("ConfigMap", "a", data={"a": value})}
+
+
+@pytest.mark.parametrize("is_strict", [True, False])
+async def test_a_feature_gate_allows_an_unset_variable(planner: Planner, is_strict: bool) -> None:
+    """Source: internal/features/features.go (kustomize-controller 1.10.3)."""
+    files = LAYOUT | flux_instance(is_strict) | config("x")
+    done = await planner.commit(files, config("z${UNSET}"))
+    assert ("variable not set" in done.failure) == is_strict
+    assert is_strict or "  a: z\n" in done.results[0].proposed
+
+
+async def test_only_the_crds_of_a_chart_are_applied_from_their_directory(planner: Planner) -> None:
+    """Source: `applyCRDs` in internal/action/crds.go (helm-controller 1.7.3)."""
+    chart = {"spec": OWN_CHART["spec"] | {"reconcileStrategy": "Revision"}}
+    files = CHART | {ROOT: manifest("HelmRelease", "web", chart=chart)}
+    done = await planner.commit(files, {"charts/web/crds/a.yaml": manifest("ConfigMap", "a")})
+    (change,) = done.results[0].resources
+    assert not change.is_applied
+    assert change.reason == "Flux applies only the CRDs in crds/"
+
+
+async def test_a_field_of_a_later_release_is_unknown_only_if_affected(planner: Planner) -> None:
+    later = {ROOT: manifest("HelmRelease", "web", chart=OWN_CHART, canaryAnalysis=True)}
+    done = await planner.commit(CHART | RELEASE, later)
+    assert not done.failure
+    details = join_details(done, Reason.UNKNOWN_FIELD)
+    assert "spec.canaryAnalysis isn't a field of Flux 2.10" in details
+
+    other = {"cluster/other.yaml": manifest("ConfigMap", "other")}
+    assert not is_unknown((await planner.commit(CHART | later, other)).diagnostics)
+
+
+async def test_an_external_schema_gets_a_note(planner: Planner) -> None:
+    """Source: `ValidateAgainstSingleSchema` in pkg/chart/common/util/jsonschema.go (Helm 4.3.3)."""
+    files = CHART | {ROOT: application(path="charts/web")}
+    edits = {
+        "charts/web/values.schema.json": '{"$ref": "https://example.test/a.json"}',
+        "charts/web/values.yaml": "a: new",
+    }
+    done = await planner.commit(files, edits)
+    assert "Helm 4.3.3, Flux 2.10 and Argo CD 3.6.6 refuse" in join_details(done, Reason.NOTE)
+
+
+@pytest.mark.parametrize(("second", "is_known"), [("a: new", True), ("b: other", False)])
+async def test_a_second_document_of_values_is_no_error(
+    planner: Planner, second: str, is_known: bool
+) -> None:
+    """Source: `LoadValues` in pkg/chart/v2/loader/load.go (Helm 4.3.3)."""
+    root = application(path="charts/web", helm={"valueFiles": ["prod.yaml"]})
+    files = CHART | {ROOT: root, "charts/web/prod.yaml": "a: old"}
+
+    done = await planner.commit(files, {"charts/web/prod.yaml": f"a: new\n---\n{second}"})
+
+    assert not done.failure
+    assert list_changes(done) == (["modify ConfigMap/shop/web"] if is_known else [])
+    assert ("Helm 4 merges this document" in done.message) != is_known
