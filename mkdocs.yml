@@ -102,6 +102,7 @@ nav:
           - reference/policy-input.md
           - reference/settings.md
           - reference/limits.md
+          - reference/versions.md
       - Server and operator:
           - reference/api.md
           - reference/operator.md

@@ -33,6 +33,7 @@ from foretell.model.finding import Check
 from foretell.policy.input_paths import make_example_input
 from foretell.reasons import Consequence, Reason
 from foretell.report.document.schema import CommitDocument
+from foretell.system import known_versions
 from foretell.system.settings import PREFIX, Settings
 from foretell.text.durations import format_duration
 
@@ -352,6 +353,12 @@ def _format_limit(match: re.Match[str]) -> str:
     return f"{value:,}"
 
 
+def format_versions() -> Iterator[str]:
+    yield "\n| Tool | Newest compared release | Release that the tests run |\n|---|---|---|"
+    for known in known_versions.ALL:
+        yield f"| {known.name} | {known.newest} | {known.tested or 'None: only its CRDs'} |"
+
+
 PAGES: dict[str, Callable[[], Iterator[str]]] = {
     "agents.md": format_agents,
     "commands.md": format_commands,
@@ -360,6 +367,7 @@ PAGES: dict[str, Callable[[], Iterator[str]]] = {
     "limits.md": format_limits,
     "settings.md": format_settings,
     "unknown.md": format_reasons,
+    "versions.md": format_versions,
 }
 
 
