@@ -1,4 +1,4 @@
-"""Features of the newest Terraform, from a plan to its apply."""
+"""Features of the newest Terraform and Terragrunt, from a plan to its apply."""
 
 from tests.support.terraform.team import Team, resource
 
@@ -29,3 +29,13 @@ def test_a_constant_variable_selects_a_module(team: Team, real_tool) -> None:
     team.shop.run("apply")
 
     assert team.list_resources("db") == ["small"]
+
+
+def test_dependencies_that_are_only_guessed_close_no_cycle(team: Team) -> None:
+    for name in ("app", "web"):
+        team.write_unit(name, config="dependencies {\n paths = try(values.after, [])\n}\n")
+
+    comment = team.propose()
+
+    assert "terraform_data.app" in comment
+    assert "terraform_data.web" in comment

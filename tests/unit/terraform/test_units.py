@@ -191,6 +191,9 @@ def test_a_dependency_has_the_outputs_that_are_read(
         ('toset(["../vpc"])', "each.value", {"live/dev/vpc"}),
         ('{ a = { path = "../vpc" } }', "each.value.path", {"live/dev/vpc"}),
         ('toset(["vpc"])', '"../${each.key}"', {"live/dev/vpc"}),
+        ('toset(["../vpc"])', 'lookup(each.value, "path")', {"live/dev/vpc", "live/prod/vpc"}),
+        ('split(",", get_env("A"))', "each.value", {"live/dev/vpc", "live/prod/vpc"}),
+        ("[]", "each.value", set()),
         ("local.unknown", "each.value", {"live/dev/vpc", "live/prod/vpc"}),
         ('{ "../vpc" = 1 }', "each.key", {"live/dev/vpc", "live/prod/vpc"}),
     ],
@@ -203,6 +206,7 @@ def test_a_computed_dependency_may_be_any_unit_that_matches(
     stack = read(f'dependency "a" {{\n {expansion}\n config_path = {path}\n}}\n')
 
     assert get_unit(stack).dependencies.keys() == expected
+    assert get_unit(stack).guessed_dependencies == (expected if len(expected) > 1 else set())
 
 
 SECRET_LOCALS = """\

@@ -364,10 +364,10 @@ def _link_dependencies(
             )
         yield from map(StackLink, names)
 
-    dependencies = stack.unit.dependencies if stack.unit else {}
-    for directory, outputs in dependencies.items():
-        for name in _select_upstreams(stack, directory, stacks):
-            yield StackLink(name, outputs)
+    if unit := stack.unit:
+        for directory, outputs in unit.dependencies.items():
+            for name in _select_upstreams(stack, directory, stacks):
+                yield StackLink(name, outputs, directory not in unit.guessed_dependencies)
 
 
 def _select_upstreams(

@@ -174,7 +174,9 @@ class StackGraph:
             # A declaration without outputs only confirms a link, and keeps that link's outputs.
             if declared.outputs is not None:
                 link = _merge(declared, link)
-            links[declared.upstream] = replace(link, is_certain=True)
+            links[declared.upstream] = replace(
+                link, is_certain=link.is_certain or declared.is_certain
+            )
         return list(links.values())
 
     def _find_state_links(self, reader: StackNode) -> Iterator[StackLink]:

@@ -2,17 +2,16 @@
 
 import posixpath
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Set
 from functools import lru_cache
-from typing import Final
-
-from tree_sitter import Node
+from typing import Final, NamedTuple
 
 from foretell.terraform.graph.expressions import UNKNOWN, is_known
 from foretell.terraform.graph.states import merge_output_names
 from foretell.terraform.graph.syntax import HclBlock, get_text, remove_comment_lines
 from foretell.terraform.graph.unit_configs import CONFIG_FILE, MAX_CONFIGS, UnitConfig
 from foretell.terraform.graph.unit_paths import UnitPathResolver
+from foretell.text.nested import find_strings
 
 _DEPENDENCY_USE: Final = re.compile(
     r"\bdependency\b(?![ \t]++[\w\"])"  # not a block's header, and not prose
@@ -23,56 +22,71 @@ _NOT_SPELLED_OUT: Final = ""
 """The name or the output in a `_DEPENDENCY_USE` that lacks it, and so may mean any."""
 
 
+class Dependencies(NamedTuple):
+    """The units that a unit depends on, by directory.
+
+    Attributes:
+        outputs: The outputs that it reads from each. None means any.
+        guessed: Those that count only because a path can't be evaluated.
+    """
+
+    outputs: dict[str, frozenset[str] | None]
+    guessed: frozenset[str]
+
+
 def read_dependencies(
     configs: Iterable[UnitConfig],
     texts: Sequence[str],
     resolver: UnitPathResolver,
     *,
     unit_directory: str,
-) -> dict[str, frozenset[str] | None]:
-    """Return the outputs that the unit reads, by the other unit's directory. None means any.
+) -> Dependencies:
+    """Return the dependencies of a unit.
 
     Args:
         configs: The files whose `dependency` and `dependencies` blocks count.
         texts: The code that may read the outputs, which can be in another file than the block.
     """
     dependencies: dict[str, frozenset[str] | None] = {}
+    named = set[str]()
     for config in configs:
         for block in config.select("dependency", "dependencies"):
             if config.scope.evaluate(block.attributes.get("enabled")) is False:
                 continue
 
+            paths = _list_paths(config, block)
+            named.update(_list_directories(config, paths - {UNKNOWN}, resolver))
             # A `dependencies` block has no label. It sets an order, but provides no outputs.
             outputs = find_read_outputs(texts, block.labels[0]) if block.labels else frozenset()
-            for directory in _list_directories(config, block, resolver):
+            for directory in _list_directories(config, paths, resolver):
                 if directory != unit_directory:
                     earlier = dependencies.get(directory, frozenset())
                     dependencies[directory] = merge_output_names(outputs, earlier)
-    return dependencies
+    return Dependencies(dependencies, frozenset(dependencies.keys() - named))
 
 
-def _list_directories(config: UnitConfig, block: HclBlock, resolver: UnitPathResolver) -> list[str]:
-    """Return the directories of the units that a block may refer to."""
+def _list_paths(config: UnitConfig, block: HclBlock) -> set[str]:
+    """Return the paths that a block may have. `UNKNOWN` among them means any unit."""
     node = block.attributes.get("config_path") or block.attributes.get("paths")
-    names = config.list_strings(node)
-    if node is not None and not names and not is_known(config.scope.evaluate(node)):
-        # Such as `each.value` in a block with Terragrunt 1.2's `expansion`.
-        names = _list_expanded(config, block, node) or [UNKNOWN]
+    paths = set(config.list_strings(node))
+    if node is None or config.scope.evaluate(node) != UNKNOWN:
+        return paths
 
-    unit_files = [name if name.endswith(CONFIG_FILE) else f"{name}/{CONFIG_FILE}" for name in names]
-    return [posixpath.dirname(file) for file in resolver.resolve(config.directory, unit_files)]
+    # Terragrunt 1.2 repeats a block for each value of its `expansion`.
+    expansion = next((child for child in block.blocks if child.type == "expansion"), None)
+    if expansion is None:
+        return paths or {UNKNOWN}
+    values = config.scope.evaluate(expansion.attributes.get("for_each"))
+    if _EACH_VALUE.fullmatch(get_text(node).strip()) and values is not None and is_known(values):
+        return set(find_strings(values))
+    return {UNKNOWN}
 
 
-def _list_expanded(config: UnitConfig, block: HclBlock, path: Node) -> list[str]:
-    """Return the values of a block's `for_each`, if its path is only such a value."""
-    if not _EACH_VALUE.fullmatch(get_text(path).strip()):
-        return []
-    expansions = (child for child in block.blocks if child.type == "expansion")
-    return [
-        name
-        for expansion in expansions
-        for name in config.list_strings(expansion.attributes.get("for_each"))
+def _list_directories(config: UnitConfig, paths: Set[str], resolver: UnitPathResolver) -> list[str]:
+    files = [
+        path if path.endswith(CONFIG_FILE) else f"{path}/{CONFIG_FILE}" for path in sorted(paths)
     ]
+    return [posixpath.dirname(file) for file in resolver.resolve(config.directory, files)]
 
 
 def find_read_outputs(texts: Iterable[str], name: str) -> frozenset[str] | None:

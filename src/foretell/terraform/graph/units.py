@@ -70,6 +70,7 @@ class Unit(Frozen):
         own_sources: The candidates for `terraform.source` that clone this repository.
         states: Its local state files.
         dependencies: The outputs that it reads, by the other unit's directory. None means any.
+        guessed_dependencies: Those of them that count only because a path can't be evaluated.
         generated_files: The paths of the files that Terragrunt generates, as configured.
         generated_backends: The contents of those that may configure a backend.
         templates: As in `UnitSettings`.
@@ -100,6 +101,7 @@ class Unit(Frozen):
     own_sources: frozenset[OwnSource] = frozenset()
     states: set[str] = field(default_factory=set)
     dependencies: dict[str, frozenset[str] | None] = field(default_factory=dict)
+    guessed_dependencies: frozenset[str] = frozenset()
     generated_files: set[str] = field(default_factory=set)
     generated_backends: NoRepr[set[str]] = field(default_factory=set)
     templates: NoRepr[dict[str, str]] = field(default_factory=dict)
@@ -198,7 +200,8 @@ def _evaluate_unit(loader: UnitConfigLoader, file: str) -> Unit:
         has_remote_source=source.may_be_remote,
         own_sources=source.own_sources,
         states=named.states,
-        dependencies=dependencies,
+        dependencies=dependencies.outputs,
+        guessed_dependencies=dependencies.guessed,
         generated_files=settings.generated_files,
         generated_backends=settings.generated_backends,
         templates=settings.templates,
