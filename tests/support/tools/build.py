@@ -440,7 +440,14 @@ def _build(path: Path, recipe: FromGo) -> None:
     subprocess.run(
         # Compiling takes far longer than these tools run. It takes a third less without debug
         # information and inlining, with one thread for each package, and with more memory.
-        [go, "build", "-gcflags=all=-dwarf=false -l -c=1", *arguments],
+        # The limit on memory is for each compiler, so only four run at once.
+        [
+            go,
+            "build",
+            f"-p={min(os.process_cpu_count() or 1, 4)}",
+            "-gcflags=all=-dwarf=false -l -c=1",
+            *arguments,
+        ],
         cwd=GO_MODULE,
         env=os.environ | {"CGO_ENABLED": "0", "GOGC": "off", "GOMEMLIMIT": "3GiB"},
         check=True,
