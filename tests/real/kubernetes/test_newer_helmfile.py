@@ -104,7 +104,7 @@ async def test_a_new_field_is_ignored_only_as_a_zero_value_that_helmfile_adds(
     [
         ({"continueOnError": True}, False),
         ({"condition": "true"}, False),
-        ({"wiat": True}, True),
+        ({"inherits": []}, True),
         ({"condition": "web"}, True),
     ],
 )

@@ -11,6 +11,7 @@ from foretell.frozen import replace
 from foretell.kubernetes.sources.allow_lists import AllowList, UndeclaredField
 from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.objects import RenderedObject
+from foretell.prose import compose
 from foretell.reasons import Reason
 from foretell.system.known_versions import FLUX, FLUX_OPERATOR
 
@@ -109,8 +110,8 @@ _OCI_REPOSITORY = AllowList(
     ref=_OCI_REF,
 )
 _ARTIFACT_GENERATOR = AllowList(
-    irrelevant="commonMetadata managedNamespaces serviceAccountName",
-    unsupported="pathPattern",
+    irrelevant="commonMetadata serviceAccountName",
+    unsupported="managedNamespaces pathPattern",
     artifacts=AllowList(
         "name namespace",
         irrelevant="inputsFrom originRevision revision",
@@ -173,4 +174,6 @@ def read_spec(flux_object: RenderedObject, prefix: str = "") -> Fields:
             raise UndeclaredField(
                 f"{field.path}: field not declared in schema of {release}. {field.fix}"
             )
-    raise NotRenderable(f"{unlisted[0].path} isn't a field of {release}", Reason.UNKNOWN_FIELD)
+    message = compose("{} isn't a field of {}", unlisted[0].path, release)
+    fix = unlisted[0].fix
+    raise NotRenderable(message.advise("{}", fix) if fix else message, Reason.UNKNOWN_FIELD)

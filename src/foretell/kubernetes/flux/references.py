@@ -37,6 +37,7 @@ STRICT_GATE = "StrictPostBuildSubstitutions"
 _CHANGED_GATE = re.compile(
     rf"({DIGEST_GATE})=(?:true|True|TRUE|[tT1])\b|({STRICT_GATE})=(?:false|False|FALSE|[fF0])\b"
 )
+_COMMENT = re.compile(r"(?<!\S)#.*+")
 WORDS_BY_GATE = {DIGEST_GATE: ("chartRef", "OCIRepository"), STRICT_GATE: ("postBuild",)}
 """An object that depends on a gate has one of these words."""
 _ANY_NAME = ""
@@ -59,7 +60,11 @@ def list_changed_gates(candidate: RenderedObject) -> list[str]:
     """Return the feature gates for which an object gives a controller the non-default value."""
     if candidate.kind not in ("Deployment", "FluxInstance"):
         return []
-    return sorted({match[1] or match[2] for match in _CHANGED_GATE.finditer(candidate.text)})
+    if not _CHANGED_GATE.search(candidate.text):
+        return []
+    # A patch is YAML in a string, so it still has its comments.
+    text = _COMMENT.sub("", "\n".join(find_strings(candidate.value.get("spec"))))
+    return sorted({match[1] or match[2] for match in _CHANGED_GATE.finditer(text)})
 
 
 def is_gate_changed(gate: str, objects: Iterable[RenderedObject]) -> bool:

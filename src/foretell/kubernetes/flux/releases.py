@@ -23,6 +23,13 @@ from foretell.kubernetes.sources.specs import DeploySpec, GitPath, Release, Remo
 # generation. So only a suffix that comes or goes is a change. Neither can be a real value.
 _ANY_REVISION = "000000000000"
 _ANY_GENERATION = "0"
+_REFUSED_BY_KIND = {
+    "HelmChart": ("url",),
+    "OCIRepository": (
+        "chart", "version", "sourceRef", "reconcileStrategy", "valuesFiles",
+        "ignoreMissingValuesFiles",
+    ),
+}  # fmt: skip
 
 
 class _ChartSource(Frozen):
@@ -91,11 +98,7 @@ def _read_chart(
     if len(chart_fields) != 1:
         raise AgentRejected("either spec.chart or spec.chartRef must be set")
     if "chart" in spec:
-        template = spec.get_map("chart")
-        inline = template.get_map("spec")
-        if template.get_choice("kind", "HelmChart", "OCIRepository") == "OCIRepository":
-            return _ChartSource(read_oci_repository(inline), inline, is_oci_repository=True)
-        return _read_chart_spec(deployer, inline, resolver)
+        return _read_template(deployer, spec.get_map("chart"), resolver)
 
     reference = spec.get_map("chartRef")
     kind = reference.get_choice("kind", "OCIRepository", "HelmChart", "ExternalArtifact")
@@ -108,6 +111,22 @@ def _read_chart(
     if kind == "OCIRepository":
         return _ChartSource(read_oci_repository(source_spec), source_spec, is_oci_repository=True)
     return _read_chart_spec(deployer, source_spec, resolver.enter(reference))
+
+
+def _read_template(
+    deployer: RenderedObject, template: Fields, resolver: ReferenceResolver
+) -> _ChartSource:
+    """Read `spec.chart`. The CRD refuses the fields of the other kind: see `HelmChartTemplate`."""
+    spec = template.get_map("spec")
+    kind = template.get_choice("kind", "HelmChart", "OCIRepository") or "HelmChart"
+    if refused := spec.pick(*_REFUSED_BY_KIND[kind]):
+        raise AgentRejected(
+            f"{spec.prefix}{next(iter(refused))} isn't a field of a chart of kind {kind}: "
+            f"remove it, or change {template.prefix}kind"
+        )
+    if kind == "OCIRepository":
+        return _ChartSource(read_oci_repository(spec), spec, is_oci_repository=True)
+    return _read_chart_spec(deployer, spec, resolver)
 
 
 def _tracks_digests(resolver: ReferenceResolver) -> bool:

@@ -37,7 +37,7 @@ from foretell.kubernetes.helmfile.command import (
     find_binary,
     read_version,
 )
-from foretell.kubernetes.helmfile.fields import NEWER_FIELDS
+from foretell.kubernetes.helmfile.fields import is_newer_field
 from foretell.kubernetes.helmfile.inputs import add_possible_inputs
 from foretell.kubernetes.helmfile.placeholders import (
     ENCRYPTED,
@@ -107,7 +107,7 @@ _CONFINED = re.compile(
     r"|fork/exec"
 )
 """Matches the errors that the confinement or the edits can cause."""
-_UNKNOWN_FIELD = re.compile(r"field (\w++) not found in type")
+_UNKNOWN_FIELD = re.compile(r"field (\w++) not found in type (\S++)")
 _REFUSED_CONDITION = "Condition value must be in the form"
 _BOOLEAN_CONDITION = re.compile(r"""(?i)\bcondition["']?: *+["']?(?:(?:true|false)\b|\{\{)""")
 _FAILED_DOWNLOAD = re.compile(rb"git must be available|helmfile/pkg/remote\.")
@@ -467,11 +467,11 @@ def _blame_older_version(build: Build, copy: Path, failure: Text, reason: str) -
 
     advice = "This is helmfile {}. To use another, install it on PATH, or set FORETELL_HELMFILE"
     build = replace(build, failure=failure.advise(advice, format_version(build.version)))
-    refused = _UNKNOWN_FIELD.findall(reason)
+    refused = [is_newer_field(name, owner) for name, owner in _UNKNOWN_FIELD.findall(reason)]
     is_newer_condition = _REFUSED_CONDITION in reason and any(
         _BOOLEAN_CONDITION.search(read_input_text(copy, path)) for path in build.opened
     )
-    if is_newer_condition or (refused and NEWER_FIELDS.issuperset(refused)):
+    if is_newer_condition or (refused and all(refused)):
         return replace(build, is_error=False, failure_reason=Reason.UNSUPPORTED)
     return build
 

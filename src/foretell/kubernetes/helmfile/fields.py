@@ -14,8 +14,6 @@ _NEWER_RELEASE_FIELDS = (
     "continueOnError helmStuckGrace resolveOCIVersions rollbackOnFailure serverSide templateArgs "
     "trackFailedLogs trackLogsInterval trackLogsUntilReady"
 )
-NEWER_FIELDS = frozenset({*_NEWER_RELEASE_FIELDS.split(), "conditionTemplate", "inherits", "llm"})
-"""The fields that the oldest supported helmfile refuses, and a newer one accepts."""
 RELEASE_FIELDS = AllowList(
     "apiVersions chart condition hooks inherit installed kubeContext kubeVersion name namespace "
     "secrets set setString setTemplate skipCRDs skipSchemaValidation takeOwnership values "
@@ -59,6 +57,13 @@ _HARMLESS_OPTIONS = frozenset(
 """The options of helm that neither change what it renders, nor start a tool."""
 _FOLLOWED_OPTIONS = frozenset({"--include-crds", "--no-hooks", "--skip-crds", "--skip-tests"})
 """The options that only select which of the rendered objects are deployed."""
+
+
+def is_newer_field(name: str, go_type: str) -> bool:
+    """Return whether a newer helmfile accepts a field that an older one doesn't find in a type."""
+    if "ReleaseSpec" in go_type or "HelmSpec" in go_type:
+        return name in (*_NEWER_RELEASE_FIELDS.split(), "conditionTemplate")
+    return name in ("inherits", "llm")
 
 
 def read_helm_options(release: Fields) -> set[str]:

@@ -266,8 +266,8 @@ class _Translator(Frozen):
         names = [entry.get_str("name") for entry in entries if entry.value.keys() == {"name"}]
         if names and self.version < _PASSES_EMPTY_VALUES:
             message = (
-                "a `set` entry with an empty value changed. helmfile 1.10 passes it to helm, and "
-                f"helmfile {format_version(self.version)} drops it"
+                "a `set` entry without a value changed. helmfile 1.10 passes an empty text to "
+                f"helm, and helmfile {format_version(self.version)} drops it"
             )
             yield _make_step(message, Reason.UNSUPPORTED, names)
 

@@ -17,8 +17,8 @@ LAYOUT = {
 
 
 def flux_instance(is_strict: bool) -> dict[str, str]:
-    gate = f"--feature-gates=StrictPostBuildSubstitutions={str(is_strict).lower()}"
-    spec = {"kustomize": {"patches": [{"patch": f"- {{op: add, path: /args/-, value: {gate}}}"}]}}
+    patch = "- {op: add, path: /args/-, value: --feature-gates=StrictPostBuildSubstitutions=false}"
+    spec = {"kustomize": {"patches": [{"patch": f"# {patch}" if is_strict else patch}]}}
     text = manifest("FluxInstance", "flux", spec=spec)
     return {"flux/a.yaml": text.replace(": v1", ": fluxcd.controlplane.io/v1")}
 

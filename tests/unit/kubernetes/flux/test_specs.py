@@ -159,6 +159,8 @@ def test_a_value_of_a_secret_is_a_placeholder(
         ("", {"install": {"values": {}}}, UndeclaredField, "Move it one level up"),
         ("", {"future": 1, "intreval": "1m"}, UndeclaredField, "spec.intreval"),
         ("", {"install": {"future": 1}}, NotRenderable, "future isn't a field of Flux 2.10"),
+        ("", {"chart": {"spec": {"url": "oci://a.test/b"}}}, AgentRejected, "url isn't a field"),
+        ("", {"chart": {"kind": "OCIRepository", **CHART}}, AgentRejected, "chart isn't a field"),
         ("", {"chartRef": SOURCE}, AgentRejected, "either spec.chart or spec.chartRef"),
         (
             manifest("GitRepository", "flux-system", ref={"semver": "1.x"}),

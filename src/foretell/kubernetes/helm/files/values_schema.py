@@ -13,7 +13,7 @@ SKIPPED_SCHEMA_NOTE = (
 )
 REFUSED_SCHEMA_NOTE = (
     "Helm 4.3.3, Flux 2.10 and Argo CD 3.6.6 refuse a values.schema.json that refers to a URL or a "
-    "file, as this chart's does. Inline the definitions, or turn off schema validation"
+    "file, as this chart's may. Inline the definitions, or turn off schema validation"
 )
 _REFERENCE_KEYS = ("$ref", "$dynamicRef", "$recursiveRef")
 _BUILT_IN_DIALECTS = ("http://json-schema.org/", "https://json-schema.org/")
