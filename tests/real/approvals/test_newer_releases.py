@@ -32,10 +32,11 @@ def test_a_constant_variable_selects_a_module(team: Team, real_tool) -> None:
 
 
 def test_dependencies_that_are_only_guessed_close_no_cycle(team: Team) -> None:
+    config = "dependencies {\n paths = slice(get_terraform_cli_args(), 0, 0)\n}\n"
     for name in ("app", "web"):
-        team.write_unit(name, config="dependencies {\n paths = try(values.after, [])\n}\n")
+        team.write_unit(name, config=config)
 
     comment = team.propose()
 
     assert "terraform_data.app" in comment
-    assert "terraform_data.web" in comment
+    assert "cycle" not in comment
