@@ -138,9 +138,13 @@ def _skip_or_fail(error: MissingTool) -> NoReturn:
     pytest.skip(str(error))
 
 
-def _install(name: str) -> Path:
-    # Compiling Argo CD can take longer than the limit for a hanging test.
+def _allow_long_build() -> None:
+    """Compiling Argo CD or building the image can take longer than the limit for a hanging test."""
     faulthandler.cancel_dump_traceback_later()
+
+
+def _install(name: str) -> Path:
+    _allow_long_build()
     # Downloads run their own event loop, and an async test's thread already has one.
     with ThreadPoolExecutor() as executor:
         return executor.submit(install, name).result()
@@ -203,6 +207,7 @@ def debian_root(find_real_tool: FindTool) -> Path:
     All runs share the directory. To change it, use a copy or an overlay.
     """
     find_real_tool("debootstrap")
+    _allow_long_build()
     try:
         return build_debian_root(find_real_tool("image-python"))
     except MissingTool as error:
@@ -212,6 +217,7 @@ def debian_root(find_real_tool: FindTool) -> Path:
 @pytest.fixture(scope="session")
 def image(find_real_tool: FindTool, debian_root: Path) -> Iterator[Image]:
     """Build Foretell's container image for this session."""
+    _allow_long_build()
     with build_image(find_real_tool, debian_root) as built:
         yield built
 
