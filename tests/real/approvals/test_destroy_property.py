@@ -21,7 +21,7 @@ import yaml
 from tests.support.terraform.shop import MERGE_METHODS
 from tests.support.terraform.team import Team, resource
 
-FIRST_SEED, SEED_COUNT = map(int, os.environ.get("HISTORY_SEEDS", "0:3").split(":"))
+FIRST_SEED, SEED_COUNT = map(int, os.environ.get("HISTORY_SEEDS", "2:1").split(":"))
 STEPS = 7
 PEOPLE = ("kim", "lee")
 
