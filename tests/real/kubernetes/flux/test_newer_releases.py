@@ -53,6 +53,9 @@ async def test_a_field_of_a_later_release_is_unknown_only_if_affected(planner: P
     details = join_details(done, Reason.UNKNOWN_FIELD)
     assert "spec.canaryAnalysis isn't a field of Flux 2.10" in details
 
+    done = await planner.commit(CHART | later, {"charts/web/values.yaml": "a: new"})
+    assert "spec.canaryAnalysis" in join_details(done, Reason.UNKNOWN_FIELD)
+
     other = {"cluster/other.yaml": manifest("ConfigMap", "other")}
     assert not is_unknown((await planner.commit(CHART | later, other)).diagnostics)
 

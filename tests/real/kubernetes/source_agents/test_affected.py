@@ -307,8 +307,12 @@ async def test_a_plugin_shows_the_diff_of_its_files(planner: Planner) -> None:
             Reason.CLUSTER_DATA,
         ),
         (
-            flux("overlays/production", patchesJson6902=[{}]).replace("name: overlays/", "name: "),
+            flux("overlays/production", patchs=[{}]).replace("name: overlays/", "name: "),
             Reason.OLD_ERROR,
+        ),
+        (
+            flux("overlays/production", patchesJson6902=[{}]).replace("name: overlays/", "name: "),
+            Reason.UNKNOWN_FIELD,
         ),
         (application(path="transformed"), Reason.PLUGIN),
     ],
@@ -327,7 +331,7 @@ async def test_a_source_that_cannot_be_rendered_may_read_what_it_names(
     assert done.changed_files == ("base/web.yaml",)
     assert [actual for actual, _ in list_reasons(done)] == [reason]
     if reason is Reason.OLD_ERROR:  # a missing path would have this reason too
-        assert "spec.patchesJson6902" in join_details(done, reason)
+        assert "spec.patchs" in join_details(done, reason)
 
 
 @pytest.mark.parametrize(
