@@ -151,7 +151,12 @@ async def read_version(tools: AgentTools, helmfile: Path) -> Version:
 
     async def ask() -> Version:
         limits = Limits(timedelta(seconds=20), MAX_MEMORY_BYTES, 65_536, network=False)
-        completed = await run([str(helmfile), "--version"], limits=limits, env=make_go_memory_env())
+        completed = await run(
+            [str(helmfile), "--version"],
+            limits=limits,
+            env=make_go_memory_env(),
+            name="helmfile version",
+        )
         version = parse_version(completed.stdout.decode(errors="replace"))
         HELMFILE.log_if_newer(version)
         return version
