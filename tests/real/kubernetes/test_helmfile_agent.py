@@ -19,44 +19,32 @@ from foretell.kubernetes.helmfile.build import Build, build_helmfile
 from foretell.model.inputs.context import DispatchContext
 from foretell.model.inputs.inventory import CompareSettings
 from foretell.model.plan import PlanId
-from foretell.model.results.result import Done
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools, plan_until_done
 from tests.support.git import Files, write_files
 from tests.support.kubernetes.gitops import (
     CANARY,
-    CHART,
     OVERLAY,
     SCALED,
     Planner,
     join_details,
     list_changes,
 )
+from tests.support.kubernetes.helmfiles import (
+    ENVIRONMENTS,
+    FILE,
+    FILES,
+    LARGE,
+    helmfile,
+    plan,
+    release,
+)
 
-FILE = "helmfile.yaml.gotmpl"
-ENVIRONMENTS = "environments:\n  prod:\n    values: [prod.yaml]\n  dev:\n    values: [dev.yaml]\n"
-FILES = {
-    **CHART,
-    "prod.yaml": "size: small",
-    "dev.yaml": "size: small",
-    "web.yaml.gotmpl": "a: {{ .Values.size }}",
-}
 MIGRATE = "./migrate-{{ `{{ .Release.Name }}` }}.sh"
-LARGE = {"prod.yaml": "size: large"}
-
-
-def release(name: str = "web", **fields: Any) -> dict[str, Any]:
-    return {"name": name, "chart": "charts/web", "values": ["web.yaml.gotmpl"], **fields}
 
 
 BOTH_FILES = release(values=["web.yaml.gotmpl", "plain.yaml"])
-
-
-def helmfile(*releases: dict[str, Any], start: str = ENVIRONMENTS, **fields: Any) -> Files:
-    content = {"releases": releases, **fields}
-    lines = "".join(f"{key}: {json.dumps(value)}\n" for key, value in content.items())
-    return {FILE: f"{start}---\n{lines}"}
 
 
 @pytest.fixture
@@ -69,13 +57,6 @@ async def planner(real_tool: Callable[[str], Path], tmp_path: Path) -> AsyncIter
     )
     async with agent_tools(settings) as tools:
         yield Planner(tools, tmp_path)
-
-
-async def plan(planner: Planner, files: Files, edits: Files, **config: Any) -> Done:
-    config = {"path": FILE, "environment": "prod", **config}
-    done = await planner.commit({**FILES, **files}, edits, HelmfileAgent, **config)
-    assert CANARY not in repr([done.message, done.failure, [item.diff for item in done.results]])
-    return done
 
 
 async def test_only_affected_releases_and_environments_are_rendered(planner: Planner) -> None:

@@ -17,8 +17,8 @@ from foretell.model.diagnostic import is_unknown
 from foretell.reasons import Reason
 from foretell.system.settings import make_settings
 from foretell.testing.agents import agent_tools
-from tests.real.kubernetes.test_helmfile_agent import ENVIRONMENTS, LARGE, helmfile, plan, release
 from tests.support.kubernetes.gitops import Planner, join_details, list_changes
+from tests.support.kubernetes.helmfiles import ENVIRONMENTS, LARGE, helmfile, plan, release
 
 MODIFIED = ["modify ConfigMap/default/web"]
 
