@@ -8,7 +8,7 @@ from typing import Any
 from foretell.errors import AgentRejected, AmbiguousYaml, InvalidRequest, NotRenderable
 from foretell.prose import compose
 from foretell.reasons import Reason
-from foretell.text.yaml import load_documents, load_plain_values
+from foretell.text.yaml import LoadedDocument, load_documents, load_plain_values
 
 MAX_VALUES_BYTES = 5 * 1024 * 1024
 """Size limit for a values file. Helm has the same limit for each file of a chart."""
@@ -58,14 +58,20 @@ def encode_values(values: dict[str, Any]) -> bytes:
 
 def parse_single_map(text: str | bytes, source: str) -> dict[str, Any]:
     """Parse YAML that is empty or one map. Raises AgentRejected, naming the text as `source`."""
+    documents = _load_maps(text, source)
+    if len(documents) > 1:
+        raise AgentRejected(f"{source} is invalid: expected one map")
+    return dict(documents[0].value) if documents else {}
+
+
+def _load_maps(text: str | bytes, source: str) -> list[LoadedDocument]:
     try:
         documents = load_plain_values(text, source=source)
     except InvalidRequest as error:
         raise AgentRejected(str(error)) from error
-    value = documents[0].value if documents else {}
-    if not isinstance(value, dict) or len(documents) > 1:
+    if not all(isinstance(document.value, dict) for document in documents):
         raise AgentRejected(f"{source} is invalid: expected one map")
-    return value
+    return documents
 
 
 def parse_values(text: str | bytes, source: str) -> dict[str, Any]:
@@ -75,15 +81,9 @@ def parse_values(text: str | bytes, source: str) -> dict[str, Any]:
 
     Raises:
         AgentRejected: It's invalid, or has anything but maps.
-        AmbiguousYaml: The two read different values.
+        AmbiguousYaml: Helm 3 and Helm 4 would read different values.
     """
-    try:
-        documents = load_plain_values(text, source=source)
-    except InvalidRequest as error:
-        raise AgentRejected(str(error)) from error
-    if not all(isinstance(document.value, dict) for document in documents):
-        raise AgentRejected(f"{source} is invalid: expected one map")
-
+    documents = _load_maps(text, source)
     values: dict[str, Any] = documents[0].value if documents else {}
     for document in documents[1:]:
         if encode_values(merge_values(values, document.value)) != encode_values(values):
