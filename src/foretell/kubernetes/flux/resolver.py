@@ -126,12 +126,10 @@ class ReferenceResolver(Frozen):
             spec = read_spec(generator, f"{generator.title}: ")
             sources = {f"@{source.get_str('alias')}": source for source in spec.get_maps("sources")}
             for artifact in spec.get_maps("artifacts"):
-                origin = _find_copied_directory(artifact, path)
                 namespace = artifact.get_str("namespace") or generator.namespace
-                if origin is None or (namespace, artifact.get_str("name")) != (
-                    self.namespace,
-                    name,
-                ):
+                is_referenced = namespace == self.namespace and artifact.get_str("name") == name
+                origin = _find_copied_directory(artifact, path)
+                if origin is None or not is_referenced:
                     continue
                 alias, _, path_prefix = origin.partition("/")  # `@repo` and `apps/`
                 if alias in sources and sources[alias].get_str("kind") == "GitRepository":

@@ -49,8 +49,8 @@ def find_claims(
         sides.new_identities,
     )
 
-    # Finding a CRD's directory means parsing it again. CRDs are large, so skip unaffected ones.
     kinds = base.list_kinds_in_crds() | head.list_kinds_in_crds()
+    # Finding a CRD's directory means parsing it again. CRDs are large, so skip unaffected ones.
     crds = [
         diff.identity.key
         for diff in diffs
@@ -104,7 +104,7 @@ class _DeployerIndex:
         return self._deployers.get(rendered._replace(namespace=""), [_UNKNOWN_DEPLOYER])
 
     def list_kinds_in_crds(self) -> set[str]:
-        """Return the kinds in the charts' `crds/` directories, which needn't have only CRDs."""
+        """Return the kinds in the charts' `crds/` directories. Charts put other kinds there too."""
         texts = (release.crds_directory for release in self._releases.values())
         return {kind for text in texts for kind in _KIND.findall(text)}
 

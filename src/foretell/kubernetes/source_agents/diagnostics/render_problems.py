@@ -273,8 +273,8 @@ def _is_untouched(problem: RenderProblem, pair: SourcePair, change: TargetChange
     if problem.reason is Reason.GIT_LFS and problem.scope is ProblemScope.FILE:
         # The pointer is unchanged, or else the problem would count as new.
         return pair.has_same_spec if problem.lacks_objects else not _embeds_more_pointers(pair)
-    is_only_field = problem.reason is Reason.UNKNOWN_FIELD and not problem.lacks_objects
-    if is_only_field or not pair.is_affected:
+    is_rendered_without_field = problem.reason is Reason.UNKNOWN_FIELD and not problem.lacks_objects
+    if is_rendered_without_field or not pair.is_affected:
         # Only the spec matters: it contains the unknown field, or no input file has changed.
         return pair.has_same_spec
     if problem.scope is ProblemScope.FINGERPRINT:
