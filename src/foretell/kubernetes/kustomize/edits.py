@@ -1,4 +1,4 @@
-"""Run `kustomize edit`, as Argo CD does for the options of an Application.
+"""Run `kustomize edit`, as Argo CD does for an Application, and a pipeline for its `images`.
 
 The command has rules of its own. For example, it sorts `images`, and that order decides which entry
 wins if one renames an image and another sets the tag of the new name.

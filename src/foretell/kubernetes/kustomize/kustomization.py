@@ -57,22 +57,3 @@ class KustomizationDirectory:
 def is_inline(entry: str) -> bool:
     """Return whether a kustomization entry is YAML content, and not a path."""
     return "\n" in entry or entry.startswith("{")
-
-
-def parse_image(text: str) -> dict[str, str]:
-    """Parse `[NAME=]IMAGE[:TAG][@DIGEST]`, the argument of `kustomize edit set image`.
-
-    Follows `parse` in kustomize/commands/edit/set/setimage.go (Kustomize 5.8.1).
-
-    >>> parse_image("web=registry:5000/web:1.2")
-    {'name': 'web', 'newName': 'registry:5000/web', 'newTag': '1.2'}
-    """
-    old_name, _, reference = text.rpartition("=")
-    tagged_image, _, digest = reference.partition("@")
-    last_segment = tagged_image.rpartition("/")[2]  # an earlier `:` starts the registry's port
-    tag = last_segment.partition(":")[2]
-    image = tagged_image.removesuffix(f":{tag}")
-
-    names = {"name": old_name, "newName": image} if old_name else {"name": image}
-    entry = {**names, "newTag": tag, "digest": digest}
-    return {key: value for key, value in entry.items() if value}

@@ -39,9 +39,13 @@ _EDITABLE_FIELDS = (
 def read_editable_fields(step: StepContext, source: Directory, *, root: Path) -> dict[str, Any]:
     """Return the part of a directory's kustomization that `source.edits` can change."""
     reader = RepositoryReader(root.resolve())
-    kustomization = read_kustomization(reader, reader.resolve(reader.root, source.location.path))
+    path = reader.resolve(reader.root, source.location.path)
+    has_file = reader.find_kustomization(path)
+    kustomization = read_kustomization(reader, path) if has_file else Fields({})
     check_field_case(kustomization, source.location.path)
-    fields = kustomization.value.items()
+
+    directory = KustomizationDirectory(reader, source.location, path)
+    fields = _apply_overrides(kustomization, source, directory).value.items()
     return {key: value for key, value in fields if key.lower() in _EDITABLE_FIELDS}
 
 
@@ -76,8 +80,6 @@ def prepare_directory(
 
     if source.needs_kustomization or reader.find_kustomization(path):
         kustomization = read_kustomization(reader, path)
-        if edited_fields is not None:
-            kustomization = _replace_editable_fields(kustomization, edited_fields)
     elif is_chart(path) and not reader.is_flux:
         raise AgentRejected(
             f"{reader.relative_path(path)} is a chart: use the agent helm, or set `helm`"
@@ -94,6 +96,8 @@ def prepare_directory(
 
     outermost = KustomizationDirectory(reader, source.location, path)
     kustomization = _apply_overrides(kustomization, source, outermost)
+    if edited_fields is not None:
+        kustomization = _replace_editable_fields(kustomization, edited_fields)
     build = _copy_outermost(outermost, kustomization, step, tracks_origins=tracks_origins)
     build.override_capabilities(source.capabilities)
 
@@ -116,7 +120,7 @@ def _needs_kustomize(source: Directory, scan: ManifestScan) -> bool:
         return True
     if not scan.resources:  # there is nothing to edit, but a component can still add objects
         return "components" in source.overrides
-    return bool(source.overrides) or not all(path.is_file() for path in scan.resources)
+    return source.is_customized or not all(path.is_file() for path in scan.resources)
 
 
 def _apply_overrides(

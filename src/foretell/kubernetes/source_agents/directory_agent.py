@@ -12,16 +12,15 @@ from foretell.kubernetes.agent.sides import ConfiguredSide, ConfiguredSides
 from foretell.kubernetes.deployers.releases import APPLY, HELM, ReleaseObjects
 from foretell.kubernetes.helm.integers import find_integers
 from foretell.kubernetes.inputs import InputFinder
-from foretell.kubernetes.kustomize.kustomization import parse_image
 from foretell.kubernetes.renderers import find_file_renderer
 from foretell.kubernetes.source_agents.agent import OpenSide, SourceAgent
 from foretell.kubernetes.source_agents.pairs import ObjectSource
 from foretell.kubernetes.sources.config import DirectoryConfig, make_config_reader
-from foretell.kubernetes.sources.fields import Fields
 from foretell.kubernetes.sources.specs import (
     DeploySpec,
     Directory,
     GitPath,
+    KustomizeEdit,
     Release,
     RemoteChart,
     SourceSpec,
@@ -123,13 +122,8 @@ class DirectoryAgent(SourceAgent[DirectoryConfig]):
 
     def _make_source_spec(self, config: DirectoryConfig, path: str) -> SourceSpec:
         """Choose how to render the path: by its file type, as a chart, or as a directory."""
-        overrides = dict(config.kustomization)
-        if config.images:
-            images = [entry.value for entry in Fields(overrides).get_maps("images")]
-            overrides["images"] = [*images, *map(parse_image, config.images)]
-
         file_renderer = find_file_renderer(path)
-        has_directory_options = overrides or config.exclude
+        has_directory_options = config.kustomization or config.images or config.exclude
         if has_directory_options and (file_renderer or config.helm):
             tool = file_renderer.file_format.name if file_renderer else "`helm`"
             raise AgentRejected(f"{tool} can't be combined with exclude, images or kustomization")
@@ -149,8 +143,14 @@ class DirectoryAgent(SourceAgent[DirectoryConfig]):
                 deployer_rules=HELM,
                 is_installed_by_ci=True,
             )
+
+        set_images = KustomizeEdit("images", ("set", "image"), tuple(config.images))
         return Directory(
-            GitPath(path), overrides, self.needs_kustomization, exclude=tuple(config.exclude)
+            GitPath(path),
+            config.kustomization,
+            self.needs_kustomization,
+            exclude=tuple(config.exclude),
+            edits=(set_images,) if config.images else (),
         )
 
 

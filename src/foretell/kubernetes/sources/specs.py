@@ -202,7 +202,7 @@ class Directory(Frozen):
         needs_kustomization: Fail if there is no kustomization.
         exclude: Glob patterns of plain manifests to leave out, relative to the directory.
         capabilities: The `kubeVersion` and `apiVersions` that override those of its `helmCharts`.
-        edits: The commands that change its kustomization, before `overrides` apply.
+        edits: The commands that change its kustomization, after `overrides` have applied.
     """
 
     location: GitPath
@@ -212,6 +212,11 @@ class Directory(Frozen):
     ignores_missing_components: bool = False
     capabilities: Mapping[str, Any] = msgspec.field(default_factory=dict)
     edits: tuple[KustomizeEdit, ...] = ()
+
+    @property
+    def is_customized(self) -> bool:
+        """Whether its deployer, or the target's config, changes the kustomization."""
+        return bool(self.overrides or self.edits)
 
 
 class ArgoSource(Frozen):

@@ -138,6 +138,30 @@ async def test_the_config_sets_values_for_each_target(planner: Planner) -> None:
         assert text in done.results[0].proposed
 
 
+async def test_the_images_of_the_config_do_not_hide_the_tag_of_an_overlay(planner: Planner) -> None:
+    """`kustomize edit set image` sorts the entries, so the one for `web` is applied last."""
+
+    def rename(tag: str) -> dict[str, str]:
+        return extend_overlay(f"images: [{{name: web, newName: a.test/web, newTag: {tag}}}]")
+
+    done = await planner.kustomize(OVERLAY | rename("v1"), rename("v2"), images=["a.test/web:v9"])
+
+    assert list_changes(done) == ["modify Deployment/shop/web"]
+    assert "image: a.test/web:v2" in done.results[0].proposed
+
+
+async def test_the_images_of_the_config_apply_last_to_plain_manifests(planner: Planner) -> None:
+    done = await planner.commit(
+        {},
+        {"app/web.yaml": DEPLOYMENT},
+        path="app",
+        kustomization={"images": [{"name": "web", "newName": "a.test/web", "newTag": "v1"}]},
+        images=["web=*:v2"],
+    )
+
+    assert "image: a.test/web:v2" in done.results[0].proposed
+
+
 async def test_ignored_differences_are_no_changes(planner: Planner) -> None:
     settings = CompareSettings(ignore=(IgnoreEntry(pointers=("/spec/replicas",)),))
     context = replace(planner.make_context(OVERLAY, SCALED, path="base"), compare=settings)

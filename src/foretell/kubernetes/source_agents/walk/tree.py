@@ -327,7 +327,7 @@ def _replaces_parent(child: ObjectSource, parent: ObjectSource, context: RenderC
     if parent.deployer and parent.deployed_by != child.deployed_by:
         return False  # two different Kustomizations deploy the directory
     has_variables = isinstance(parent.spec, DeploySpec) and parent.spec.variables
-    if not parent.deployer and (directory.overrides or directory.exclude or has_variables):
+    if not parent.deployer and (directory.is_customized or directory.exclude or has_variables):
         return False  # the child's render would lose the options in the target's config
     try:
         return context.is_in_planned_revision(location)

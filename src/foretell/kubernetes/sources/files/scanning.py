@@ -133,7 +133,7 @@ class _Scanner:
         # Don't record the file as an input of the render: it's one only if it has manifests.
         content = replace(self.reader, reads=None).read_stored(path)
         name = self.reader.relative_path(path)
-        is_standalone = not self.source.overrides
+        is_standalone = not self.source.is_customized
         if self.reader.skip_pointer(path, content, is_standalone=is_standalone):
             return
         if content.startswith(GIT_CRYPT_HEADER):
