@@ -1,6 +1,5 @@
 """After a failed render, a possible secret is in no output, and not in a server's database."""
 
-from itertools import product
 from typing import Any
 
 import pytest
@@ -23,37 +22,41 @@ stringData: {seed: {{ .Values.lock.seed }}}
 # {{ required "set the zone" .Values.zone }}
 {{- end }}
 """
-LOCK = {"seed": f"https://hooks.example.com/{CANARY}", "size": 2}
-EDITS: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
-    "head fails": ({"mode": "idle", "lock": LOCK}, {"mode": "broken", "lock": LOCK}),
-    "base fails": ({"mode": "broken", "lock": LOCK}, {"mode": "idle", "lock": LOCK}),
-    "required": ({"mode": "idle", "lock": LOCK}, {"mode": "incomplete", "lock": LOCK}),
-    "renamed parent": ({"mode": "broken", "lock": LOCK}, {"mode": "broken", "lokc": LOCK}),
+EDITS = {
+    # Each release's old and new mode, the new name of `lock`, and its own canary.
+    "head-fails": ("idle", "broken", "lock", "kiwi-7391-lantern"),
+    "base-fails": ("broken", "calm", "lock", "lime-2648-lantern"),
+    "required": ("quiet", "incomplete", "lock", "pear-5017-lantern"),
+    "renamed-parent": ("broken", "broken", "lokc", "plum-8423-lantern"),
 }
 
 
-@pytest.mark.parametrize(
-    ("route", "edit"),
-    # A repaired release has no old values, so its diff withholds none.
-    [case for case in product(["flux", "helm"], EDITS) if case != ("helm", "base fails")],
-)
+def make_app(mode: str, key: str, canary: str) -> App:
+    lock = {"seed": f"https://hooks.example.com/{canary}", "size": 2}
+    return App({"mode": mode, key: lock}, files={"templates/lock.yaml": TEMPLATE})
+
+
+@pytest.mark.parametrize("route", ["flux", "helm"])
 async def test_an_unchanged_value_is_withheld_everywhere(
-    shop: Shop, database: str, route: str, edit: str
+    shop: Shop, database: str, route: str
 ) -> None:
-    base, head = (
-        ROUTES[route]({"web": App(values, files={"templates/lock.yaml": TEMPLATE})})
-        for values in EDITS[edit]
-    )
+    # A repaired release has no old values, so its diff withholds none.
+    edits = {name: EDITS[name] for name in EDITS if (route, name) != ("helm", "base-fails")}
+    base, head = {}, {}
+    for name, (old, new, key, canary) in edits.items():
+        base[name], head[name] = make_app(old, "lock", canary), make_app(new, key, canary)
+    branches = shop.propose(ROUTES[route](base), ROUTES[route](head))
 
-    run = await plan_in_both(shop, database, shop.propose(base, head))
+    run = await plan_in_both(shop, database, branches)
 
-    assert_absent(CANARY, run.text)
-    assert ("lokc" if edit == "renamed parent" else "idle") in run.comment
+    for old, new, key, canary in edits.values():
+        assert_absent(canary, run.text)
+        for text in {old, new, key} - {"broken", "incomplete", "lock"}:
+            assert text in run.comment
 
 
 async def test_the_values_of_a_deleted_release_are_withheld(shop: Shop, database: str) -> None:
-    broken = App({"mode": "broken", "lock": LOCK}, files={"templates/lock.yaml": TEMPLATE})
-    files = ROUTES["flux"]({"web": broken})
+    files = ROUTES["flux"]({"web": make_app("broken", "lock", CANARY)})
 
     run = await plan_in_both(shop, database, shop.propose(files, {"clusters/prod/web.yaml": None}))
 
@@ -69,8 +72,8 @@ async def test_a_new_password_is_masked_if_the_chart_fails(shop: Shop, route: st
     old = {"mode": "idle", "gate": "Canary2024!", "engine": "15.1-alpine3"}
     new = {"mode": "broken", "gate": "blue-canary-42", "engine": "16.2-alpine3"}
     new |= {"door": "my 2 red canaries sing", "team": "team-billing"}
-    run = await shop.plan(write(old), write(new), "--no-validate")
-    output = run.text + await print_all_formats(shop, exit_code=run.code)
+    shop.propose(write(old), write(new))
+    output = await print_all_formats(shop, exit_code=1)
 
     assert_absent("canar", output)
     for text in ("(sensitive value, changed)", "16.2-alpine3", "team-billing"):

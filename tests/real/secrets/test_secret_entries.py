@@ -11,7 +11,8 @@ from tests.support.everyday.routes import ROUTES, URL, App
 
 OVERLAY = "overlays/prod/kustomization.yaml"
 CANARY = "blue-canary-lantern"
-SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: db, namespace: default}\n"
+COLORS = ("blue", "gold", "gray", "pink", "teal", "jade", "rust")
+SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: db-CASE, namespace: default}\n"
 ORIGINAL = f"{SECRET}stringData: {{seat: {CANARY}}}\n"
 REPLACEMENT = f"{SECRET}stringData: {{seat: other-value}}\n"
 REPEATED = f"{SECRET}stringData:\n  seat: {CANARY}\n  seat: other-value\n"
@@ -19,12 +20,15 @@ REPLACE = [{"op": "replace", "path": "/stringData/seat", "value": "other-value"}
 
 
 @pytest.mark.parametrize(
-    "line", ["blue-canary-42", "Canary2024!", "my 2 red canaries", "canarqzxkvj", "canarqzxk"]
+    "lines",
+    # The last is a part of the one before it, so masking it would also hide that one.
+    ["blue-canary-42\nCanary2024!\nmy 2 red canaries\ncanarqzxkvj", "canarqzxk"],
+    ids=["long", "short"],
 )
-async def test_a_secret_alone_on_a_line_of_an_envs_file_is_masked(shop: Shop, line: str) -> None:
+async def test_a_secret_alone_on_a_line_of_an_envs_file_is_masked(shop: Shop, lines: str) -> None:
     generator = "secretGenerator: [{name: db, envs: [db.env]}]\n"
     files = {OVERLAY: generator, "overlays/prod/db.env": "old-canary-1\n"}
-    edits = {"overlays/prod/db.env": f"{line}\nS3_BUCKET_2\noptional-flag\noauth2-client=a\n"}
+    edits = {"overlays/prod/db.env": f"{lines}\nS3_BUCKET_2\noptional-flag\noauth2-client=a\n"}
 
     run = await shop.plan(files, edits)
     output = run.text + await print_all_formats(shop)
@@ -46,20 +50,23 @@ async def test_a_replaced_secret_key_is_still_a_change(shop: Shop) -> None:
 
 
 def make_copy(retries: int) -> str:
-    metadata = "metadata: {name: copy, namespace: default}"
-    return f"apiVersion: v1\nkind: ConfigMap\n{metadata}\ndata: {{run: go {CANARY} x{retries}}}\n"
+    metadata = "metadata: {name: copy-CASE, namespace: default}"
+    data = f"data: {{run: go {CANARY} x{retries} for CASE}}"
+    return f"apiVersion: v1\nkind: ConfigMap\n{metadata}\n{data}\n"
 
 
 def make_overlay(base: dict[str, str], **fields: object) -> dict[str, str]:
     """Return an overlay with these fields, and a base with these files."""
-    overlay = json.dumps({"resources": ["../../base", "copy.yaml"], **fields})
+    overlay = json.dumps({"resources": ["../../base/CASE", "copy.yaml"], **fields})
     base = {"kustomization.yaml": "resources: [db.yaml]\n"} | base
-    return {OVERLAY: overlay} | {f"base/{name}": text for name, text in base.items()}
+    return {"overlays/CASE/kustomization.yaml": overlay} | {
+        f"base/CASE/{name}": text for name, text in base.items()
+    }
 
 
 def make_generated(source: str, files: dict[str, str]) -> dict[str, str]:
-    base = {"kustomization.yaml": f"secretGenerator: [{{name: db, {source}}}]\n", **files}
-    merge = {"name": "db", "behavior": "merge", "literals": ["seat=other-value"]}
+    base = {"kustomization.yaml": f"secretGenerator: [{{name: db-CASE, {source}}}]\n", **files}
+    merge = {"name": "db-CASE", "behavior": "merge", "literals": ["seat=other-value"]}
     return make_overlay(base, secretGenerator=[merge])
 
 
@@ -70,10 +77,10 @@ def make_json_patch(operations: object) -> dict[str, object]:
 OVERWRITES = {
     "patch": make_overlay({"db.yaml": ORIGINAL}, patches=[{"patch": REPLACEMENT}]),
     "deletion": make_overlay({"db.yaml": ORIGINAL}, patches=[{"patch": f"{SECRET}$patch: delete"}]),
-    "two patches": make_overlay(
+    "two-patches": make_overlay(
         {"db.yaml": REPLACEMENT}, patches=[{"patch": ORIGINAL}, make_json_patch(REPLACE)]
     ),
-    "two JSON patches": make_overlay(
+    "two-json-patches": make_overlay(
         {"db.yaml": REPLACEMENT},
         patches=[make_json_patch([REPLACE[0] | {"value": CANARY}]), make_json_patch(REPLACE)],
     ),
@@ -83,25 +90,36 @@ OVERWRITES = {
 }
 
 
-async def check_copy_is_masked(shop: Shop, files: dict[str, str], path: str) -> None:
-    run = await shop.plan(files | {path: make_copy(1)}, {path: make_copy(2)}, "--no-validate")
+async def check_copies_are_masked(shop: Shop, cases: dict[str, dict[str, str]], path: str) -> None:
+    """Edit each case's copy at `path`. A case gets its own canary, and its name for `CASE`."""
+    files: dict[str, str] = {}
+    edits: dict[str, str] = {}
+    canaries = {
+        case: CANARY.replace("blue", color) for case, color in zip(cases, COLORS, strict=False)
+    }
+    for case, own in cases.items():
+        for side, texts in ((files, own | {path: make_copy(1)}), (edits, {path: make_copy(2)})):
+            for name, text in texts.items():
+                own_text = text.replace("CASE", case).replace(CANARY, canaries[case])
+                side[name.replace("CASE", case)] = own_text
 
-    assert_absent(CANARY, run.text + await print_all_formats(shop))
-    assert "go *** x2" in run.comment
+    run = await shop.plan(files, edits, "--no-validate")
+
+    output = run.text + await print_all_formats(shop)
+    for case, canary in canaries.items():
+        assert_absent(canary, output)
+        assert f"go *** x2 for {case}\n" in run.comment
 
 
-@pytest.mark.parametrize("overwrite", OVERWRITES)
-async def test_a_copy_of_a_value_that_kustomize_replaces_is_masked(
-    shop: Shop, overwrite: str
-) -> None:
-    await check_copy_is_masked(shop, OVERWRITES[overwrite], "overlays/prod/copy.yaml")
+async def test_a_copy_of_a_value_that_kustomize_replaces_is_masked(shop: Shop) -> None:
+    await check_copies_are_masked(shop, OVERWRITES, "overlays/CASE/copy.yaml")
 
 
 @pytest.mark.parametrize("route", ["helm", "argo-cd"])
 async def test_a_copy_of_a_key_that_a_chart_repeats_is_masked(shop: Shop, route: str) -> None:
     files = ROUTES[route]({"web": App(files={"templates/db.yaml": REPEATED})})
 
-    await check_copy_is_masked(shop, files, "charts/web/templates/copy.yaml")
+    await check_copies_are_masked(shop, {"web": files}, "charts/web/templates/copy.yaml")
 
 
 def make_application(*paths: str) -> dict[str, str]:
@@ -117,19 +135,16 @@ def make_application(*paths: str) -> dict[str, str]:
     return {f"argocd/prod/{paths[0]}.yaml": json.dumps(application)}
 
 
-@pytest.mark.parametrize(
-    "files",
-    [
-        make_application("web") | {"web/db.yaml": REPEATED},
-        make_application("web") | make_application("db") | {"db/db.yaml": REPEATED},
-        make_application("web", "db") | {"web/db.yaml": ORIGINAL, "db/db.yaml": REPLACEMENT},
-    ],
-    ids=["repeated key", "skipped application", "later source"],
-)
-async def test_a_copy_of_a_value_that_argo_cd_discards_is_masked(
-    shop: Shop, files: dict[str, str]
-) -> None:
-    await check_copy_is_masked(shop, files, "web/copy.yaml")
+async def test_a_copy_of_a_value_that_argo_cd_discards_is_masked(shop: Shop) -> None:
+    web, db = "web-CASE", "db-CASE"
+    cases = {
+        "repeated-key": make_application(web) | {f"{web}/db.yaml": REPEATED},
+        "skipped": make_application(web) | make_application(db) | {f"{db}/db.yaml": REPEATED},
+        "later-source": make_application(web, db)
+        | {f"{web}/db.yaml": ORIGINAL, f"{db}/db.yaml": REPLACEMENT},
+    }
+
+    await check_copies_are_masked(shop, cases, f"{web}/copy.yaml")
 
 
 async def test_a_copy_of_a_value_that_a_post_renderer_replaces_is_masked(shop: Shop) -> None:
@@ -138,4 +153,4 @@ async def test_a_copy_of_a_value_that_a_post_renderer_replaces_is_masked(shop: S
     path = "apps/web/release.yaml"
     files[path] = files[path].replace('"interval"', f'"postRenderers": {renderers}, "interval"')
 
-    await check_copy_is_masked(shop, files, "charts/web/templates/copy.yaml")
+    await check_copies_are_masked(shop, {"web": files}, "charts/web/templates/copy.yaml")

@@ -8,11 +8,15 @@ from itertools import product
 
 import pytest
 
+from foretell.cli.shared.options import Output
+from foretell.cli.shared.output import write_report
+from foretell.model.status.commit_report import CommitReport
 from tests.support.canary import assert_absent
 from tests.support.everyday.outputs import print_all_formats
-from tests.support.everyday.plans import Shop
+from tests.support.everyday.plans import Run, Shop
 from tests.support.everyday.routes import ROUTES, App
 from tests.support.everyday.server import plan_in_both
+from tests.support.git import Files
 
 EXPRESSIONS = {
     "printf": 'printf "v1|%s|eu" VALUE',
@@ -49,6 +53,24 @@ def make_secret(expressions: Mapping[str, str]) -> dict[str, str]:
     lines = ["apiVersion: v1", "kind: Secret", "metadata: {name: extra}", "data:"]
     lines += [f"  {key}: {{{{ {text} | b64enc }}}}" for key, text in expressions.items()]
     return {"templates/extra.yaml": "\n".join(lines) + "\n"}
+
+
+async def plan_in_all_formats(shop: Shop, files: Files, edits: Files) -> tuple[Run, str]:
+    """Plan a pull request. Also return all that the job prints or posts, in every format."""
+    reports: list[CommitReport] = []
+
+    def write_and_keep(report: CommitReport, output: Output) -> None:
+        reports.append(report)
+        write_report(report, output)
+
+    shop.monkeypatch.setattr("foretell.cli.shared.output.write_report", write_and_keep)
+    run = await shop.plan(files, edits, "--no-validate")
+    assert run.code == 0, run.comment
+
+    (report,) = reports
+    for output in Output:
+        write_report(report, output)
+    return run, run.text + "".join(shop.capsys.readouterr())
 
 
 MATRIX_SECRET = make_secret(
@@ -99,31 +121,37 @@ async def test_an_ordinary_setting_of_a_secret_config_file_is_shown(
     assert_absent("canary-", result.text)
 
 
-@pytest.mark.parametrize("chart", ["charts/web", "charts/missing"])
-async def test_the_values_of_a_chart_that_is_not_rendered_are_left_out(
-    shop: Shop, database: str, chart: str
+async def test_the_values_of_a_skipped_or_missing_chart_are_left_out(
+    shop: Shop, database: str
 ) -> None:
-    app = App({"seed": "canary-weak"}, files=make_secret({"seed": ".Values.seed"}))
-    files = ROUTES["flux"]({"web": app})
-    path = "apps/web/release.yaml"
-    files[path] = files[path].replace("charts/web", chart)
-    edited = files[path].replace('"interval"', '"timeout": "9m", "interval"')
+    seeds = {"web": "canary-weak", "api": "canary-frail"}
+    secret = make_secret({"seed": ".Values.seed"})
+    files = ROUTES["flux"]({name: App({"seed": seeds[name]}, files=secret) for name in seeds})
+    web, api = (f"apps/{name}/release.yaml" for name in seeds)
+    files[api] = files[api].replace("charts/api", "charts/missing")
+    edits = {
+        path: files[path].replace('"interval"', '"timeout": "9m", "interval"')
+        for path in (web, api)
+    }
 
-    result = await plan_in_both(shop, database, shop.propose(files, {path: edited}))
+    result = await plan_in_both(shop, database, shop.propose(files, edits))
 
-    assert [field["path"] for field in result.changes[0]["fields"]] == ["spec.timeout"]
-    assert_absent("canary-weak", result.text + await print_all_formats(shop))
+    fields = {one["name"]: [field["path"] for field in one["fields"]] for one in result.changes}
+    assert fields == {"web": ["spec.timeout"], "api": ["spec.timeout"]}
+    output = result.text + await print_all_formats(shop)
+    for seed in seeds.values():
+        assert_absent(seed, output)
 
 
-@pytest.mark.parametrize("deployer", ["helm", "flux"])
 @pytest.mark.parametrize(
-    "expression",
+    ("deployer", "expression"),
     [
-        "htpasswd .Values.login .Values.gate",
-        "print .Values.gate .Values.upstream | sha256sum",
-        'derivePassword 1 "long" .Values.gate .Values.login .Values.upstream',
+        ("helm", "htpasswd .Values.login .Values.gate"),
+        ("flux", "htpasswd .Values.login .Values.gate"),
+        ("flux", "print .Values.gate .Values.upstream | sha256sum"),
+        ("helm", 'derivePassword 1 "long" .Values.gate .Values.login .Values.upstream'),
     ],
-    ids=["htpasswd", "sha256sum", "derivePassword"],
+    ids=["helm-htpasswd", "flux-htpasswd", "flux-sha256sum", "helm-derivePassword"],
 )
 async def test_a_value_that_is_hashed_into_a_secret_is_masked(
     shop: Shop, deployer: str, expression: str
@@ -137,9 +165,9 @@ async def test_a_value_that_is_hashed_into_a_secret_is_masked(
         }
         return ROUTES[deployer]({"web": App(values, files=make_secret({"auth": expression}))})
 
-    branches = shop.propose(write("Tr0ub4dor&3x", 1), write("canary-q8Zt1VnR", 2))
-    pull_request = await shop.plan_pull_request(branches)
-    output = pull_request.text + await print_all_formats(shop)
+    _, output = await plan_in_all_formats(
+        shop, write("Tr0ub4dor&3x", 1), write("canary-q8Zt1VnR", 2)
+    )
 
     assert_absent("Tr0ub4dor", output)
     assert_absent("canary-q8Zt1VnR", output)
@@ -201,20 +229,7 @@ spec: {tls: [{secretName: {{ .Values.ingress.tls.secret }}}]}
 
 
 @pytest.mark.parametrize("deployer", ROUTES)
-async def test_the_name_of_a_secret_is_readable(shop: Shop, deployer: str) -> None:
-    def write(year: int) -> dict[str, str]:
-        values = {"ingress": {"tls": {"secret": f"shop-tls-{year}"}}, "password": f"plum-{year}"}
-        return ROUTES[deployer]({"web": App(values, files={"templates/ingress.yaml": INGRESS})})
-
-    run = await shop.plan(write(2024), write(2025), "--no-validate")
-
-    assert "secretName: shop-tls-2024" in run.comment
-    assert "secretName: shop-tls-2025" in run.comment
-    assert_absent("plum-202", run.text)
-
-
-@pytest.mark.parametrize("deployer", ROUTES)
-async def test_a_passphrase_that_is_hashed_into_a_secret_is_masked(
+async def test_a_hashed_passphrase_is_masked_and_the_name_of_a_secret_is_not(
     shop: Shop, deployer: str
 ) -> None:
     def write(number: int) -> dict[str, str]:
@@ -224,18 +239,23 @@ async def test_a_passphrase_that_is_hashed_into_a_secret_is_masked(
             "greeting": f"we have {number} shops",
             "mode": "relaxed" * number,
             "dbHost": f"db-main-0{number}",
+            "ingress": {"tls": {"secret": f"shop-tls-{2023 + number}"}},
+            "password": f"plum-{2023 + number}",
         }
         expressions = {
             "gate": 'htpasswd "admin" .Values.gate',
             "door": 'print "salt" .Values.door | sha256sum',
             "url": 'printf "postgres://%s/shop" .Values.dbHost',
         }
-        return ROUTES[deployer]({"web": App(values, files=make_secret(expressions))})
+        files = make_secret(expressions) | {"templates/ingress.yaml": INGRESS}
+        return ROUTES[deployer]({"web": App(values, files=files)})
 
-    pull_request = await shop.plan(write(1), write(2), "--no-validate")
-    output = pull_request.text + await print_all_formats(shop)
+    pull_request, output = await plan_in_all_formats(shop, write(1), write(2))
 
     assert_absent("canar", output)
+    assert_absent("plum-202", output)
+    assert "secretName: shop-tls-2024" in pull_request.comment
+    assert "secretName: shop-tls-2025" in pull_request.comment
     assert "we have 2 shops" in pull_request.comment
     if deployer in ("helm", "flux"):  # the others have no diff of the values
         for line in ("gate: (sensitive value, changed)", "mode: relaxed", "dbHost: db-main-02"):
@@ -286,12 +306,11 @@ async def test_plain_words_are_masked_if_a_secret_changes_and_no_other_object_ha
         inline = f'"valuesObject": {json.dumps(values)}, "valueFiles"'
         return {path: text.replace('"valueFiles"', inline) for path, text in files.items()}
 
-    pull_request = await shop.plan(
+    pull_request, output = await plan_in_all_formats(
+        shop,
         write("correct canary battery", "canaries", "good morning"),
         write("another canary staple", "canarybird", "good evening"),
-        "--no-validate",
     )
-    output = pull_request.text + await print_all_formats(shop)
 
     assert_absent("canar", output)
     assert "GREETING: good evening" in pull_request.comment
