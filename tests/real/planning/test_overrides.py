@@ -127,6 +127,7 @@ async def review(shop: Shop, tmp_path: Path) -> AsyncIterator[Review]:
 
 
 async def test_only_the_reaction_of_another_writer_overrides(review: Review) -> None:
+    review.pull.head_author = "eve"
     assert await review.plan() == "blocked"
     assert "react with 🚀" in review.report
     for comment in (review.report, review.offers[0].body):
@@ -135,9 +136,10 @@ async def test_only_the_reaction_of_another_writer_overrides(review: Review) -> 
     later = review.github.clock.now() + timedelta(seconds=1)
     review.pull.reviews.append(("kim", "APPROVED", review.pull.sha, later))
     review.offers[0].reactions += [("kim", "+1"), ("kim", "-1")]
-    review.react(review.pull.author, "lee", "helper[bot]")
+    review.react(review.pull.author, "lee", "helper[bot]", "eve")
     assert await review.plan() == "blocked"
-    assert review.report.count("isn't enough") == 3
+    assert review.report.count("isn't enough") == 4
+    assert "eve isn't enough: they have commits in this pull request" in review.report
 
     review.react("kim")
     review.merge_into_main({"README.md": ""})
@@ -229,15 +231,6 @@ async def test_an_earlier_target_branch_does_not_evaluate_the_change(review: Rev
     (branches.directory / "foretell.yaml").unlink()
     path.write_text(json.dumps(json.loads(path.read_text()) | {"action": "edited"}))
     assert await review.plan() == "blocked"
-
-
-async def test_people_cannot_override_their_own_commits(review: Review) -> None:
-    review.pull.head_author = "kim"
-    await review.plan()
-    review.react("kim")
-
-    assert await review.plan() == "blocked"
-    assert "they have commits in this pull request" in review.report
 
 
 async def test_retargeting_voids_an_override(review: Review) -> None:

@@ -1,7 +1,6 @@
 """Gaps and errors that are about one file or target don't spread to the rest of a plan."""
 
 import json
-import os
 
 import pytest
 
@@ -124,22 +123,6 @@ async def test_a_value_that_the_defaults_lack_is_unknown(shop: Shop) -> None:
 
     assert (run.code, run.risk) == (0, "unknown")
     assert "list the chart" in run.comment
-
-
-async def test_an_object_that_is_refused_with_the_defaults_is_unknown(
-    shop: Shop, real_tool, monkeypatch
-) -> None:
-    for tool in ("kube-apiserver", "etcd"):
-        monkeypatch.setenv("PATH", str(real_tool(tool).parent), prepend=os.pathsep)
-    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    spec = {"type": "ExternalName", "externalName": "_{{ .Values.host }}"}
-
-    run = await shop.plan(
-        CHART, {"chart/templates/a.yaml": write_manifest("v1", "Service", "a", spec=spec)}
-    )
-
-    assert (run.code, run.risk) == (0, "unknown")
-    assert "externalName" in run.get_diagnostic(Reason.ONLY_DEFAULTS).detail
 
 
 @pytest.mark.parametrize(

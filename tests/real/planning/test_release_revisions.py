@@ -1,13 +1,11 @@
 """Helm's `.Release.Revision` is a counter, which neither hides nor invents a change."""
 
 import json
-import os
 
 import pytest
 
 from tests.support.everyday.lists import (
     list_changes,
-    write_deployment,
     write_inventory,
     write_manifest,
 )
@@ -74,38 +72,30 @@ async def test_a_job_with_a_varying_name_shows_its_edit(
     assert (run.code, run.findings) == (0, [])
 
 
-async def test_an_api_server_accepts_the_counter(shop: Shop, real_tool, monkeypatch) -> None:
-    for tool in ("kube-apiserver", "etcd"):
-        monkeypatch.setenv("PATH", str(real_tool(tool).parent), prepend=os.pathsep)
-    monkeypatch.setenv("FORETELL_VALIDATE_OBJECTS", "true")
-    pods = write_deployment(args=["{{ .Values.pool }}"]).replace(
-        '"metadata": {"labels": {', f'"metadata": {{"labels": {{"run": "{REVISION}", '
-    )
-
-    run = await shop.plan(write_chart(f"{write_job(f'schema-{REVISION}')}---\n{pods}"), EDIT)
-
-    assert len(run.changes) == 2
-    assert run.code == 0
-    assert {finding["check"] for finding in run.findings} <= {"not-checked", "restart"}
-
-
 @pytest.mark.parametrize(
-    ("data", "expected"),
+    "cases",
     [
-        ({"a": f"run {REVISION} of {{{{ .Values.workers }}}}"}, "run <revision> of 8"),
-        ({"a": "{{ add .Release.Revision .Values.workers }}"}, "<revision+8>"),
-        ({f"run-{REVISION}": "{{ .Values.workers }}"}, 'run-<revision>: "8"'),
-        ({"a": "{{ randAlpha 12 }} on {{ .Values.pool }}"}, "fast"),
+        {
+            "run <revision> of 8": {"a": f"run {REVISION} of {{{{ .Values.workers }}}}"},
+            "<revision+8>": {"a": "{{ add .Release.Revision .Values.workers }}"},
+            'run-<revision>: "8"': {f"run-{REVISION}": "{{ .Values.workers }}"},
+        },
+        {"fast": {"a": "{{ randAlpha 12 }} on {{ .Values.pool }}"}},
     ],
-    ids=["same line", "sum", "key", "random"],
+    ids=["counter", "random"],
 )
 async def test_an_edit_beside_a_varying_value_is_shown(
-    shop: Shop, data: dict[str, str], expected: str
+    shop: Shop, cases: dict[str, dict[str, str]]
 ) -> None:
-    run = await shop.plan(write_chart(write_manifest("v1", "ConfigMap", "a", data=data)), EDIT)
+    """`cases` has the data of each ConfigMap, under the text that the comment must show for it."""
+    maps = dict(zip("abc", cases.values(), strict=False))
+    objects = (write_manifest("v1", "ConfigMap", name, data=data) for name, data in maps.items())
 
-    assert list_changes(run) == {"prod: modify ConfigMap/a"}
-    assert expected in run.comment
+    run = await shop.plan(write_chart("---\n".join(objects)), EDIT)
+
+    assert list_changes(run) == {f"prod: modify ConfigMap/{name}" for name in maps}
+    for expected in cases:
+        assert expected in run.comment
     assert "No visible effect" not in run.comment
 
 

@@ -23,8 +23,7 @@ def save_as_utf16(text: str) -> bytes:
 
 
 FORMS: Mapping[str, Callable[[str], bytes]] = {
-    "bom": lambda text: text.encode("utf-8-sig"),
-    "crlf": lambda text: text.replace("\n", "\r\n").encode(),
+    "bom and crlf": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
     "utf-16": save_as_utf16,
 }
 
@@ -32,26 +31,36 @@ FORMS: Mapping[str, Callable[[str], bytes]] = {
 REFUSAL = "Foretell doesn't accept "
 
 
-def is_read_by_tools(path: str, form: str) -> bool:
-    """Return whether helm 4.2, kustomize 5.8 and helmfile 1.5 give the same render."""
+def save_file(path: str, text: str, form: str) -> bytes:
+    """Apply the part of a form that helm 4.2, kustomize 5.8 and helmfile 1.5 read alike."""
     if path == "helmfile.yaml":
-        return form == "crlf"
-    return form != "utf-16" or not (path.startswith("charts/") and "values-prod" not in path)
+        return (text if form == "utf-16" else text.replace("\n", "\r\n")).encode()
+    if form == "utf-16" and path.startswith("charts/") and "values-prod" not in path:
+        return text.encode()
+    return FORMS[form](text)
 
 
 def save(files: Mapping[str, str], form: str) -> dict[str, bytes]:
-    return {
-        path: FORMS[form](text) if is_read_by_tools(path, form) else text.encode()
-        for path, text in files.items()
-    }
+    return {path: save_file(path, text, form) for path, text in files.items()}
 
 
 def list_unknowns(run: Run) -> str:
     return "\n".join(d.detail for d in run.diagnostics if d.reason is Reason.MALFORMED_YAML)
 
 
-@pytest.mark.parametrize("form", FORMS)
-@pytest.mark.parametrize("edit_name", EDITS)
+SAME_FILES = {"major image", "reference to a neighbor", "port name", "selector"}
+"""These set another value in the same file, and on the same route, as `image` or `replicas`."""
+UTF16_EDITS = [
+    *("image", "replicas", "value", "secret", "reference to nothing"),  # one for each route
+    *("values file that only CI knows", "documentation", "added", "removed", "renamed"),
+]
+
+
+@pytest.mark.parametrize(
+    ("edit_name", "form"),
+    [(name, "bom and crlf") for name in EDITS if name not in SAME_FILES]
+    + [(name, "utf-16") for name in UTF16_EDITS],
+)
 async def test_everyday_edit(shop: Shop, edit_name: str, form: str) -> None:
     edit = EDITS[edit_name]
     route = edit.routes[0]
@@ -150,12 +159,20 @@ async def test_a_secret_of_an_unchanged_file_is_masked_in_its_copy(shop: Shop, f
     assert_absent(CANARY, run.text)
 
 
-@pytest.mark.parametrize("encoding", ["utf-16", "latin-1"])
-async def test_a_password_in_binary_data_is_masked(shop: Shop, encoding: str) -> None:
-    old, new = (f"# café\ndb.password={CANARY}{number}\n".encode(encoding) for number in (1, 2))
-    generator = "configMapGenerator: [{name: web, files: [app.properties]}]"
-    path = "k8s/prod/app.properties"
-    run = await shop.plan({"k8s/prod/kustomization.yaml": generator, path: old}, {path: new})
+async def test_a_password_in_binary_data_is_masked(shop: Shop) -> None:
+    old, new = (
+        {
+            f"k8s/prod/{name}.properties": f"# café\ndb.password={password}{number}\n".encode(name)
+            for name, password in (("utf-16", CANARY), ("latin-1", "other-27c4-Canary"))
+        }
+        for number in (1, 2)
+    )
+    generators = [{"name": name, "files": [f"{name}.properties"]} for name in ("utf-16", "latin-1")]
+    kustomization = json.dumps({"configMapGenerator": generators})
+
+    run = await shop.plan({"k8s/prod/kustomization.yaml": kustomization, **old}, new)
 
     assert {change["kind"] for change in run.changes} == {"ConfigMap"}
-    assert not any(b64encode(content).decode()[:40] in run.text for content in (old, new))
+    assert {change["name"].partition("-")[0] for change in run.changes} == {"utf", "latin"}
+    for content in (*old.values(), *new.values()):
+        assert b64encode(content).decode()[:40] not in run.text

@@ -21,7 +21,7 @@ from tests.support.terraform.shop import serve
 
 
 @pytest.fixture
-def plan(real_tool, cache_with_opa, tmp_path, monkeypatch):
+def plan(real_tool, shared_renders, tmp_path, monkeypatch):
     """Run the job of the upper pull request. Return whether it passes, and its comment."""
 
     def run_job(branches: Stacked, *options: str, is_in_event: bool = True) -> tuple[bool, str]:
@@ -35,10 +35,11 @@ def plan(real_tool, cache_with_opa, tmp_path, monkeypatch):
             for name, value in {
                 **make_github_variables(address, event),
                 "GITHUB_TOKEN": GITHUB_TOKEN,
-                "FORETELL_CACHE_DIR": cache_with_opa,
+                "FORETELL_CACHE_DIR": tmp_path / "cache",
                 "FORETELL_DATA_DIR": tmp_path / "data",
                 "FORETELL_KUSTOMIZE": real_tool("kustomize"),
                 "FORETELL_HELM": real_tool("helm4"),
+                "FORETELL_OPA": real_tool("opa"),
                 "SECRET": "canary-of-the-job",
             }.items():
                 monkeypatch.setenv(name, str(value))

@@ -12,7 +12,7 @@ from tests.support.everyday.sources import CHART
 CONDITION = "if your deployment prunes"
 OLD = write_manifest("v1", "ConfigMap", "old")
 FILES = CHART | {"web/a.yaml": write_manifest("v1", "ConfigMap", "a")}
-REMOVED = {"web": "web/old.yaml", "chart": "chart/templates/old.yaml"}
+REMOVED = ("web/old.yaml", "chart/templates/old.yaml")
 
 
 def list_path(path: str, prune: object, *policies: Any) -> dict[str, str]:
@@ -24,25 +24,46 @@ def list_effects(run: Run) -> list[str]:
     return [change["effect"] for change in run.changes]
 
 
-@pytest.mark.parametrize(
-    ("path", "prune", "effect", "is_conditional"),
-    [
-        ("web", None, "deleted", True),
-        ("web", True, "deleted", False),
-        ("web", False, "kept", False),
-        ("chart", None, "deleted", False),
-        ("chart", False, "kept", False),
-    ],
-)
-async def test_a_removed_object_follows_the_entry(
-    shop: Shop, path: str, prune: bool | None, effect: str, is_conditional: bool
-) -> None:
-    file = REMOVED[path]
+def describe_removals(run: Run) -> dict[str, list[tuple[str, bool]]]:
+    """Return the effects in each environment, and whether they depend on pruning."""
+    return {
+        target["environmentName"]: [
+            (change["effect"], change["needsPruning"])
+            for change in target["diff"]["resources"]
+            if change["action"] != "no-op"
+        ]
+        for target in run.targets
+    }
 
-    run = await shop.plan(FILES | {file: OLD} | list_path(path, prune), {file: None})
 
-    assert list_effects(run) == [effect]
-    assert (CONDITION in run.comment) is is_conditional
+async def test_a_removed_object_follows_the_entry(shop: Shop) -> None:
+    paths = {
+        "web": {"environments": ["dev"], "prune": True},
+        "other": {"environments": ["test"], "prune": False},
+        "chart": ["prod"],
+    }
+    removed = [*REMOVED, "other/old.yaml"]
+    files = FILES | {"other/a.yaml": FILES["web/a.yaml"]} | dict.fromkeys(removed, OLD)
+
+    run = await shop.plan(files | write_inventory(paths), dict.fromkeys(removed))
+
+    assert describe_removals(run) == {
+        "dev": [("deleted", False)],
+        "test": [("kept", False)],
+        "prod": [("deleted", False)],
+    }
+    assert CONDITION not in run.comment
+
+
+async def test_the_setting_of_a_chart_does_not_apply_to_a_directory(shop: Shop) -> None:
+    inventory = write_inventory(
+        {"web": ["dev"], "chart": {"environments": ["prod"], "prune": False}}
+    )
+
+    run = await shop.plan(FILES | dict.fromkeys(REMOVED, OLD) | inventory, dict.fromkeys(REMOVED))
+
+    assert describe_removals(run) == {"dev": [("deleted", True)], "prod": [("kept", False)]}
+    assert CONDITION in run.comment
 
 
 async def test_each_environment_has_its_own_setting(shop: Shop, database: str) -> None:
@@ -65,12 +86,15 @@ async def test_a_pull_request_cannot_protect_what_it_removes(shop: Shop, old: bo
     assert (CONDITION in run.comment) is (old is None)
 
 
-@pytest.mark.parametrize("path", REMOVED)
 @pytest.mark.parametrize(("old", "new"), [(None, True), (False, True), (None, False)])
-async def test_the_setting_alone_changes_no_object(
-    shop: Shop, path: str, old: bool | None, new: bool
-) -> None:
-    run = await shop.plan(FILES | list_path(path, old), list_path(path, new))
+async def test_the_setting_alone_changes_no_object(shop: Shop, old: bool | None, new: bool) -> None:
+    def list_both(prune: bool | None) -> dict[str, str]:
+        options = {} if prune is None else {"prune": prune}
+        return write_inventory(
+            {path: {"environments": [path], **options} for path in ("web", "chart")}
+        )
+
+    run = await shop.plan(FILES | list_both(old), list_both(new))
 
     assert not run.changes
     assert "Unknown" not in run.comment, run.comment

@@ -14,9 +14,9 @@ SCALE = {"apps/web/base/web.yaml": DEPLOYMENT.replace("replicas: 1", "replicas: 
 PARTIAL = FILES | {BASE: "resources: [web.yaml, ../private/keys]"}
 
 
-@pytest.mark.parametrize("path", ["../private", "../private/keys.yaml"])
-async def test_an_unchanged_submodule_is_preexisting(shop: Shop, path: str) -> None:
-    run = await shop.plan(FILES | {BASE: f"resources: [web.yaml, {path}]"}, SCALE)
+async def test_an_unchanged_submodule_is_preexisting(shop: Shop) -> None:
+    base = "resources: [web.yaml, ../private, ../private/keys.yaml]"
+    run = await shop.plan(FILES | {BASE: base}, SCALE)
     assert len(run.changes) == 1
     assert not is_unknown(run.diagnostics)
 

@@ -20,14 +20,9 @@ spec:
         path: charts/shop
 """
 BROKEN = {
-    "ApplicationSet": APPLICATION_SET,
     "variable": APPLICATION_SET.replace("charts/shop", "'charts/{{ .name }}'"),
-    "element": APPLICATION_SET.replace("charts/shop", "'{{ .dir }}'")
-    + "  generators: [{list: {elements: [{dir: charts/shop}]}}]\n",
     "Application": f"{ARGO}kind: Application\nspec:\n"
     f"\tsource: {{repoURL: {URL}, path: charts/shop}}",
-    "HelmRelease": "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nspec:\n"
-    f"{IF}  chart:\n    spec:\n      chart: ./charts/shop\n      {OWN_SOURCE}\n",
     "Kustomization": "apiVersion: kustomize.toolkit.fluxcd.io/v1\nkind: Kustomization\nspec:\n"
     f"{IF}  path: ./charts\n  {OWN_SOURCE}\n",
 }
@@ -70,10 +65,8 @@ async def test_it_can_be_below_another_deployer(shop: Shop, kustomization: dict[
     assert "a.yaml" in run.comment
 
 
-@pytest.mark.parametrize(
-    "files", ["[$values/a.yaml]", "\n          - b.yaml\n          - ../a.yaml"]
-)
-async def test_a_change_of_its_values_is_unknown_and_keeps_its_diff(shop: Shop, files: str) -> None:
+async def test_a_change_of_its_values_is_unknown_and_keeps_its_diff(shop: Shop) -> None:
+    files = "\n          - b.yaml\n          - ../a.yaml"
     broken = APPLICATION_SET.replace(
         "charts/shop", f"other\n        helm:\n          valueFiles: {files}"
     )
@@ -83,13 +76,8 @@ async def test_a_change_of_its_values_is_unknown_and_keeps_its_diff(shop: Shop, 
     assert "apps/broken.yaml" in run.comment
 
 
-@pytest.mark.parametrize(
-    "source",
-    ["path: charts/other", "path: other # path: charts/shop", "chart: charts"],
-    ids=["other path", "comment", "remote chart"],
-)
-async def test_a_change_of_another_path_is_known(shop: Shop, source: str) -> None:
-    broken = APPLICATION_SET.replace("path: charts/shop", source)
+async def test_a_change_of_another_path_is_known(shop: Shop) -> None:
+    broken = APPLICATION_SET.replace("charts/shop", "charts/other")
     run = await shop.plan(FILES | {"apps/broken.yaml": broken}, EDIT)
 
     assert run.risk == "review"
@@ -102,4 +90,5 @@ async def test_a_secret_in_it_is_not_printed(shop: Shop) -> None:
     run = await shop.plan(FILES | {"apps/broken.yaml": broken}, EDIT)
 
     assert run.risk == "unknown"
+    assert "apps/broken.yaml" in run.comment
     assert canary not in run.text

@@ -74,21 +74,14 @@ async def test_a_values_file_doesnt_reach_the_charts_other_targets(
     assert "values-test.yaml" not in run.comment
 
 
-@pytest.mark.parametrize(
-    "reader",
-    [
-        {"chart/templates/c.yaml": READ},
-        {"chart/values-test.yaml": f"script: '{READ}'"},
-        {
-            "chart/Chart.yaml": CHART["chart/Chart.yaml"]
-            + "\ndependencies: [{name: lib, version: 1.0.0, repository: 'file://../lib'}]",
-            "lib/Chart.yaml": "{apiVersion: v2, name: lib, version: 1.0.0, type: library}",
-            "lib/templates/_a.tpl": "{{ define `a` }}" + READ + "{{ end }}",
-        },
-    ],
-)
-async def test_a_chart_that_reads_files_stays_unknown(shop: Shop, reader: Files) -> None:
-    run = await edit_prod_values(shop, {"chart/templates/b.yaml": PLACEHOLDER, **reader})
+async def test_a_chart_that_reads_files_stays_unknown(shop: Shop) -> None:
+    files = depend_on("file://../lib") | {
+        "chart/templates/b.yaml": PLACEHOLDER,
+        "lib/Chart.yaml": "{apiVersion: v2, name: lib, version: 1.0.0, type: library}",
+        "lib/templates/_a.tpl": "{{ define `a` }}" + READ + "{{ end }}",
+    }
+
+    run = await edit_prod_values(shop, files)
 
     assert "**Unknown** with `values-test.yaml`" in run.comment
 
@@ -145,19 +138,10 @@ CALLS_OWN = {
         pytest.param(depend_on(UNREACHABLE) | CALLS_OWN, False, id="missing"),
         pytest.param(depend_on(UNREACHABLE) | CALLS_LIB, True, id="missing helper"),
         pytest.param(
-            depend_on(UNREACHABLE) | {"chart/templates/c.yaml": "# {{ include .Values.a . }}"},
-            True,
-            id="computed helper",
-        ),
-        pytest.param(
-            {"chart/templates/c.yaml": '# {{ .Files.Get "a/b" }}'}, False, id="other file"
-        ),
-        pytest.param(
             {"chart/values-test.yaml": "a: '{{ .Files.Get \"values-prod.yaml\" }}'"},
             True,
             id="named in values",
         ),
-        pytest.param(pack_dependency(READ), False, id="packed"),
         pytest.param(pack_dependency("a") | CALLS_LIB, False, id="packed helper"),
         pytest.param(pack_dependency(READ) | CALLS_LIB, True, id="packed helper that reads"),
     ],

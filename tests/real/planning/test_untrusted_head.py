@@ -567,7 +567,9 @@ LEGITIMATE = {
 
 
 @pytest.fixture(autouse=True)
-def tools(real_tool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def tools(
+    real_tool, shared_renders, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[None]:
     monkeypatch.setenv("FORETELL_HELMFILE", str(real_tool("helmfile")))
     for name, tool in (("HELM", "helm4"), ("KUSTOMIZE", "kustomize"), ("OPA", "opa")):
         monkeypatch.setenv(f"FORETELL_{name}", str(real_tool(tool)))

@@ -16,16 +16,18 @@ EDIT = {"apps/web/web.yaml": write_deployment(replicas=5)}
 TYPO = freeze("prod")
 SELECTOR = 'environment.name == "prod"'
 WARNING = "the mandatory policy `freeze` is never evaluated"
-ADVISORY = TYPO | {
+ADVISORY = freeze("nowhere") | {
+    "name": "advisory",
     "rules": [
         {"planValidationOpa": TYPO["rules"][0]["planValidationOpa"] | {"enforcement": "advisory"}}
-    ]
+    ],
 }
+BY_METADATA = TYPO | {"name": "metadata", "selector": 'resource.metadata.environment == "prod"'}
 HUB = {"clusters": [{"name": "eu", "server": "https://eu.example.com", "environment": "prod"}]}
 
 
-def make_files(policy: Any, **discovery: Any) -> dict[str, str]:
-    return MANIFESTS | write_inventory(PATHS, policy, **discovery)
+def make_files(policy: Any) -> dict[str, str]:
+    return MANIFESTS | write_inventory(PATHS, policy)
 
 
 def list_unused(result: Run) -> list[Any]:
@@ -64,13 +66,11 @@ async def test_a_typo_fails_the_check_and_warns_on_a_laptop(shop: Shop) -> None:
 @pytest.mark.parametrize(
     "files",
     [
-        make_files(freeze("production")),
-        make_files(ADVISORY),
-        make_files(TYPO, **HUB),
-        make_files(TYPO | {"selector": 'resource.metadata.environment == "prod"'}, **HUB),
+        MANIFESTS | write_inventory(PATHS, freeze("production"), ADVISORY),
+        MANIFESTS | write_inventory(PATHS, TYPO, BY_METADATA, **HUB),
         write_inventory(None, TYPO),
     ],
-    ids=["untouched target", "advisory", "hub", "hub by metadata", "no targets"],
+    ids=["untouched target and advisory", "hub by name and metadata", "no targets"],
 )
 async def test_other_policies_get_no_warning(shop: Shop, files: dict[str, str]) -> None:
     result = await shop.plan(files, EDIT if "apps/web/web.yaml" in files else {"README.md": "Hi"})

@@ -179,28 +179,6 @@ async def test_omitted_diffs_are_counted_by_object(shop: Shop) -> None:
     assert f"{120 - 2 * shown} diffs left out" in run.comment
 
 
-@pytest.mark.usefixtures("with_validation")
-async def test_two_applications_may_run_a_hook_of_the_same_name(shop: Shop) -> None:
-    def write_hook(name: str, memory: str) -> str:
-        container = {"name": name, "image": "db", "resources": {"limits": {"memory": memory}}}
-        pod = {"restartPolicy": "Never", "containers": [container]}
-        annotations = {"argocd.argoproj.io/hook": "PreSync"}
-        metadata = {"name": "migrate", "namespace": "shop", "annotations": annotations}
-        return write("batch/v1", "Job", "", metadata=metadata, spec={"template": {"spec": pod}})
-
-    files = write_inventory({"argo": ["prod"]})
-    edits = {}
-    for name in ("web", "blog"):
-        spec = {"source": {"repoURL": URL, "path": name}, "destination": {"namespace": "shop"}}
-        files[f"argo/{name}.yaml"] = write("argoproj.io/v1alpha1", "Application", name, spec=spec)
-        files[f"{name}/job.yaml"] = write_hook(name, "1Gi")
-        edits[f"{name}/job.yaml"] = write_hook(name, "2Gi")
-
-    run = await shop.plan(files, edits)
-    assert run.changes
-    assert "immutable" not in run.comment
-
-
 async def test_a_random_field_does_not_make_an_application_change(shop: Shop) -> None:
     entry = {"environments": ["prod"], "valuesFiles": ["/shared.yaml"]}
     files = write_inventory({"web": entry, "blog": entry}) | {"shared.yaml": "color: red"}

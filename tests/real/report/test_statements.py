@@ -28,6 +28,12 @@ async def plan_chart(shop: Shop, old: str, new: str) -> Run:
     return await plan(shop, CHART | values | inventory | {TEMPLATE: old}, {TEMPLATE: new})
 
 
+async def plan_manifests(shop: Shop, old: str, new: str) -> Run:
+    """Like `plan_chart` without helm, for objects that are the same in both environments."""
+    inventory = write_inventory({"web": {"environments": ["dev", "prod"], "prune": True}})
+    return await plan(shop, inventory | {"web/a.yaml": old}, {"web/a.yaml": new})
+
+
 def only_on(stage: str, text: str) -> str:
     return f'{{{{ if eq .Values.stage "{stage}" }}}}\n{text}{{{{ end }}}}\n'
 
@@ -115,7 +121,7 @@ async def test_one_deleted_object_is_one_problem(shop: Shop) -> None:
     users += workload("f", volumeMounts=[{"name": "v", "mountPath": "/v"}])
     users += "      volumes: [{name: v, configMap: {name: fares}}]\n"
 
-    run = await plan_chart(shop, config_map("fares") + users, users)
+    run = await plan_manifests(shop, config_map("fares") + users, users)
 
     assert run.document["headline"] == "6 Deployments break on dev and prod"
     (line,) = [line for line in run.comment.splitlines() if "**Breaks**" in line]
@@ -125,38 +131,38 @@ async def test_one_deleted_object_is_one_problem(shop: Shop) -> None:
 
 
 async def test_scaling_to_zero_is_one_alert(shop: Shop) -> None:
-    run = await plan_chart(shop, WEB, workload("web", replicas=0))
+    run = await plan_manifests(shop, WEB, workload("web", replicas=0))
 
     alerts = [line for line in run.comment.splitlines() if line.startswith("> - ")]
     assert alerts == ["> - **Downtime**: Deployment `web` is scaled to 0"]
 
 
-@pytest.mark.parametrize(
-    "expression",
-    [
-        '{{ dig "paint" "color" "red" .Values.AsMap }}',
-        '{{ .Values | merge dict | dig "paint" "color" "red" }}',
-        '{{ (.Values.Table "paint").color | default "red" }}',
-        "{{ if hasKey .Values.paint .Values.key }}blue{{ else }}red{{ end }}",
-    ],
-)
-async def test_a_value_with_an_effect_is_not_called_unread(shop: Shop, expression: str) -> None:
-    values = "chart/values-prod.yaml"
-    files = CHART | {
-        TEMPLATE: config_map("a").replace("red", expression) + "# {{ if .Values.paint }}{{ end }}",
-        values: "key: color\npaint: {}",
+async def test_a_value_with_an_effect_is_not_called_unread(shop: Shop) -> None:
+    expressions = {
+        "dig": '{{ dig "paint" "color" "red" .Values.AsMap }}',
+        "merge": '{{ .Values | merge dict | dig "paint" "color" "red" }}',
+        "table": '{{ (.Values.Table "paint").color | default "red" }}',
+        "key": "{{ if hasKey .Values.paint .Values.key }}blue{{ else }}red{{ end }}",
     }
+    files, edits = {}, {}
+    for name, expression in expressions.items():
+        template = config_map(name).replace("red", expression)
+        files[f"{name}/Chart.yaml"] = f"{{apiVersion: v2, name: {name}, version: 1.0.0}}"
+        files[f"{name}/values.yaml"] = "extra: false"
+        files[f"{name}/templates/a.yaml"] = template + "# {{ if .Values.paint }}{{ end }}"
+        files[f"{name}/values-prod.yaml"] = "key: color\npaint: {}"
+        edits[f"{name}/values-prod.yaml"] = "key: color\npaint: {color: blue}"
 
-    run = await plan(shop, files, {values: "key: color\npaint: {color: blue}"})
+    run = await plan(shop, files, edits)
 
-    assert run.changes
+    assert {change["name"] for change in run.changes} == set(expressions)
     assert not run.findings
 
 
 async def test_objects_of_one_name_have_their_namespaces(shop: Shop) -> None:
     old = "".join(config_map("fares", namespace) for namespace in ("east", "north", "west"))
 
-    run = await plan_chart(shop, old, old.replace("red", "blue"))
+    run = await plan_manifests(shop, old, old.replace("red", "blue"))
 
     assert "@@ ConfigMap fares in east, north and west " in run.comment
     assert "The same in" not in run.comment
@@ -323,7 +329,7 @@ async def test_a_new_container_is_one_change(shop: Shop) -> None:
     env = [{"name": name, "value": "1"} for name in "ABCD"]
     new["spec"]["template"]["spec"]["initContainers"] = [{"name": "wait", "env": env}]
 
-    run = await plan_chart(shop, WEB, yaml.safe_dump(new))
+    run = await plan_manifests(shop, WEB, yaml.safe_dump(new))
 
     assert "gets `wait` in `initContainers`" in str(run.document)
 
@@ -423,7 +429,7 @@ async def test_each_row_names_its_guessed_path(shop: Shop) -> None:
 async def test_workloads_with_the_same_downtime_share_its_reason(shop: Shop) -> None:
     old = (WEB + WORKER).replace("replicas: 1", "strategy: {type: Recreate}")
 
-    run = await plan_chart(shop, old, old.replace("app:1.0", "app:1.1"))
+    run = await plan_manifests(shop, old, old.replace("app:1.0", "app:1.1"))
 
     assert "`Recreate`. The same applies to Deployment `worker`" in run.comment
 
@@ -603,13 +609,13 @@ async def test_a_problem_of_one_environment_keeps_the_real_name(shop: Shop) -> N
 async def test_names_that_all_environments_have_are_no_pattern(shop: Shop) -> None:
     old = config_map("tram-dev") + config_map("tram-prod")
 
-    run = await plan_chart(shop, old, old.replace("red", "blue"))
+    run = await plan_manifests(shop, old, old.replace("red", "blue"))
 
     assert "<env>" not in run.comment
 
 
 async def test_a_new_object_is_not_said_to_change(shop: Shop) -> None:
-    run = await plan_chart(shop, WEB, workload("web", replicas=2) + config_map("flags"))
+    run = await plan_manifests(shop, WEB, workload("web", replicas=2) + config_map("flags"))
 
     assert run.document["headline"] == (
         "Deployment `web` changes, and ConfigMap `flags` is added on dev and prod"

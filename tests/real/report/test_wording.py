@@ -85,11 +85,12 @@ async def test_values_that_differ_only_at_the_end_look_different(shop: Shop, lin
 KUBELET = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nmaxPods: 110\n"
 
 
-@pytest.mark.parametrize("path", ["nodes/kubelet.yaml", "k8s/kubelet.yaml"])
-async def test_the_configuration_of_a_kubelet_is_no_manifest(shop: Shop, path: str) -> None:
+async def test_the_configuration_of_a_kubelet_is_no_manifest(shop: Shop) -> None:
     files = {"k8s/web.yaml": DEPLOYMENT, "k8s/kustomization.yaml": "resources: [web.yaml]"}
+    paths = "nodes/kubelet.yaml", "k8s/kubelet.yaml"
+    edits = dict.fromkeys(paths, KUBELET.replace("110", "250"))
 
-    result = await shop.plan(files | {path: KUBELET}, {path: KUBELET.replace("110", "250")})
+    result = await shop.plan(files | dict.fromkeys(paths, KUBELET), edits)
 
     assert result.risk == "review"
     assert not result.uncovered_paths
