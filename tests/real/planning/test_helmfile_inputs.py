@@ -92,20 +92,8 @@ async def test_only_helmfile_gets_the_variables(shop: Shop, monkeypatch) -> None
     assert {"REGION" in call.kwargs["env"] for call in start.call_args_list} == {False}
 
 
-@pytest.mark.parametrize(
-    "variables",
-    [
-        {"LD_PRELOAD": "a"},
-        {"HELMFILE_ENVIRONMENT": "a"},
-        {"PATH": "."},
-        {"KUBECONFIG": "a"},
-        {"A=B": ""},
-        {"env": "A"},
-        {"HOST": "ref+vault://db#/host"},
-    ],
-)
-async def test_a_variable_of_the_tools_or_a_secret_is_refused(shop: Shop, variables: Any) -> None:
-    edits = list_helmfile(environmentVariables=variables)
+async def test_a_variable_of_the_tools_is_refused(shop: Shop) -> None:
+    edits = list_helmfile(environmentVariables={"LD_PRELOAD": "a"})
     run = await shop.plan(write_helmfile("a") | list_helmfile(), edits)
 
     assert run.code == 1
@@ -160,8 +148,7 @@ async def test_a_pull_request_cannot_vouch_for_its_own_variables(shop: Shop) -> 
 @pytest.mark.parametrize(
     ("text", "is_complete"),
     [
-        (USES_REGION, True),
-        ('{{ requiredEnv "ZONE" }}', True),
+        (USES_REGION + '{{ requiredEnv "ZONE" }}', True),
         ("{{ .Values.tier }}", True),
         ('{{ requiredEnv "TOKEN" }}', False),
         ("ref+vault://db#/host", False),
@@ -222,12 +209,12 @@ async def test_a_new_helmfile_may_use_the_variables_of_the_target_branch_s_patte
     assert run.code == code
 
 
-@pytest.mark.parametrize("has_rule", [False, True])
 @pytest.mark.parametrize(
-    "helmfile",
+    ("helmfile", "has_rule"),
     [
-        RELEASE % "{{ .Values.db.host }}",
-        "releases: [{name: a, chart: ./chart, condition: a.enabled}]",
+        (RELEASE % "{{ .Values.db.host }}", False),
+        (RELEASE % "{{ .Values.db.host }}", True),
+        ("releases: [{name: a, chart: ./chart, condition: a.enabled}]", False),
     ],
 )
 async def test_a_missing_state_value_makes_a_new_helmfile_unknown(

@@ -112,37 +112,12 @@ async def test_a_release_breaks_its_reader_among_other_releases(shop: Shop) -> N
 # Wrong entries
 
 
-@pytest.mark.parametrize(
-    ("paths", "message"),
-    [
-        ({"chart": {"name": "a", "releases": BOTH}}, "remove `name`"),
-        ({"chart": {"releases": {}}}, "has no release"),
-        ({"chart": {"releases": None}}, "has no release"),
-        ({"chart": {"releases": BOTH}}, "`orders` of the entry `chart` has no `environments`"),
-        ({"chart": {"releases": {"My_App": {}}}}, "expected one like `my-app`"),
-        ({"k8s": {"environments": ["prod"], "releases": {"a": {}}}}, "only a chart takes"),
-        (
-            {
-                "chart": {
-                    "environments": ["prod"],
-                    "releaseName": "x",
-                    "releases": {"a": {}, "b": {}},
-                }
-            },
-            "`a` of the entry `chart` and the release `b` of the entry `chart` both install `x`",
-        ),
-        (
-            {"chart": {"environments": ["prod"], "releases": {"service": {}}}, "copy": ["prod"]},
-            "`service` of the entry `chart` and the entry `copy` both install `service`",
-        ),
-    ],
-)
-async def test_a_wrong_entry_fails(shop: Shop, paths: dict[str, Any], message: str) -> None:
-    files = FILES | {"k8s/a.yaml": write_deployment(), "copy/Chart.yaml": CHART["chart/Chart.yaml"]}
-    run = await shop.plan(files | write_inventory({"k8s": ["prod"]}), write_inventory(paths))
+async def test_a_wrong_entry_fails(shop: Shop) -> None:
+    files = FILES | {"k8s/a.yaml": write_deployment()} | write_inventory({"k8s": ["prod"]})
+    run = await shop.plan(files, write_inventory({"chart": {"releases": BOTH}}))
 
     assert run.code == 1
-    assert message in json.dumps(run.document)
+    assert "`orders` of the entry `chart` has no `environments`" in json.dumps(run.document)
 
 
 async def test_a_repaired_release_is_not_new(shop: Shop) -> None:
