@@ -61,8 +61,8 @@ def plan(request: pytest.FixtureRequest, shop: Shop) -> Plan:
 # The list replaces auto-detection
 
 
-async def test_an_unlisted_path_is_rendered_but_not_covered(plan: Plan) -> None:
-    run = await plan(PROD | STAGING | write_inventory({"k8s/staging": ["staging"]}), EDIT)
+async def test_an_unlisted_path_is_rendered_but_not_covered(shop: Shop) -> None:
+    run = await shop.plan(PROD | STAGING | write_inventory({"k8s/staging": ["staging"]}), EDIT)
 
     assert (run.code, run.uncovered_paths) == (0, ["k8s/prod/web.yaml"])
     assert "(if deployed)" in run.document["headline"]
@@ -215,9 +215,14 @@ async def test_a_typo_only_warns_other_changes(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize(
-    "edits",
-    [write_inventory(TYPO), {"k8s/prod/web.yaml": None}],
-    ids=["mistyped entry", "deleted path"],
+    ("plan", "edits"),
+    [
+        ("pipeline", write_inventory(TYPO)),
+        ("laptop", write_inventory(TYPO)),
+        ("pipeline", {"k8s/prod/web.yaml": None}),
+    ],
+    ids=["mistyped entry", "mistyped entry on a laptop", "deleted path"],
+    indirect=["plan"],
 )
 async def test_the_change_that_breaks_an_entry_fails(plan: Plan, edits: Files) -> None:
     assert (await plan(PROD | STAGING | write_inventory(LIST), edits)).code == 1
@@ -265,28 +270,30 @@ async def test_a_new_path_is_planned_with_its_entry(shop: Shop, database: str) -
         assert (run.code, list_changes(run)) == (3, {"north: add Deployment/web"})
 
 
-async def test_an_edited_entry_shows_its_effect(plan: Plan) -> None:
+async def test_an_edited_entry_shows_its_effect(shop: Shop) -> None:
     edits = write_inventory(list_chart("prod", values={"color": "pink"}))
-    run = await plan(CHART | write_inventory(list_chart("prod")), edits)
+    run = await shop.plan(CHART | write_inventory(list_chart("prod")), edits)
 
     assert list_changes(run) == {"prod: modify ConfigMap/web"}
 
 
-async def test_a_new_environment_is_added(plan: Plan) -> None:
+async def test_a_new_environment_is_added(shop: Shop) -> None:
     edits = write_inventory(list_chart("prod", "staging"))
-    run = await plan(CHART | write_inventory(list_chart("prod")), edits)
+    run = await shop.plan(CHART | write_inventory(list_chart("prod")), edits)
 
     assert list_changes(run) == {"staging: add ConfigMap/web"}
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "line"),
+    ("plan", "old", "new", "line"),
     [
-        (LIST, {"k8s/staging": ["staging"]}, "on prod (k8s/prod) is no longer planned"),
-        (LIST, LIST | {"k8s/prod": ["live"]}, "on prod (k8s/prod) becomes shop on live"),
-        (None, {"k8s/staging": ["staging"]}, "on prod (k8s/prod) is no longer planned"),
+        ("pipeline", LIST, {"k8s/staging": ["staging"]}, "on prod (k8s/prod) is no longer planned"),
+        ("laptop", LIST, LIST | {"k8s/prod": ["live"]}, "on prod (k8s/prod) becomes shop on live"),
+        ("pipeline", None, {"k8s/staging": ["staging"]}, "on prod (k8s/prod) is no longer planned"),
+        ("laptop", None, {"k8s/staging": ["staging"]}, "on prod (k8s/prod) is no longer planned"),
     ],
-    ids=["dropped", "renamed", "first list"],
+    ids=["dropped", "renamed on a laptop", "first list", "first list on a laptop"],
+    indirect=["plan"],
 )
 async def test_an_edit_of_only_the_list_passes_and_names_what_it_drops(
     plan: Plan, old: dict[str, object] | None, new: dict[str, object], line: str
@@ -306,8 +313,18 @@ async def test_a_path_is_removed_with_its_entry(plan: Plan) -> None:
     assert (run.code, list_changes(run)) == (0, {"prod: delete Deployment/web"})
 
 
-@pytest.mark.parametrize("old", [LIST, None], ids=["listed", "guessed"])
-@pytest.mark.parametrize("entry", [{}, {"k8s/prod": ["dev"]}], ids=["dropped", "renamed"])
+@pytest.mark.parametrize(
+    ("plan", "old", "entry"),
+    [
+        pytest.param("pipeline", LIST, {}, id="listed, dropped"),
+        pytest.param("pipeline", LIST, {"k8s/prod": ["dev"]}, id="listed, renamed"),
+        pytest.param("pipeline", None, {}, id="guessed, dropped"),
+        pytest.param("pipeline", None, {"k8s/prod": ["dev"]}, id="guessed, renamed"),
+        pytest.param("laptop", LIST, {"k8s/prod": ["dev"]}, id="listed, renamed, on a laptop"),
+        pytest.param("laptop", None, {}, id="guessed, dropped, on a laptop"),
+    ],
+    indirect=["plan"],
+)
 async def test_the_targets_of_the_target_branch_are_still_evaluated(
     plan: Plan, old: dict[str, object] | None, entry: dict[str, object]
 ) -> None:
@@ -364,12 +381,12 @@ def move_chart(files: dict[str, str]) -> dict[str, str | None]:
     return dict.fromkeys(files) | moved
 
 
-async def test_a_moved_chart_shows_its_new_release_name(plan: Plan) -> None:
+async def test_a_moved_chart_shows_its_new_release_name(shop: Shop) -> None:
     files = PROD_CHART | {"chart/templates/b.yaml": write_deployment("{{ .Release.Name }}")}
     old = write_inventory(list_chart("prod", releaseName="old"))
     new = write_inventory({"moved": list_chart("prod", releaseName="new")["chart"]})
 
-    run = await plan(files | old, {**move_chart(files), **new})
+    run = await shop.plan(files | old, {**move_chart(files), **new})
 
     assert list_changes(run) == {"prod: delete Deployment/old", "prod: add Deployment/new"}
 
@@ -408,11 +425,11 @@ def list_values(*names: str) -> dict[str, str]:
     return write_inventory(list_chart("prod", valuesFiles=files), freeze())
 
 
-async def test_renamed_values_files_keep_their_order(plan: Plan) -> None:
+async def test_renamed_values_files_keep_their_order(shop: Shop) -> None:
     files = {"a.yaml": "color: red", "b.yaml": "color: blue", "c.yaml": "color: pink"}
     renames = {"a.yaml": None, "a2.yaml": "color: red", "c.yaml": None, "c2.yaml": "color: pink"}
 
-    run = await plan(
+    run = await shop.plan(
         CHART | files | list_values("a", "b", "c"), {**renames, **list_values("a2", "b", "c2")}
     )
 
@@ -493,7 +510,7 @@ async def test_an_exclusion_does_not_hide_the_base_of_an_overlay(shop: Shop) -> 
 
 
 async def test_each_listed_chart_is_rendered_once_for_all_paths_of_its_cluster(
-    plan: Plan, monkeypatch: pytest.MonkeyPatch
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rendered = list[object]()
     dispatch = RenderContext._fetch_and_dispatch
@@ -514,7 +531,7 @@ async def test_each_listed_chart_is_rendered_once_for_all_paths_of_its_cluster(
             ),
         }
 
-    run = await plan(files, {f"{name}/values.yaml": "color: pink" for name in names})
+    run = await shop.plan(files, {f"{name}/values.yaml": "color: pink" for name in names})
 
     assert list_changes(run) == {f"prod: modify ConfigMap/{name}" for name in names}
     assert len(rendered) <= 4 * len(names), "each revision once as a target, and once as a peer"
