@@ -48,43 +48,47 @@ def guard(condition: str, color: str) -> str:
     return "{{ if " + condition + " }}\n" + config_map("db", color=color) + "{{ end }}"
 
 
-async def is_unseen(shop: Shop, files: Files, edits: Files, deployer: str = "ci") -> bool:
-    """Plan the edits together with a visible one."""
+async def list_unseen(shop: Shop, files: Files, edits: Files, deployer: str = "ci") -> list[str]:
+    """Plan the edits together with a visible one, and return the files with an unknown effect."""
     root = write_inventory({"chart": ["prod"]})
     if deployer in DEPLOYERS:
         root = write_inventory({"cluster": ["prod"]}) | {"cluster/web.yaml": DEPLOYERS[deployer]}
     run = await shop.plan({**root, **CHART, **files}, {TEMPLATE: BLUE, **edits}, "--no-validate")
 
     assert run.changes
-    has_unseen_edit = Reason.UNSEEN_EDIT in run.reasons
-    assert run.risk == ("unknown" if has_unseen_edit else "review")
-    return has_unseen_edit
+    found = [one for one in run.diagnostics if one.reason is Reason.UNSEEN_EDIT]
+    assert not any(one.is_preexisting for one in found)
+    paths = [path for path in edits if any(path in one.detail for one in found)]
+    assert (run.risk, len(found)) == ("unknown" if paths else "review", len(paths))
+    return paths
 
 
-@pytest.mark.parametrize(
-    ("query", "deployer"),
-    [
-        (LOOKUP, "ci"),
-        (LOOKUP, "flux"),
-        (LOOKUP, "argo"),
-        (HAS_API, "flux"),
-        (HAS_API, "argo"),
-        (IS_OLD, "ci"),
-        (IS_OLD, "argo"),
-    ],
-)
-async def test_an_edit_of_a_template(shop: Shop, query: str, deployer: str) -> None:
-    files, edits = {GUARDED: guard(query, "red")}, {GUARDED: guard(query, "blue")}
-    has_effect = (query, deployer) != (LOOKUP, "argo")  # Argo CD only runs `helm template`
-    assert await is_unseen(shop, files, edits, deployer) == has_effect
+QUERIES = {
+    "chart/templates/lookup.yaml": LOOKUP,
+    "chart/templates/api.yaml": HAS_API,
+    "chart/templates/version.yaml": IS_OLD,
+}
 
 
-@pytest.mark.parametrize("query", [LOOKUP, HAS_API, IS_OLD])
-async def test_an_edit_beside_the_query_stays_certain(shop: Shop, query: str) -> None:
-    def write_template(color: str) -> Files:
-        return {GUARDED: config_map("flags", color=color) + guard(query, "red")}
+@pytest.mark.parametrize("deployer", ["ci", "flux", "argo"])
+async def test_an_edit_of_a_template(shop: Shop, deployer: str) -> None:
+    files, edits = (
+        {path: guard(query, color) for path, query in QUERIES.items()} for color in ("red", "blue")
+    )
+    # Argo CD only runs `helm template`, in which `lookup` finds nothing.
+    expected = [path for path, query in QUERIES.items() if (query, deployer) != (LOOKUP, "argo")]
 
-    assert not await is_unseen(shop, write_template("red"), write_template("blue"))
+    assert await list_unseen(shop, files, edits, deployer) == expected
+
+
+async def test_an_edit_beside_the_query_stays_certain(shop: Shop) -> None:
+    def write_templates(color: str) -> Files:
+        return {
+            path: config_map(f"flags-{number}", color=color) + guard(query, "red")
+            for number, (path, query) in enumerate(QUERIES.items())
+        }
+
+    assert not await list_unseen(shop, write_templates("red"), write_templates("blue"))
 
 
 @pytest.mark.parametrize(
@@ -123,7 +127,7 @@ async def test_a_stated_version_answers_the_query(shop: Shop) -> None:
     files = write_inventory({"chart": ["prod"]}, overrides=overrides)
     files[GUARDED] = guard(IS_OLD, "red")
 
-    assert not await is_unseen(shop, files, {GUARDED: guard(IS_OLD, "blue")})
+    assert not await list_unseen(shop, files, {GUARDED: guard(IS_OLD, "blue")})
 
 
 @pytest.mark.parametrize("is_in_edited_template", [True, False])

@@ -2,8 +2,6 @@
 
 from functools import partial
 
-import pytest
-
 from tests.support.cache_damage import damage_files
 from tests.support.everyday.lists import list_changes, write_deployment, write_inventory
 from tests.support.everyday.plans import Shop
@@ -15,13 +13,13 @@ UPSTREAM = {"README.md": "The pull request needs a merge."}
 CHANGES = {"prod: modify Deployment/web"}
 
 
-@pytest.mark.parametrize("damage", ["emptied", "all deleted"])
-async def test_on_a_laptop_and_in_ci(shop: Shop, damage: str) -> None:
+async def test_on_a_laptop_and_in_ci(shop: Shop) -> None:
     branches = shop.propose(FILES, EDIT, UPSTREAM)
     for plan in (shop.plan_on_laptop, partial(shop.plan_pull_request, branches)):
         assert list_changes(await plan()) == CHANGES
-        damage_files(shop.directory / "cache" / "checkouts", damage)
-        assert list_changes(await plan()) == CHANGES
+        for damage in ("emptied", "all deleted"):
+            damage_files(shop.directory / "cache" / "checkouts", damage)
+            assert list_changes(await plan()) == CHANGES, damage
 
 
 async def test_on_a_running_server(shop: Shop, database: str) -> None:

@@ -17,7 +17,7 @@ discovery:
   overrides:
     "*":
       jobAgentConfig:
-        timeout: 2s
+        timeout: 1s
 """
 FLAGS = (
     "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: flags, namespace: shop}\ndata: {a: old}\n"
@@ -70,7 +70,7 @@ async def test_an_edit_below_such_a_root_is_unknown(shop: Shop, endless_builds: 
 
     diagnostic = run.get_diagnostic(Reason.LIMIT)
     assert not diagnostic.is_preexisting
-    assert "with or without this change, kustomize did not finish within 2 s" in diagnostic.detail
+    assert "with or without this change, kustomize did not finish within 1 s" in diagnostic.detail
     assert r"FORETELL\_LIMIT\_FACTOR=2" in run.comment
     assert run.code == 0, run.comment
     assert endless_builds.read_text() == "run\n"
@@ -80,7 +80,7 @@ async def test_an_edited_source_that_exceeds_a_limit_fails(shop: Shop, endless_b
     run = await shop.plan(PLAIN_CLUSTERS, {"clusters/prod/flags.yaml": EDIT})
 
     assert run.code == 1
-    assert "kustomize did not finish within 2 s of CPU time" in run.messages
+    assert "kustomize did not finish within 1 s of CPU time" in run.messages
 
 
 async def test_the_repair_of_such_a_source_is_unknown(shop: Shop, endless_builds: Path):
@@ -98,7 +98,7 @@ async def test_only_a_file_that_a_chart_reads_is_an_edited_input(
     shop: Shop, edited: str, code: int
 ):
     entry = "chart: {environments: [prod], valuesFiles: []}"
-    inventory = INVENTORY.replace(CLUSTERS, entry).replace("2s", "1s")
+    inventory = INVENTORY.replace(CLUSTERS, entry)
     files = {
         "foretell.yaml": f"{inventory}  exclude: [chart/values-staging.yaml]",
         "chart/Chart.yaml": "apiVersion: v2\nname: web\nversion: 1.0.0",
