@@ -57,7 +57,9 @@ class _Block:
 class Terminal:
     """A shell session of a reader who has a clone of the repository, git and `tools`."""
 
-    def __init__(self, home: Path, tools: Iterable[Path]) -> None:
+    def __init__(
+        self, home: Path, tools: Iterable[Path], foretell: Path = _INSTALLED_FORETELL
+    ) -> None:
         self._home = home
         self.directory = home / "foretell"
         self.directory.mkdir()
@@ -66,7 +68,7 @@ class Terminal:
         (home / ".session").touch()
 
         (home / "bin").mkdir()
-        for tool in (*tools, _INSTALLED_FORETELL):
+        for tool in (*tools, foretell):
             (home / "bin" / tool.name).symlink_to(tool)
 
     def run(self, commands: str, exit_code: int = 0) -> str:
