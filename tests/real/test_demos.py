@@ -1,4 +1,7 @@
-"""The three demos of the README work as their `make` targets run them."""
+"""The demos of the README work as their `make` targets run them, also with missing parts.
+
+cli/test_demo_picture.py runs `make demo`, and server/test_request_guide.py `foretell serve --demo`.
+"""
 
 import json
 import os
@@ -7,14 +10,15 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from importlib.metadata import entry_points
 from pathlib import Path
-from typing import IO
 
 import httpx
 import pytest
 
+from foretell.cli.demo.command import _prepare_opentofu
+from foretell.system.settings import make_settings
 from tests.support.paths import ROOT
 from tests.support.server.installation import open_installation
 from tests.support.waiting import TIMEOUT
@@ -31,21 +35,14 @@ def env(real_tool: Callable[[str], Path], cache_with_opa: Path) -> Iterator[dict
         }
 
 
-def start(target: str, env: dict[str, str]) -> AbstractContextManager[subprocess.Popen[str]]:
-    """Run a target without `setup`, which would reinstall the environment of these tests."""
-    return start_command(["make", "--silent", "--old-file=setup", target], env)
-
-
 @contextmanager
-def start_command(
-    command: list[str], env: dict[str, str], log: IO[str] | None = None
-) -> Iterator[subprocess.Popen[str]]:
+def start(target: str, env: dict[str, str]) -> Iterator[subprocess.Popen[str]]:
+    """Run a target without `setup`, which would reinstall the environment of these tests."""
     with subprocess.Popen(
-        command,
+        ["make", "--silent", "--old-file=setup", target],
         cwd=ROOT,
         env=env,
         stdout=subprocess.PIPE,
-        stderr=log,
         text=True,
         start_new_session=True,
     ) as process:
@@ -65,22 +62,11 @@ def read_output(target: str, env: dict[str, str]) -> str:
     return output
 
 
-def test_one_report_has_the_clusters_and_the_stack(env: dict[str, str]) -> None:
-    output = read_output("demo", env | {"TF_WORKSPACE": "of-another-project"})
-    assert re.search(r"gets a new image: 1.8.2 → 1.9.0 +.*production", output)
-    assert "`terraform_data.database` changes `input` from `small` to `large`" in output
-    assert re.search("Denied .*on production by `two-replicas`", output)
-    assert re.search(r"manifest +\+\d+ -\d+\n +values +\+\d+ -\d+", output)
-
-
-@pytest.mark.parametrize("is_installed", [False, True], ids=["missing", "broken"])
 def test_without_opentofu_the_demo_shows_the_clusters(
-    real_tool: Callable[[str], Path], tmp_path: Path, is_installed: bool
+    real_tool: Callable[[str], Path], tmp_path: Path
 ) -> None:
     for name in ("git", "helm4", "opa"):
         (tmp_path / real_tool(name).name).symlink_to(real_tool(name))
-    if is_installed:
-        (tmp_path / "tofu").symlink_to("/bin/false")
     env = {
         "PATH": str(tmp_path),
         "HOME": str(tmp_path),
@@ -95,6 +81,16 @@ def test_without_opentofu_the_demo_shows_the_clusters(
     assert "The demo leaves out the Terraform stack: " in process.stderr
     assert "Denied on production by `two-replicas`" in process.stdout
     assert "database" not in process.stdout
+
+
+async def test_the_demo_leaves_out_an_opentofu_that_does_not_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "tofu").symlink_to("/bin/false")
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+
+    assert not await _prepare_opentofu(make_settings(download_tools=False, cache_dir=tmp_path))
+    assert "The demo leaves out the Terraform stack: " in capsys.readouterr().err
 
 
 def test_the_demo_fails_if_its_agent_fails_to_load(env: dict[str, str]) -> None:
@@ -151,29 +147,6 @@ def test_each_request_and_link_of_the_server_works(env: dict[str, str]) -> None:
         for curl in re.findall(r"(?s)curl .*?\n\n", output):
             plan = json.loads(subprocess.check_output(["sh", "-c", curl]))
             assert plan["status"] == "computing" or plan["summary"]["errored"] == 0
-
-
-def check_link_signs_in_once(link: str) -> None:
-    with httpx.Client(follow_redirects=True, trust_env=False, timeout=TIMEOUT) as browser:
-        page = browser.get(link).raise_for_status()
-        assert "Storefront" in page.text
-        assert browser.get(f"{page.url}/events").text.endswith("event: end\n\n")
-        assert "two-replicas" in browser.get(page.url).text
-    assert httpx.get(link, trust_env=False, timeout=TIMEOUT).status_code == 403
-
-
-def test_the_installed_demo_server_works_at_each_start(env: dict[str, str], tmp_path: Path) -> None:
-    command = [str(Path(sys.executable).with_name("foretell")), "serve", "--demo", "--port", "0"]
-    log = tmp_path / "server.log"
-    for _ in range(2):
-        with log.open("w") as errors, start_command(command, env, errors) as server:
-            output = read_until_started(server)
-            (link,) = re.findall(r"http://\S+/login\S+", output)
-            check_link_signs_in_once(link)
-            assert link.partition("code=")[2].partition("&")[0] not in log.read_text()
-            (curl,) = re.findall(r"(?s)curl .*?\n\n", output)
-            plan = json.loads(subprocess.check_output(["sh", "-c", curl]))
-            assert plan["status"] == "computing" or plan["summary"]["violations"] == 4
 
 
 def test_the_operator_refuses_one_approval_and_applies_the_other(
