@@ -1,8 +1,6 @@
 """The installed chart: its operator, schemas, webhook, roles and example policy."""
 
 import inspect
-from typing import Any
-from uuid import uuid4
 
 import httpx
 import pytest
@@ -11,57 +9,15 @@ from foretell.cli.operator import operator
 from foretell.operator.decisions.names import CLUSTER
 from foretell.operator.scope import find_condition, make_owner_reference
 from foretell.text.nested import find_maps
-from tests.support.operator.admission_cases import MANAGER, SPEC_EDITS, WEBHOOK_CASES, plan
-from tests.support.operator.cluster import SYSTEM, Cluster, Namespace, read_commands, wait_for
+from tests.support.operator.admission_cases import WEBHOOK_CASES, plan
+from tests.support.operator.cluster import (
+    SYSTEM,
+    Namespace,
+    read_commands,
+    wait_for,
+    write_plan,
+)
 from tests.support.operator.scenario import LABELS, SPEC, format_result
-
-APPROVED = plan(by="alice")
-WITHOUT_WEBHOOK: list[tuple[Any, Any, bool]] = [
-    (None, plan(), True),
-    (None, APPROVED, True),
-    (plan(), APPROVED, True),
-    (plan(approved=False), APPROVED, True),
-    (APPROVED, APPROVED, True),
-    (None, plan(approved=True), False),
-    (None, plan(approvedBy="alice"), False),
-    (None, plan(by="alice", approved=False), False),
-    (APPROVED, plan(approved=False), False),
-    (APPROVED, plan(), False),
-    (APPROVED, plan(by="bob"), False),
-    *((plan(), plan(**{name: value}), False) for name, value in SPEC_EDITS.items()),
-    *((plan(summary={name: 1}), plan(summary={name: 2}), False) for name in ("import", "delete")),
-    (None, plan(summary={"resources": ["a" * 600] * 50}, planHash="a" * 128), True),
-    *((None, plan(summary={"resources": items}), False) for items in ([], ["a"] * 51, ["a" * 601])),
-    (None, plan(summary={}), False),
-    (None, plan(summary={"delete": -1}), False),
-    (None, plan(planHash="a" * 129), False),
-    (None, plan(reason="Other"), False),
-]
-
-
-def write_plan(
-    cluster: Cluster, old, new, user: str, group="system:masters", namespace="kube-public"
-) -> httpx.Response:
-    """Let the manager create `old`, if there is one, and `user` write `new`."""
-    http, path = cluster.api.http, Namespace(cluster.api, namespace).path("TerraformPlan")
-    metadata = {"name": uuid4().hex}
-    if old:
-        body = old | {"metadata": old["metadata"] | metadata}
-        stored = cluster.api.request_json(
-            "POST", path, json=body, headers={"Impersonate-User": MANAGER}
-        )
-        metadata["resourceVersion"] = stored["metadata"]["resourceVersion"]
-        path += f"/{metadata['name']}"
-    body = new | {"metadata": new["metadata"] | metadata}
-    headers = {"Impersonate-User": user, "Impersonate-Group": group}
-    return http.request("PUT" if old else "POST", path, json=body, headers=headers)
-
-
-@pytest.mark.parametrize(("old", "new", "is_valid"), WITHOUT_WEBHOOK)
-def test_the_crd_alone_keeps_plans_and_approvals_unchanged(cluster, old, new, is_valid):
-    assert write_plan(cluster, old, new, "mallory").status_code in (
-        (200, 201) if is_valid else (422,)
-    )
 
 
 @pytest.mark.parametrize(
@@ -163,7 +119,8 @@ def test_the_running_operator_replaces_a_job_and_reports_its_eviction(cluster_wi
     wait_for(lambda: not namespace.select("Pod"))
 
 
-def test_kubectl_explains_every_field(cluster):
+def test_kubectl_explains_every_field(cluster_with_operator):
+    cluster = cluster_with_operator
     path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     fields = [
         (name, field)
@@ -175,5 +132,7 @@ def test_kubectl_explains_every_field(cluster):
     assert "captf.io/runner=true" in cluster.shell("kubectl explain terraformcluster.spec.jobs")
 
 
-def test_the_operator_does_not_start_without_a_runner_image(cluster):
-    assert "--runner-image is missing" in cluster.shell("foretell operator", check=False)
+def test_the_operator_does_not_start_without_a_runner_image(cluster_with_operator):
+    assert "--runner-image is missing" in cluster_with_operator.shell(
+        "foretell operator", check=False
+    )

@@ -19,6 +19,7 @@ from foretell.operator.scope import (
 )
 from foretell.terraform.plan.hash import EMPTY_HASH
 from tests.support.operator import admission_cases
+from tests.support.operator.cluster import write_plan
 from tests.support.operator.scenario import (
     DELETES,
     LABELS,
@@ -86,6 +87,13 @@ def delete_dependents(scenario: Scenario) -> None:
     """Delete what the garbage collector or the namespace controller would delete."""
     for kind in ("Secret", "Job", "Lease"):
         scenario.namespace.delete(kind, "")
+
+
+@pytest.mark.parametrize(("old", "new", "is_valid"), admission_cases.WITHOUT_WEBHOOK)
+def test_the_crd_alone_keeps_plans_and_approvals_unchanged(cluster, old, new, is_valid):
+    assert write_plan(cluster, old, new, "mallory").status_code in (
+        (200, 201) if is_valid else (422,)
+    )
 
 
 async def test_the_first_apply_needs_no_approval(scenario):

@@ -93,3 +93,28 @@ WEBHOOK_CASES: dict[str, tuple[Any, Any, str, list[str]]] = {
     ),
 }
 """Old object, new object, user, refused fields."""
+
+
+_APPROVED_PLAN = plan(by="alice")
+WITHOUT_WEBHOOK: list[tuple[Any, Any, bool]] = [
+    (None, plan(), True),
+    (None, _APPROVED_PLAN, True),
+    (plan(), _APPROVED_PLAN, True),
+    (plan(approved=False), _APPROVED_PLAN, True),
+    (_APPROVED_PLAN, _APPROVED_PLAN, True),
+    (None, plan(approved=True), False),
+    (None, plan(approvedBy="alice"), False),
+    (None, plan(by="alice", approved=False), False),
+    (_APPROVED_PLAN, plan(approved=False), False),
+    (_APPROVED_PLAN, plan(), False),
+    (_APPROVED_PLAN, plan(by="bob"), False),
+    *((plan(), plan(**{name: value}), False) for name, value in SPEC_EDITS.items()),
+    *((plan(summary={name: 1}), plan(summary={name: 2}), False) for name in ("import", "delete")),
+    (None, plan(summary={"resources": ["a" * 600] * 50}, planHash="a" * 128), True),
+    *((None, plan(summary={"resources": items}), False) for items in ([], ["a"] * 51, ["a" * 601])),
+    (None, plan(summary={}), False),
+    (None, plan(summary={"delete": -1}), False),
+    (None, plan(planHash="a" * 129), False),
+    (None, plan(reason="Other"), False),
+]
+"""The old plan, the new one, and whether the CRD alone accepts the write."""

@@ -20,7 +20,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
+import httpx
 import yaml
 
 from foretell.operator.client.client import API_VERSIONS, Object
@@ -34,6 +36,7 @@ from tests.support.kubernetes.api_server import (
     Kubernetes,
     start_kubernetes,
 )
+from tests.support.operator.admission_cases import MANAGER
 from tests.support.operator.pod import run_container
 from tests.support.paths import ROOT
 from tests.support.processes import Processes, find_free_ports, is_listening
@@ -309,6 +312,24 @@ class Cluster:
         path = self.directory / f"{name}.kubeconfig"
         path.write_text(json.dumps(config))
         return path
+
+
+def write_plan(
+    cluster: Cluster, old, new, user: str, group="system:masters", namespace="kube-public"
+) -> httpx.Response:
+    """Let the manager create `old`, if there is one, and `user` write `new`."""
+    http, path = cluster.api.http, Namespace(cluster.api, namespace).path("TerraformPlan")
+    metadata = {"name": uuid4().hex}
+    if old:
+        body = old | {"metadata": old["metadata"] | metadata}
+        stored = cluster.api.request_json(
+            "POST", path, json=body, headers={"Impersonate-User": MANAGER}
+        )
+        metadata["resourceVersion"] = stored["metadata"]["resourceVersion"]
+        path += f"/{metadata['name']}"
+    body = new | {"metadata": new["metadata"] | metadata}
+    headers = {"Impersonate-User": user, "Impersonate-Group": group}
+    return http.request("PUT" if old else "POST", path, json=body, headers=headers)
 
 
 def _define_cluster_api_kind(kind: str) -> Object:
